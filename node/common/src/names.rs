@@ -133,6 +133,8 @@ pub const REBALANCE_PENDING: &str = "s3o_rebalance_pending";
 pub const DEGRADED_READS: &str = "s3o_degraded_reads_total";
 pub const GARBAGE_STUCK: &str = "s3o_garbage_stuck";
 pub const WRITE_RETRIES: &str = "s3o_write_retries_total";
+pub const COMPRESSION_BODIES: &str = "s3o_compression_bodies_total";
+pub const COMPRESSION_SAVED: &str = "s3o_compression_saved_bytes_total";
 pub const READ_HEDGES: &str = "s3o_read_hedges_total";
 pub const CACHE_HITS: &str = "s3o_cache_hits_total";
 pub const CACHE_MISSES: &str = "s3o_cache_misses_total";
@@ -148,6 +150,7 @@ pub const DELEGATED_WORK: &str = "holdfast_delegated_work_total";
 pub const COPY_ERRORS: &str = "s3o_replication_errors_total";
 pub const COPIES_REMOVED: &str = "s3o_over_replication_removed_total";
 pub const COPIES_DRAINED: &str = "s3o_drain_objects_moved_total";
+pub const ERASURE_OPERATIONS: &str = "s3o_erasure_operations_total";
 pub const DRAINED_BYTES: &str = "s3o_drain_bytes_moved_total";
 pub const CLOCK_AHEAD: &str = "s3o_replicated_clock_ahead_seconds";
 pub const CLEANUP_QUEUE_PROCESSED: &str = "s3o_cleanup_queue_processed_total";
@@ -608,6 +611,16 @@ pub const CATALOGUE: &[Metric] = &[
         "Replica writes retried at the same provider.",
     ),
     counter(
+        COMPRESSION_BODIES,
+        &["result"],
+        "Bodies and parts sent to buckets with compression: `compressed`, `incompressible`, `too_small`, `too_large` or `no_memory`.",
+    ),
+    counter(
+        COMPRESSION_SAVED,
+        &[],
+        "Bytes that compression removed from bodies and parts, before replication.",
+    ),
+    counter(
         READ_HEDGES,
         &[],
         "Reads sent to a second replica because the first was slow.",
@@ -738,6 +751,11 @@ pub const CATALOGUE: &[Metric] = &[
         COPIES_REMOVED,
         &[],
         "Surplus replicas removed, including suspect replicas that were replaced.",
+    ),
+    counter(
+        ERASURE_OPERATIONS,
+        &["operation"],
+        "Completed erasure coding operations: `encode`, `trial_decode`, `reconstruct` or `decode`.",
     ),
     counter(COPIES_DRAINED, &[], "Replicas moved off draining backends."),
     counter(

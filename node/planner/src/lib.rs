@@ -19,7 +19,7 @@ pub use collect::{
     CollectPlan, Held, Horizon, ReleaseStep, Sighting, held_releases, plan_garbage, plan_release,
 };
 pub use health::{Availability, Health};
-pub use placement::{Candidate, Domain, Placement, Precedence, RoutingStrategy, place};
+pub use placement::{Candidate, Domain, Placement, Precedence, RoutingStrategy, fits_coding, place};
 pub use read_order::read_order;
 pub use readers::reads_horizon;
 pub use removal::{Obstacle, obstacles, remaining_time};

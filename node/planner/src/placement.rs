@@ -1,7 +1,7 @@
 //! Placement of new replicas, for both client requests and jobs.
 
 use raft_types::BackendId;
-use raft_types::records::BackendState;
+use raft_types::records::{BackendState, Coding};
 
 use crate::health::Availability;
 
@@ -116,6 +116,16 @@ pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<Backend
         chosen.push(next);
     }
     chosen
+}
+
+/// Whether k+m shards fit on distinct backends with at most m per failure domain. `domains` has one item per backend.
+pub fn fits_coding(domains: impl IntoIterator<Item = Domain>, coding: Coding) -> bool {
+    let parity = usize::from(coding.parity);
+    let mut domains: Vec<_> = domains.into_iter().collect();
+    domains.sort_unstable();
+    let groups = domains.chunk_by(|one, other| one == other);
+    let places: usize = groups.map(|group| group.len().min(parity)).sum();
+    places >= usize::from(coding.data) + parity
 }
 
 fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId]) -> Option<BackendId> {

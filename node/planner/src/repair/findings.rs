@@ -3,6 +3,8 @@
 use raft_types::records::Replica;
 use raft_types::{AttemptAddress, BackendId};
 
+use super::Step;
+
 /// What came of handling the bytes of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
@@ -22,12 +24,22 @@ pub struct Findings {
     replicas: Vec<(AttemptAddress, Finding)>,
     pub(super) refusing: Vec<BackendId>,
     pub(super) removed: usize,
+    /// The shards that took part in a successful trial decode.
+    pub(super) decoded: Vec<AttemptAddress>,
 }
 
 impl Findings {
     /// Notes what was found of a replica. The latest finding holds.
     pub fn note(&mut self, address: AttemptAddress, finding: Finding) {
         self.replicas.push((address, finding));
+    }
+
+    /// Notes that these shards were read in full and decoded to the blob's checksum.
+    pub fn note_decoded(&mut self, shards: &[Replica]) {
+        for shard in shards {
+            self.note(shard.address(), Finding::Sound);
+            self.decoded.push(shard.address());
+        }
     }
 
     /// Notes that a backend did not take a copy.
@@ -53,6 +65,15 @@ impl Findings {
             .iter()
             .rfind(|(address, _)| *address == replica.address());
         latest.map(|(_, finding)| *finding)
+    }
+
+    /// The next step to clear a suspect, unless reading it has failed.
+    pub(super) fn examine(&self, suspect: &Replica) -> Option<Step> {
+        match self.of(suspect) {
+            None | Some(Finding::Written) => Some(Step::Verify(suspect.address())),
+            Some(Finding::Sound) => Some(Step::Clear(suspect.address())),
+            Some(Finding::Damaged | Finding::Unreadable) => None,
+        }
     }
 
     pub(super) fn has_failed(&self, replica: &Replica) -> bool {

@@ -4,18 +4,29 @@
 //! drains: choose the replicas to keep, add any that are missing, and remove the rest once the kept ones are
 //! verified.
 
+mod action;
+mod coded;
+#[cfg(test)]
+mod coded_tests;
 mod findings;
+mod goal;
 mod page;
 mod policy;
+mod preview;
 mod rebalance;
+mod shards;
 mod step;
 mod suspicions;
 #[cfg(test)]
 mod tests;
 
+pub use action::{Action, Hold};
+pub use coded::next_action;
 pub use findings::{Finding, Findings};
-pub use page::{Lane, Page, pending_backends, plan_page, plan_page_by_bucket};
+pub use goal::{Erasure, Goal, Goals};
+pub use page::{Batch, Lane, Page, pending_backends, plan_batch, plan_page, plan_page_by_bucket};
 pub use policy::{Policies, Policy};
+pub use preview::{Preview, preview};
 pub use rebalance::{Balance, Load, Move};
 pub use step::{Obstacle, Step, next_step};
 pub use suspicions::{SUSPICION_WINDOW_MILLIS, Suspicions};

@@ -7,7 +7,7 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::records::{BlobRecord, ReplicaState, WorkKind};
 use raft_types::{BackendId, BlobId, MillisUtc};
 
-use super::{Findings, Obstacle, Policies, Policy, next_step};
+use super::{Findings, Goal, Goals, Hold, Obstacle, Policies, Policy, next_action};
 
 /// Where blobs are looked for, the most urgent first. A blob is worked on by the first lane that lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +49,24 @@ pub struct Page {
     pub next: Option<BlobId>,
 }
 
+/// Like [`Page`], with storage classes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Batch {
+    /// Blobs that have a next action.
+    pub due: Vec<BlobId>,
+    /// Those of them that have lost redundancy.
+    pub at_risk: Vec<BlobId>,
+    /// How many need something that cannot be done now.
+    pub held: BTreeMap<Hold, u64>,
+    /// The held blobs, except those of a more urgent lane.
+    pub waiting: Vec<BlobId>,
+    /// All work rows of the batch, each with its creation time.
+    pub work: Vec<(MillisUtc, BlobId)>,
+    /// After which blob the next batch begins; `None` at the end.
+    pub next: Option<BlobId>,
+}
+
 /// Looks at `limit` rows of a lane, those after the blob `after`.
 ///
 /// # Errors
@@ -78,18 +96,44 @@ pub fn plan_page_by_bucket(
     after: Option<BlobId>,
     limit: usize,
 ) -> Result<Page, Fault> {
+    let batch = plan_batch(tables, &Goals::new(policy.clone()), lane, after, limit)?;
+    // The other holds need a storage class.
+    let held = batch.held.into_iter().filter_map(|(hold, blobs)| match hold {
+        Hold::Obstacle(obstacle) => Some((obstacle, blobs)),
+        _ => None,
+    });
+    Ok(Page {
+        due: batch.due,
+        at_risk: batch.at_risk,
+        held: held.collect(),
+        work: batch.work,
+        next: batch.next,
+    })
+}
+
+/// Like [`plan_page`], with a goal per bucket and storage class.
+///
+/// # Errors
+/// The state could not be read.
+pub fn plan_batch(
+    tables: &impl ReadTables,
+    goals: &Goals,
+    lane: Lane,
+    after: Option<BlobId>,
+    limit: usize,
+) -> Result<Batch, Fault> {
     let kind = match lane {
         Lane::Suspect => WorkKind::Suspect,
         Lane::Missing => WorkKind::Missing,
-        Lane::Walk => return plan_walk(tables, policy, after, limit),
+        Lane::Walk => return plan_walk(tables, goals, after, limit),
     };
     let rows = queries::work(tables, kind, after, limit)?;
-    let mut page = Page::of(&rows, limit);
+    let mut page = Batch::of(&rows, limit);
     for (blob, work) in rows {
         page.work.push((work.since, blob));
         if let Some(record) = queries::blob(tables, blob)?.filter(|record| Lane::of(record) == lane) {
             page.add(
-                policy.of(&record),
+                goals.of(&record),
                 blob,
                 &record,
                 &pending_backends(tables, blob, &record)?,
@@ -101,16 +145,16 @@ pub fn plan_page_by_bucket(
 
 fn plan_walk(
     tables: &impl ReadTables,
-    policy: &Policies,
+    goals: &Goals,
     after: Option<BlobId>,
     limit: usize,
-) -> Result<Page, Fault> {
+) -> Result<Batch, Fault> {
     let rows = queries::blobs_after(tables, after, limit)?;
-    let mut page = Page::of(&rows, limit);
+    let mut page = Batch::of(&rows, limit);
     for (blob, record) in rows {
         match Lane::of(&record) {
-            Lane::Walk => page.add(policy.of(&record), blob, &record, &[]),
-            Lane::Suspect | Lane::Missing => page.hold(Obstacle::AwaitsRepair),
+            Lane::Walk => page.add(goals.of(&record), blob, &record, &[]),
+            Lane::Suspect | Lane::Missing => page.hold(Obstacle::AwaitsRepair.into()),
         }
     }
     Ok(page)
@@ -144,7 +188,7 @@ pub fn pending_backends(
     Ok(backends)
 }
 
-impl Page {
+impl Batch {
     fn of<R>(rows: &[(BlobId, R)], limit: usize) -> Self {
         let last = rows.last().filter(|_| rows.len() >= limit);
         Self {
@@ -153,18 +197,22 @@ impl Page {
         }
     }
 
-    fn add(&mut self, policy: &Policy, blob: BlobId, record: &BlobRecord, pending: &[BackendId]) {
-        match next_step(policy, record, pending, &Findings::default()) {
+    /// Plans one more blob.
+    pub fn add(&mut self, goal: Goal<'_>, blob: BlobId, record: &BlobRecord, pending: &[BackendId]) {
+        match next_action(goal, record, pending, &Findings::default()) {
             Ok(Some(_)) => {
                 self.due.push(blob);
-                self.at_risk.extend(policy.is_at_risk(record).then_some(blob));
+                self.at_risk.extend(goal.is_at_risk(record).then_some(blob));
             }
             Ok(None) => {}
-            Err(obstacle) => self.hold(obstacle),
+            Err(hold) => {
+                self.waiting.push(blob);
+                self.hold(hold);
+            }
         }
     }
 
-    fn hold(&mut self, obstacle: Obstacle) {
-        *self.held.entry(obstacle).or_default() += 1;
+    fn hold(&mut self, hold: Hold) {
+        *self.held.entry(hold).or_default() += 1;
     }
 }

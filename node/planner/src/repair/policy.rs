@@ -128,13 +128,18 @@ impl Policy {
         keepers
     }
 
-    fn counted<'a>(&self, record: &'a BlobRecord) -> impl Iterator<Item = &'a Replica> {
-        let replicas = record.replicas.iter();
-        replicas
-            .filter(|replica| replica.state == ReplicaState::Present && !self.away.contains(&replica.backend))
+    /// Whether a replica or shard counts towards the blob's redundancy.
+    pub(super) fn counts(&self, replica: &Replica) -> bool {
+        replica.state == ReplicaState::Present && !self.away.contains(&replica.backend)
     }
 
-    fn domain(&self, backend: BackendId) -> Option<Domain> {
+    /// The whole replicas that count.
+    pub(super) fn counted<'a>(&self, record: &'a BlobRecord) -> impl Iterator<Item = &'a Replica> {
+        let replicas = record.replicas.iter();
+        replicas.filter(|replica| replica.shard.is_none() && self.counts(replica))
+    }
+
+    pub(super) fn domain(&self, backend: BackendId) -> Option<Domain> {
         self.backend(backend).map(|found| found.domain)
     }
 

@@ -8,7 +8,8 @@ use std::cmp::Reverse;
 use raft_types::BackendId;
 use raft_types::records::{BackendState, BlobRecord};
 
-use super::{Findings, Policy, Step, next_step};
+use super::shards::{ShardSet, codings, shard_length};
+use super::{Action, Findings, Goal, Hold, Policy, Step, next_action};
 use crate::RoutingStrategy;
 
 /// A backend that takes part in rebalancing.
@@ -110,30 +111,50 @@ impl Balance {
         record: &BlobRecord,
         allows: impl Fn(Move) -> bool,
     ) -> Option<Move> {
-        let stored = record.content.as_ref()?.stored;
-        let plan = |policy: &Policy| next_step(policy, record, &[], &Findings::default());
-        if plan(policy) != Ok(None) {
-            return None;
+        let chosen = self.choose_for(Goal::without_class(policy), record, |step, _| allows(step));
+        chosen.map(|(step, _)| step)
+    }
+
+    /// Like [`choose`](Self::choose), for a replica or a shard. Each move comes with its length.
+    pub fn choose_for(
+        &mut self,
+        goal: Goal<'_>,
+        record: &BlobRecord,
+        allows: impl Fn(Move, u64) -> bool,
+    ) -> Option<(Move, u64)> {
+        let policy = goal.policy;
+        let whole = record.content.as_ref()?.stored;
+        let findings = Findings::default();
+        let coding = codings(record).next();
+        match next_action(goal, record, &[], &findings) {
+            Ok(None) => {}
+            Err(Hold::TooFewDomains | Hold::NoShardTarget) if coding.is_none() => {}
+            _ => return None,
         }
+        let stored = coding.map_or(whole, |coding| shard_length(record, coding));
+        let shards = coding.map(|coding| ShardSet::new(policy, record, coding));
         let keepers = policy.keepers(record);
-        let is_possible = |step: &Move| {
-            let others: Vec<_> = keepers
-                .iter()
-                .copied()
-                .filter(|kept| kept.backend != step.from)
-                .collect();
-            others.len() < keepers.len()
-                && !policy.shares_domain(step.to, &others)
-                && matches!(plan(&policy.moving(*step)), Ok(Some(Step::Copy { .. })))
-                && allows(*step)
+        let keeps_spread = |step: &Move| {
+            if let Some(shards) = &shards {
+                return shards.keeps_spread(step.from, step.to);
+            }
+            let mut others = keepers.clone();
+            others.retain(|kept| kept.backend != step.from);
+            others.len() < keepers.len() && !policy.shares_domain(step.to, &others)
         };
+        let is_copied = |step: &Move| {
+            let moving = policy.moving(*step);
+            let planned = next_action(goal.with_policy(&moving), record, &[], &findings);
+            matches!(planned, Ok(Some(Action::Step(Step::Copy { .. }))))
+        };
+        let is_possible = |step: &Move| keeps_spread(step) && is_copied(step) && allows(*step, stored);
         let step = self
             .candidates(stored)
             .into_iter()
             .map(|(step, _)| step)
             .find(is_possible)?;
         self.record(step, stored);
-        Some(step)
+        Some((step, stored))
     }
 
     /// The pairs between which at least `bytes` are to move, with that amount, largest first.

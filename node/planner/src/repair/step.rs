@@ -83,7 +83,7 @@ impl fmt::Display for Obstacle {
 }
 
 /// What to do next for a blob; `None` where it needs nothing. `pending` are the backends to which the request that
-/// wrote it still writes.
+/// wrote it still writes. Ignores shards; see [`next_action`](super::next_action).
 ///
 /// # Errors
 /// It needs something that cannot be done now.
@@ -96,13 +96,7 @@ pub fn next_step(
     let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
         return Ok(None);
     };
-    let copies = Copies {
-        policy,
-        record,
-        findings,
-        stored: content.stored,
-        keepers: policy.keepers(record),
-    };
+    let copies = Copies::new(policy, record, findings, content.stored);
     if let Some(step) = copies.examine_suspect() {
         return Ok(Some(step));
     }
@@ -128,8 +122,8 @@ pub fn next_step(
         .transpose()
 }
 
-/// The copies of one blob in the light of the policy.
-struct Copies<'a> {
+/// The whole replicas of one blob in the light of the policy.
+pub(super) struct Copies<'a> {
     policy: &'a Policy,
     record: &'a BlobRecord,
     findings: &'a Findings,
@@ -137,18 +131,29 @@ struct Copies<'a> {
     keepers: Vec<&'a Replica>,
 }
 
-impl Copies<'_> {
+impl<'a> Copies<'a> {
+    pub(super) fn new(
+        policy: &'a Policy,
+        record: &'a BlobRecord,
+        findings: &'a Findings,
+        stored: u64,
+    ) -> Self {
+        Self {
+            policy,
+            record,
+            findings,
+            stored,
+            keepers: policy.keepers(record),
+        }
+    }
+
     /// A report may be caused by a bad network link or node, so verify the data first.
     fn examine_suspect(&self) -> Option<Step> {
         self.in_state(ReplicaState::Suspect)
             .filter(|suspect| {
                 self.policy.is_reachable(suspect.backend) && !self.is_present_on(suspect.backend)
             })
-            .find_map(|suspect| match self.findings.of(suspect) {
-                None | Some(Finding::Written) => Some(Step::Verify(suspect.address())),
-                Some(Finding::Sound) => Some(Step::Clear(suspect.address())),
-                Some(Finding::Damaged | Finding::Unreadable) => None,
-            })
+            .find_map(|suspect| self.findings.examine(suspect))
     }
 
     fn add_missing(&self, pending: &[BackendId]) -> Result<Step, Obstacle> {
@@ -216,7 +221,7 @@ impl Copies<'_> {
         Ok(Step::Copy { sources, target })
     }
 
-    fn sources(&self) -> Result<Vec<Replica>, Obstacle> {
+    pub(super) fn sources(&self) -> Result<Vec<Replica>, Obstacle> {
         if self.record.present() == 0 {
             return Err(Obstacle::NoSoundCopy);
         }
@@ -230,7 +235,7 @@ impl Copies<'_> {
         Ok(sources)
     }
 
-    fn target(&self, pending: &[BackendId]) -> Option<BackendId> {
+    pub(super) fn target(&self, pending: &[BackendId]) -> Option<BackendId> {
         if self.record.replicas.len() >= limits::REPLICAS {
             return None;
         }
@@ -260,7 +265,7 @@ impl Copies<'_> {
             || self.findings.refusing.contains(&backend)
     }
 
-    fn is_readable(&self, replica: &Replica) -> bool {
+    pub(super) fn is_readable(&self, replica: &Replica) -> bool {
         self.policy.is_reachable(replica.backend) && !self.findings.has_failed(replica)
     }
 
@@ -273,6 +278,6 @@ impl Copies<'_> {
         self.record
             .replicas
             .iter()
-            .filter(move |replica| replica.state == state)
+            .filter(move |replica| replica.state == state && replica.shard.is_none())
     }
 }

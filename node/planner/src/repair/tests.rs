@@ -9,16 +9,16 @@ use crate::{Availability, Candidate, Domain, RoutingStrategy};
 
 /// One blob, and an executor for which everything succeeds but reading what is damaged.
 #[derive(Clone, Debug)]
-struct Case {
-    policy: Policy,
-    record: BlobRecord,
+pub(super) struct Case {
+    pub(super) policy: Policy,
+    pub(super) record: BlobRecord,
     pending: Vec<BackendId>,
     damaged: Vec<AttemptAddress>,
 }
 
 impl Case {
     /// Backends are numbered from 0.
-    fn new(factor: usize, backends: u32, replicas: &[(u32, ReplicaState)]) -> Self {
+    pub(super) fn new(factor: usize, backends: u32, replicas: &[(u32, ReplicaState)]) -> Self {
         let frame = Frame {
             suite: Suite::Clear,
             chunk_log2: 12,

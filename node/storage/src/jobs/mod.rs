@@ -57,7 +57,7 @@ pub use control::JobId;
 pub use lifecycle::{Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
-pub use repair::{DialWorker, RebalancePlan, RemoteWorkers};
+pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};
 pub use schedule::{Schedule, SteppedJob};
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]

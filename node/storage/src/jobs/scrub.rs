@@ -9,7 +9,7 @@ use node_common::{ScrubMode, names};
 use raft_types::records::{BlobRecord, ReplicaState, Resource};
 use raft_types::{BackendId, BlobId};
 
-use super::repair::verify_on_owner;
+use super::repair::{file_of, verify_on_owner};
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared, now};
 use crate::jobs::next_tick;
@@ -102,7 +102,8 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
         .filter(|replica| replica.state == ReplicaState::Present)
     {
         let depth = depth(shared, settings.scrub.mode, replica.backend);
-        let bytes = depth.bytes(content);
+        let file = file_of(content, replica);
+        let bytes = depth.bytes(&file);
         if !shared.backends.is_usable(replica.backend) {
             pass.hold("skipped: the leader cannot use the backend", 1);
         } else if !shared.affords(
@@ -114,7 +115,7 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
                 "skipped: the backend's housekeeping.share is used up for this month",
                 1,
             );
-        } else if depth == Depth::Full && verify_on_owner(shared, blob, content, replica.address()).await {
+        } else if depth == Depth::Full && verify_on_owner(shared, blob, &file, replica.address()).await {
             metrics::counter!(names::INTEGRITY_CHECKS, "operation" => "scrub").increment(1);
             pass.advance(1, bytes);
         } else {

@@ -125,7 +125,7 @@ impl Destination {
 
     /// Like [`put`](Self::put), but `checksum` only has to be set before the last byte of `body` is written. Never
     /// withdraws the attempt, because a commit may reference it while it runs.
-    pub(super) async fn put_checked_by(
+    pub(crate) async fn put_checked_by(
         mut self,
         body: Body,
         checksum: &OnceLock<Crc64>,
@@ -227,7 +227,7 @@ impl Destination {
 impl FailedReplica {
     /// Releases the quota claim of a put that was never sent. Must not be used for an attempt that a commit lists as
     /// running, because repair waits until such an attempt is discarded.
-    pub(super) fn withdraw_if_unsent(mut self) -> Self {
+    pub(crate) fn withdraw_if_unsent(mut self) -> Self {
         if self.is_unsent
             && let Some(ticket) = self.ticket.take()
         {

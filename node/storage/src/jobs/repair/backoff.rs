@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use node_planner::repair::Obstacle;
+use node_planner::repair::Hold;
 
 /// How many are remembered: a few megabytes.
 const CAPACITY: usize = 65_536;
@@ -21,7 +21,7 @@ pub(super) struct Backoff<K> {
 struct Failing {
     times: u32,
     until: Instant,
-    obstacle: Obstacle,
+    obstacle: Hold,
 }
 
 impl<K: Copy + Ord> Backoff<K> {
@@ -35,7 +35,7 @@ impl<K: Copy + Ord> Backoff<K> {
         }
     }
 
-    pub(super) fn fail(&mut self, key: K, obstacle: Obstacle, now: Instant) {
+    pub(super) fn fail(&mut self, key: K, obstacle: impl Into<Hold>, now: Instant) {
         let times = match self.failing.get(&key) {
             // Ignore failures of requests that were in flight when the backoff began.
             Some(failing) if failing.until > now => return,
@@ -51,7 +51,7 @@ impl<K: Copy + Ord> Backoff<K> {
         let failing = Failing {
             times: times.saturating_add(1),
             until: now + rest.min(self.longest),
-            obstacle,
+            obstacle: obstacle.into(),
         };
         self.failing.insert(key, failing);
     }
@@ -61,7 +61,7 @@ impl<K: Copy + Ord> Backoff<K> {
     }
 
     /// The reason for the backoff, if one is active.
-    pub(super) fn obstacle(&self, key: K, now: Instant) -> Option<Obstacle> {
+    pub(super) fn obstacle(&self, key: K, now: Instant) -> Option<Hold> {
         let failing = self.failing.get(&key)?;
         (failing.until > now).then_some(failing.obstacle)
     }
@@ -84,6 +84,8 @@ impl<K: Copy + Ord> Backoff<K> {
 
 #[cfg(test)]
 mod tests {
+    use node_planner::repair::Obstacle;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);

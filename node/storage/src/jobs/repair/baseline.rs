@@ -2,20 +2,23 @@
 //!
 //! A blob that needed nothing needs nothing while its row and the policy stay the same. The exception is free space,
 //! which changes with every write and can open another failure domain to a blob. A rolling sample finds those.
+//!
+//! With storage classes, new and transitioned blobs need work all the time. So work does not end the baseline: those
+//! blobs stay in the watch, and each round plans them again until they need nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use node_planner::repair::{Findings, Lane, Obstacle, Page, Policies, next_step};
+use node_planner::repair::{Batch, Goals, Lane};
 use raft::{RowWatch, View};
 use raft_machine::{Fault, queries};
 use raft_types::BlobId;
 use raft_types::keys::{BlobKey, KeyRange, Table, TableKey};
 use raft_types::records::WorkKind;
 
-use super::scan::Scan;
+use super::scan::{REST_PER_READING, Scan};
 use super::worker_pool::Context;
 use crate::jobs::{JobError, JobId};
 
@@ -29,13 +32,15 @@ const AWAITING_LIMIT: usize = 5_000;
 pub(super) struct Baseline {
     watch: RowWatch,
     /// The policies under which every blob was checked.
-    policies: Option<Policies>,
+    policies: Option<Goals>,
     /// The last blob of the previous sample.
     sampled: Option<BlobId>,
 }
 
-/// The result of a round that found no work.
+/// The result of a round that needs no full pass.
 pub(super) struct Confirmed {
+    /// The watched blobs that need work. `None` without storage classes.
+    pub(super) work: Option<Batch>,
     pub(super) awaiting_repair: u64,
     /// See [`Scan::rest`].
     pub(super) rest: Duration,
@@ -53,18 +58,25 @@ impl Baseline {
         baseline
     }
 
-    /// Whether the scan's latest page has no work and was planned like all earlier ones. A blob that awaits repair is
+    /// Whether the scan's latest page has no unwatched work and was planned like all earlier ones. A blob that awaits repair is
     /// checked when the repair writes its row.
-    pub(super) fn accepts(&mut self, scan: &mut Scan, page: &Page) -> bool {
-        page.due.is_empty()
-            && page
-                .held
-                .keys()
-                .all(|obstacle| *obstacle == Obstacle::AwaitsRepair)
-            && scan
-                .policies
-                .take()
-                .is_some_and(|used| self.accepts_policies(used))
+    pub(super) fn accepts(&mut self, scan: &mut Scan, page: &Batch) -> bool {
+        let used = scan.policies.take();
+        used.is_some_and(|used| self.accepts_policies(used)) && self.accepts_work(page)
+    }
+
+    fn has_classes(&self) -> bool {
+        self.policies.as_ref().is_some_and(Goals::has_classes)
+    }
+
+    fn accepts_work(&self, page: &Batch) -> bool {
+        if !self.has_classes() {
+            return page.due.is_empty() && page.waiting.is_empty();
+        }
+        for blob in page.due.iter().chain(&page.waiting) {
+            self.watch.mark(&BlobKey { blob: *blob }.to_bytes());
+        }
+        true
     }
 
     /// `None` if a full pass is needed. After that or an error, the baseline must be dropped.
@@ -78,15 +90,14 @@ impl Baseline {
             return Ok(None);
         }
         JobId::Replicate.count_scanned(written.len());
-        let check = tokio::task::spawn_blocking(move || -> Result<Option<u64>, Fault> {
-            if has_work(&view, &policies, &written)? {
-                return Ok(None);
-            }
-            count_awaiting(&view)
+        let began = Instant::now();
+        let check = tokio::task::spawn_blocking(move || -> Result<Option<(Batch, u64)>, Fault> {
+            Ok(plan_rows(&view, &policies, &written)?.zip(count_awaiting(&view)?))
         });
-        let Some(awaiting_repair) = check.await?? else {
+        let Some((work, awaiting_repair)) = check.await??.filter(|(work, _)| self.accepts_work(work)) else {
             return Ok(None);
         };
+        let reading = began.elapsed();
         let mut scan = Scan::new(context, Lane::Walk, self.sampled);
         for _ in 0..SAMPLE_PAGES {
             let Some(page) = scan.next().await? else { break };
@@ -96,8 +107,9 @@ impl Baseline {
             self.sampled = page.next;
         }
         Ok(Some(Confirmed {
+            work: self.has_classes().then_some(work),
             awaiting_repair,
-            rest: scan.rest(),
+            rest: scan.rest() + reading * REST_PER_READING,
         }))
     }
 
@@ -105,32 +117,32 @@ impl Baseline {
         self.watch.take(&KeyRange::of_table(Table::Blobs).lower)
     }
 
-    fn accepts_policies(&mut self, mut used: Policies) -> bool {
+    fn accepts_policies(&mut self, mut used: Goals) -> bool {
         // These quotas follow the free space of disks. The worker pool notices a change of the configured ones.
-        for policy in used.buckets.values_mut().chain([&mut used.default]) {
+        for policy in used.policies_mut() {
             for backend in &mut policy.backends {
                 backend.quota = None;
             }
         }
         let first = self.policies.get_or_insert_with(|| used.clone());
-        !used.differs_from(first) && used.default.refusing == first.default.refusing
+        !used.differs_from(first) && used.policies.default.refusing == first.policies.default.refusing
     }
 }
 
-fn has_work(view: &View, policies: &Policies, rows: &BTreeSet<Bytes>) -> Result<bool, Fault> {
+fn plan_rows(view: &View, goals: &Goals, rows: &BTreeSet<Bytes>) -> Result<Option<Batch>, Fault> {
+    let mut batch = Batch::default();
     for row in rows {
         // The full pass reports a key that does not parse.
         let Ok(key) = BlobKey::parse(row) else {
-            return Ok(true);
+            return Ok(None);
         };
         if let Some(record) = queries::blob(view, key.blob)?
             && Lane::of(&record) == Lane::Walk
-            && next_step(policies.of(&record), &record, &[], &Findings::default()) != Ok(None)
         {
-            return Ok(true);
+            batch.add(goals.of(&record), key.blob, &record, &[]);
         }
     }
-    Ok(false)
+    Ok(Some(batch))
 }
 
 fn count_awaiting(view: &View) -> Result<Option<u64>, Fault> {

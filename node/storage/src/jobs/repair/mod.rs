@@ -1,4 +1,4 @@
-//! Repair: makes the replicas of every blob match the replication policy.
+//! Repair: makes the replicas and shards of every blob match its replication policy or storage class.
 //!
 //! Two leader jobs find the blobs: [`Repair`] scans the work index and [`Walk`] scans the blob table. Each has its
 //! own worker pool, so a drain does not delay repair. A pool runs one task per blob, which executes the steps
@@ -8,12 +8,15 @@
 mod backoff;
 mod baseline;
 mod claims;
+mod coding;
 mod forecast;
+mod goals;
 mod pacer;
 mod rebalance;
 mod remote;
 mod safety_stop;
 mod scan;
+mod stripes;
 mod task;
 mod transfer;
 mod urgent;
@@ -23,9 +26,11 @@ mod worker_pool;
 
 pub(super) use claims::Claims;
 
+pub use goals::goals;
 pub(super) use rebalance::Rebalance;
 pub use rebalance::RebalancePlan;
 pub use remote::{DialWorker, RemoteWorkers};
 pub(super) use remote::{serve_leaders, verify_on_owner};
+pub(super) use transfer::file_of;
 pub(super) use walk::Walk;
 pub(super) use work::Repair;

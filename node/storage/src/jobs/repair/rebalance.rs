@@ -189,13 +189,10 @@ impl Rebalance {
             let policies = self.pool.context.policies(&self.shared.metadata.local())?;
             let mut moves = Vec::new();
             for (blob, record) in &blobs {
-                let Some(stored) = record.content.as_ref().map(|content| content.stored) else {
-                    continue;
-                };
-                let allows = |step| self.affords(step, stored, progress.requested, pass);
+                let allows = |step, stored| self.affords(step, stored, progress.requested, pass);
                 if Lane::of(record) == Lane::Walk
                     && self.pool.context.may_run()
-                    && let Some(step) = balance.choose(policies.of(record), record, allows)
+                    && let Some((step, stored)) = balance.choose_for(policies.of(record), record, allows)
                 {
                     let rate = settings.bytes_per_sec.map_or(f64::INFINITY, |rate| rate as f64);
                     let next = Instant::now() + Duration::from_secs_f64(stored as f64 / rate);

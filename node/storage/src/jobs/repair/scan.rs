@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use node_planner::repair::{Lane, Page, Policies, plan_page_by_bucket};
+use node_planner::repair::{Batch, Goals, Lane, plan_batch};
 use raft_types::BlobId;
 
 use super::worker_pool::Context;
@@ -14,7 +14,7 @@ const BURST: Duration = Duration::from_millis(2);
 
 /// The minimum pause before a scan repeats, as a multiple of its read time: a million unrepairable rows use a tenth
 /// of one CPU.
-const REST_PER_READING: u32 = 9;
+pub(super) const REST_PER_READING: u32 = 9;
 
 /// One reading of a lane. Each page is read from the state and under the policy of its own moment.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Scan {
     /// Work rows so far.
     pub(super) rows: u64,
     /// The policies under which the latest page was planned.
-    pub(super) policies: Option<Policies>,
+    pub(super) policies: Option<Goals>,
     reading: Duration,
     burst: Duration,
 }
@@ -47,7 +47,7 @@ impl Scan {
     }
 
     /// The next page; `None` after the last, and when the node stops.
-    pub(super) async fn next(&mut self) -> Result<Option<Page>, JobError> {
+    pub(super) async fn next(&mut self) -> Result<Option<Batch>, JobError> {
         if self.has_ended || self.context.is_stopping() {
             return Ok(None);
         }
@@ -62,8 +62,7 @@ impl Scan {
             let began = Instant::now();
             let view = context.shared.metadata.local();
             let policies = context.policies(&view)?;
-            plan_page_by_bucket(&view, &policies, lane, after, limit)
-                .map(|page| (page, policies, began.elapsed()))
+            plan_batch(&view, &policies, lane, after, limit).map(|page| (page, policies, began.elapsed()))
         });
         let (page, policies, took) = read.await??;
         if lane == Lane::Walk && page.next.is_some() {
@@ -85,7 +84,7 @@ impl Scan {
 }
 
 /// Tells operators what a page holds back; returns how many blobs that is.
-pub(super) fn show_held(page: &Page, pass: &Pass) -> u64 {
+pub(super) fn show_held(page: &Batch, pass: &Pass) -> u64 {
     for (obstacle, blobs) in &page.held {
         pass.hold(obstacle, *blobs);
     }

@@ -1,19 +1,23 @@
 //! The repair task for one blob: executes steps until the blob matches the policy or no step is possible.
 
+mod coded;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Instant;
 
 use node_common::names;
-use node_planner::repair::{Finding, Findings, Lane, Move, Obstacle, Step, next_step, pending_backends};
+use node_planner::repair::{
+    Action, Finding, Findings, Hold, Lane, Move, Obstacle, Step, next_action, pending_backends,
+};
 use raft_machine::queries;
-use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica};
-use raft_types::records::{BackendState, Replica};
+use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica, RetireReplica};
+use raft_types::records::{BackendState, BlobRecord, Replica};
 use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, NodeName, Outcome, limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pacer::Pacer;
-use super::transfer::{CopyError, Transfer};
+use super::transfer::{CopyError, Transfer, file_of};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::Context;
 use crate::jobs::{JobError, Pass};
@@ -24,7 +28,20 @@ use crate::replicas::Suspicion;
 const STEPS: usize = 4 * limits::REPLICAS;
 
 /// Whether a visit goes on, or ends, and at which obstacle if any.
-type Flow = ControlFlow<Option<Obstacle>>;
+type Flow = ControlFlow<Option<Hold>>;
+
+fn held(hold: impl Into<Hold>) -> Flow {
+    Flow::Break(Some(hold.into()))
+}
+
+/// The one replica or shard that an action reads or removes.
+fn subject<'a>(action: &'a Action, record: &'a BlobRecord) -> Option<&'a Replica> {
+    match action {
+        Action::Step(Step::Verify(address)) | Action::Remove { address, .. } => record.replica(address),
+        Action::Step(Step::Copy { sources, .. }) => sources.first(),
+        _ => None,
+    }
+}
 
 /// The work on one blob.
 #[derive(Debug)]
@@ -47,7 +64,7 @@ pub(super) struct RepairTask {
 
 impl RepairTask {
     /// Returns what stands in the way of the blob, if anything.
-    pub(super) async fn run(mut self) -> Option<Obstacle> {
+    pub(super) async fn run(mut self) -> Option<Hold> {
         for _ in 0..STEPS {
             match self.step().await {
                 Ok(Flow::Continue(())) => {}
@@ -58,7 +75,7 @@ impl RepairTask {
                 }
             }
         }
-        Some(Obstacle::NotRecorded)
+        Some(Obstacle::NotRecorded.into())
     }
 
     /// Plans on the row and the policy as they are now: the step before may have taken minutes.
@@ -72,52 +89,97 @@ impl RepairTask {
         let Some(record) = queries::blob(&view, blob)?.filter(|record| Lane::of(record) >= self.lane) else {
             return Ok(Flow::Break(None));
         };
-        let policies = context.policies(&view)?;
-        let moving = self.moving.map(|step| policies.of(&record).moving(step));
-        let policy = moving.as_ref().unwrap_or(policies.of(&record));
+        let goals = context.policies(&view)?;
+        let goal = goals.of(&record);
+        let moving = self.moving.map(|step| goal.policy.moving(step));
+        let goal = goal.with_policy(moving.as_ref().unwrap_or(goal.policy));
         let pending = pending_backends(&view, blob, &record)?;
         drop(view);
-        let (step, content) = match (
-            next_step(policy, &record, &pending, &self.findings),
+        let (mut action, content) = match (
+            next_action(goal, &record, &pending, &self.findings),
             &record.content,
         ) {
-            (Ok(Some(step)), Some(content)) => (step, content),
+            (Ok(Some(action)), Some(content)) => (action, content),
             (planned, _) => return Ok(Flow::Break(planned.err())),
         };
-        self.urgent = policy.is_at_risk(&record).then(|| context.urgent.begin());
-        self.take(
-            step,
-            &Transfer {
-                shared: &context.shared,
-                blob,
-                content,
-                pacer: Pacer::local(&context.shared, Some(&context.urgent)),
-            },
-        )
-        .await
+        self.urgent = goal.is_at_risk(&record).then(|| context.urgent.begin());
+        let uses_codec = !matches!(action, Action::Step(_) | Action::Remove { .. });
+        let is_optional = goal.is_class && self.is_optional(&goals.policies.default, &record);
+        // A change of form is left to `replicate`, so that it does not delay repairs.
+        if uses_codec && (moving.is_some() || (is_optional && self.lane != Lane::Walk)) {
+            return Ok(Flow::Break(None));
+        }
+        if self.permit.is_none() && !action.reads(&record).is_empty() {
+            // The semaphore is never closed. After the wait the step is planned anew.
+            self.permit = Arc::clone(&self.transfers).acquire_owned().await.ok();
+            return Ok(Flow::Continue(()));
+        }
+        if let Action::Step(Step::Copy { sources, .. }) | Action::Encode { sources, .. } = &mut action {
+            // A move has been checked against the budgets of its own two backends only.
+            sources.retain(|source| self.moving.is_none_or(|step| step.from == source.backend));
+            context.shared.backends.read_order(sources, content.stored);
+        }
+        if let Some(flow) = self.check_budgets(&action, &record, is_optional) {
+            return Ok(flow);
+        }
+        let subject = subject(&action, &record);
+        let file = subject.map(|replica| file_of(content, replica));
+        let transfer = Transfer {
+            shared: &context.shared,
+            blob,
+            content: file.as_ref().unwrap_or(content),
+            shard: subject.and_then(|replica| replica.shard),
+            pacer: Pacer::local(&context.shared, Some(&context.urgent)),
+        };
+        self.act(action, &record, &transfer).await
+    }
+
+    async fn act(
+        &mut self,
+        action: Action,
+        record: &BlobRecord,
+        transfer: &Transfer<'_>,
+    ) -> Result<Flow, JobError> {
+        let blob = self.blob;
+        match action {
+            Action::Step(step) => self.take(step, transfer).await,
+            Action::Encode {
+                sources,
+                coding,
+                targets,
+            } => Box::pin(self.encode(transfer, &sources, coding, &targets)).await,
+            Action::Reconstruct {
+                shards,
+                coding,
+                targets,
+            } => Box::pin(self.reconstruct(transfer, &shards, coding, &targets)).await,
+            Action::TrialDecode(shards) => Box::pin(self.trial_decode(transfer, &shards)).await,
+            Action::Decode { target, .. } => Box::pin(self.decode(transfer, record, target)).await,
+            Action::Remove { address, keep } => {
+                let command = Command::RetireReplica(RetireReplica { blob, address, keep });
+                self.remove(command, address.backend, transfer.content.stored)
+                    .await
+            }
+        }
     }
 
     async fn take(&mut self, step: Step, transfer: &Transfer<'_>) -> Result<Flow, JobError> {
         let blob = self.blob;
         match step {
-            Step::Verify(_) | Step::Copy { .. } if self.permit.is_none() => {
-                // The semaphore is never closed. After the wait the step is planned anew.
-                self.permit = Arc::clone(&self.transfers).acquire_owned().await.ok();
-                Ok(Flow::Continue(()))
-            }
             Step::Verify(address) => self.verify(transfer, address).await,
-            Step::Copy { sources, target } => self.copy(transfer, sources, target).await,
+            Step::Copy { sources, target } => self.copy(transfer, &sources, target).await,
             Step::Clear(address) => {
                 self.execute(Command::ClearSuspect(ClearSuspect { blob, address }))
                     .await
             }
             Step::Remove { address, keep } => {
-                self.remove(RemoveReplica { blob, address, keep }, transfer.content.stored)
+                let command = Command::RemoveReplica(RemoveReplica { blob, address, keep });
+                self.remove(command, address.backend, transfer.content.stored)
                     .await
             }
             Step::EndShortage { wanted } => {
                 if !queries::has_feature(&self.context.shared.metadata.local(), Feature::Copies)? {
-                    return Ok(Flow::Break(Some(Obstacle::FeatureLevel)));
+                    return Ok(held(Obstacle::FeatureLevel));
                 }
                 self.execute(Command::EndShortage(EndShortage { blob, wanted }))
                     .await
@@ -138,20 +200,12 @@ impl RepairTask {
     async fn copy(
         &mut self,
         transfer: &Transfer<'_>,
-        mut sources: Vec<Replica>,
+        sources: &[Replica],
         target: BackendId,
     ) -> Result<Flow, JobError> {
         let backends = &self.context.shared.backends;
-        // Checked before the source is opened, which costs egress.
-        if !backends.affords_copy(target, transfer.content.stored) {
-            self.findings.note_refusal(target);
-            return Ok(Flow::Continue(()));
-        }
-        // A move has been checked against the budgets of its own two backends only.
-        sources.retain(|source| self.moving.is_none_or(|step| step.from == source.backend));
-        backends.read_order(&mut sources, transfer.content.stored);
         let Some(source) = sources.first().map(Replica::address) else {
-            return Ok(Flow::Break(Some(Obstacle::NoSource)));
+            return Ok(held(Obstacle::NoSource));
         };
         if self.may_delegate
             && let Some(node) = transfer
@@ -164,31 +218,36 @@ impl RepairTask {
         let copy = match transfer.copy(source, target).await {
             Ok(copy) => copy,
             Err(CopyError::Source(error)) => return self.unread(source, &error).await,
+            Err(error) => return self.refused(target, transfer.content.stored, error),
+        };
+        self.permit = None;
+        self.note_written(source, copy.replica.address());
+        let flow = self.answered("AddReplica", transfer.add(copy).await?)?;
+        if flow.is_continue() {
+            self.count_copy(transfer.content.stored);
+        }
+        Ok(flow)
+    }
+
+    /// Handles a target that did not take a file of `stored` bytes.
+    fn refused(&mut self, target: BackendId, stored: u64, error: CopyError) -> Result<Flow, JobError> {
+        match error {
             // A lack of room for this blob says nothing about smaller ones.
-            Err(CopyError::Begin(error)) if error.is_of_the_backend() => {
-                self.findings.note_refusal(target);
-                return Ok(Flow::Continue(()));
-            }
-            Err(CopyError::Begin(error)) => return Err(error.into()),
-            Err(CopyError::Target(error)) => {
+            CopyError::Begin(error) if error.is_of_the_backend() => {}
+            CopyError::Begin(error) => return Err(error.into()),
+            CopyError::Source(error) => return Err(error),
+            CopyError::Target(error) => {
                 self.fail(&error);
-                self.findings.note_refusal(target);
-                if !self.is_too_long(target, &error, transfer.content.stored) {
+                if !self.is_too_long(target, &error, stored) {
                     self.context
                         .targets
                         .lock()
                         .fail(target, Obstacle::NoTarget, Instant::now());
                 }
-                return Ok(Flow::Continue(()));
             }
-        };
-        self.permit = None;
-        self.note_written(source, copy.replica.address());
-        let flow = self.answered("AddReplica", copy.add(&self.context.shared.metadata).await?)?;
-        if flow.is_continue() {
-            self.count_copy(transfer.content.stored);
         }
-        Ok(flow)
+        self.findings.note_refusal(target);
+        Ok(Flow::Continue(()))
     }
 
     /// Copies on another node. If that does not succeed, the step is planned again and runs on this one.
@@ -215,8 +274,12 @@ impl RepairTask {
     }
 
     fn note_written(&mut self, source: AttemptAddress, replica: AttemptAddress) {
-        self.context.targets.lock().succeed(replica.backend);
         self.findings.note(source, Finding::Sound);
+        self.note_stored(replica);
+    }
+
+    fn note_stored(&mut self, replica: AttemptAddress) {
+        self.context.targets.lock().succeed(replica.backend);
         self.findings.note(replica, Finding::Written);
     }
 
@@ -235,9 +298,9 @@ impl RepairTask {
         attached.is_some_and(|attached| attached.is_refusal_of_length(error, stored))
     }
 
-    async fn remove(&mut self, remove: RemoveReplica, stored: u64) -> Result<Flow, JobError> {
-        let backend = queries::backend(&self.context.shared.metadata.local(), remove.address.backend)?;
-        let flow = self.execute(Command::RemoveReplica(remove)).await?;
+    async fn remove(&mut self, command: Command, backend: BackendId, stored: u64) -> Result<Flow, JobError> {
+        let backend = queries::backend(&self.context.shared.metadata.local(), backend)?;
+        let flow = self.execute(command).await?;
         if flow.is_break() {
             return Ok(flow);
         }
@@ -271,7 +334,7 @@ impl RepairTask {
             return Ok(Flow::Continue(()));
         }
         // Only the suspect lane repairs suspects, so that the safety stop counts each one.
-        Ok(Flow::Break(Some(Obstacle::AwaitsRepair)))
+        Ok(held(Obstacle::AwaitsRepair))
     }
 
     async fn execute(&mut self, command: Command) -> Result<Flow, JobError> {
@@ -286,7 +349,7 @@ impl RepairTask {
             // The blob died, or its copies or their backends are not those of the plan any more.
             Outcome::Rejected(rejection) => {
                 tracing::debug!(blob = %self.blob, command, ?rejection, "replica change was rejected");
-                Ok(Flow::Break(Some(Obstacle::NotRecorded)))
+                Ok(held(Obstacle::NotRecorded))
             }
             outcome => Err(JobError::Unexpected { command, outcome }),
         }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use node_backend::capabilities::EvidenceSupport;
 use node_backend::{BackendKey, Body, BodyWriter, Error, ErrorKind, Operation};
+use raft::ExecuteError;
 use raft_machine::queries;
-use raft_types::records::BlobContent;
-use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
+use raft_types::records::{BlobContent, Replica, Shard};
+use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, Outcome, PhysicalKey};
 
 use super::pacer::Pacer;
 use crate::jobs::{JobError, Shared};
@@ -28,18 +29,33 @@ pub(super) enum CopyError {
     Target(JobError),
 }
 
+/// `content` with the length and checksum of the file that stores `replica`, which differ for a shard.
+pub(in crate::jobs) fn file_of(content: &BlobContent, replica: &Replica) -> BlobContent {
+    BlobContent {
+        stored: replica.stored(content),
+        crc: replica.crc(content),
+        ..content.clone()
+    }
+}
+
 /// Reads and writes of one blob.
 pub(super) struct Transfer<'a> {
     pub(super) shared: &'a Shared,
     pub(super) blob: BlobId,
     pub(super) content: &'a BlobContent,
+    /// The shard to copy. Then `content` describes its [file](file_of).
+    pub(super) shard: Option<Shard>,
     pub(super) pacer: Pacer<'a>,
 }
 
 impl Transfer<'_> {
     /// Reads a replica to its end.
     pub(super) async fn verify(&self, address: AttemptAddress) -> Result<(), JobError> {
-        let mut body = self.open(address).await?;
+        self.verify_file(address, self.content).await
+    }
+
+    async fn verify_file(&self, address: AttemptAddress, file: &BlobContent) -> Result<(), JobError> {
+        let mut body = self.open_file(address, file).await?;
         while let Some(piece) = body.next().await? {
             self.pacer.admit(piece.len() as u64).await?;
         }
@@ -56,8 +72,8 @@ impl Transfer<'_> {
         let BlobContent { stored, crc, .. } = *self.content;
         // Reserve capacity first, so a full target costs no read. A source that fails before the put costs no
         // deletion.
-        let destination = self.begin(target).await?;
-        let source = match self.open(source).await {
+        let destination = self.begin(target, stored).await?;
+        let source = match self.open_file(source, self.content).await {
             Ok(source) => source,
             Err(error) => {
                 destination.withdraw();
@@ -87,9 +103,17 @@ impl Transfer<'_> {
         Ok(copy)
     }
 
-    async fn begin(&self, target: BackendId) -> Result<Destination, CopyError> {
+    /// Records the result of [`copy`](Self::copy).
+    pub(super) async fn add(&self, copy: VerifiedReplica) -> Result<Outcome, ExecuteError> {
+        match self.shard {
+            Some(shard) => self.add_shards(vec![(copy, shard)]).await,
+            None => copy.add(&self.shared.metadata).await,
+        }
+    }
+
+    pub(super) async fn begin(&self, target: BackendId, stored: u64) -> Result<Destination, CopyError> {
         let attached = self.attached(target).map_err(CopyError::Target)?;
-        let begun = Destination::begin(&self.shared.epochs, attached, self.blob, self.content.stored);
+        let begun = Destination::begin(&self.shared.epochs, attached, self.blob, stored);
         begun.await.map_err(CopyError::Begin)
     }
 
@@ -112,13 +136,21 @@ impl Transfer<'_> {
 
     /// Another replica may be removed in favour of this one, so a successful put is not enough. The backend must
     /// find the object, and must return it in full if it confirms no checksum on upload.
-    async fn confirm(&self, address: AttemptAddress) -> Result<(), JobError> {
+    pub(super) async fn confirm(&self, address: AttemptAddress) -> Result<(), JobError> {
+        self.confirm_file(address, self.content).await
+    }
+
+    pub(super) async fn confirm_file(
+        &self,
+        address: AttemptAddress,
+        file: &BlobContent,
+    ) -> Result<(), JobError> {
         let (attached, key) = self.locate(address)?;
         if attached.backend.capabilities().evidence == EvidenceSupport::None {
-            return self.verify(address).await;
+            return self.verify_file(address, file).await;
         }
         let found = attached.backend.head(&key).await?.size;
-        let stored = self.content.stored;
+        let stored = file.stored;
         if found == stored {
             return Ok(());
         }
@@ -128,12 +160,31 @@ impl Transfer<'_> {
             .into())
     }
 
-    async fn open(&self, address: AttemptAddress) -> Result<CheckedBody, JobError> {
+    pub(super) async fn open_file(
+        &self,
+        address: AttemptAddress,
+        file: &BlobContent,
+    ) -> Result<CheckedBody, JobError> {
         let (attached, key) = self.locate(address)?;
-        Ok(CheckedBody::open(&*attached.backend, key, self.content).await?)
+        Ok(CheckedBody::open(&*attached.backend, key, file).await?)
     }
 
-    fn locate(&self, address: AttemptAddress) -> Result<(Arc<AttachedBackend>, BackendKey), JobError> {
+    /// The error for a file whose bytes are wrong.
+    pub(super) fn corrupt(&self, address: AttemptAddress, what: String) -> JobError {
+        match self.locate(address) {
+            Ok((attached, key)) => {
+                Error::new(ErrorKind::corrupt(what), Operation::Get, attached.backend.name())
+                    .with_key(&key)
+                    .into()
+            }
+            Err(error) => error,
+        }
+    }
+
+    pub(super) fn locate(
+        &self,
+        address: AttemptAddress,
+    ) -> Result<(Arc<AttachedBackend>, BackendKey), JobError> {
         let shared = self.shared;
         let counter = address.incarnation;
         let incarnation = queries::incarnation(&shared.metadata.local(), counter)?;

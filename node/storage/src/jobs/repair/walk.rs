@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node_common::names;
-use node_planner::repair::{Lane, Obstacle, Policies};
+use node_planner::repair::{Batch, Goals, Lane, Obstacle};
 use raft_types::BlobId;
 use tokio::sync::watch;
 
@@ -33,6 +33,9 @@ const SAVE_EVERY: u32 = 30;
 /// Ticks between two passes at most during a drain: uploads that began before it still add copies.
 const DRAIN_PAUSE: u32 = 4;
 
+/// With storage classes, the pause between rounds is at most twice this many ticks, so new blobs are encoded soon.
+const CLASS_PAUSE: u32 = 4;
+
 /// After a pass that found no work, the scan's minimum pause is multiplied by this, so it uses a hundredth of one
 /// CPU.
 const IDLE_REST: u32 = 11;
@@ -45,7 +48,7 @@ pub(in crate::jobs) struct Walk {
     pause: Duration,
     due: Instant,
     /// The policy under which all blobs at risk were last taken in hand, and when those that failed get another turn.
-    rescued: Option<(Policies, Instant)>,
+    rescued: Option<(Goals, Instant)>,
     baseline: Option<Baseline>,
 }
 
@@ -128,15 +131,40 @@ impl Walk {
             && let Some(confirmed) = baseline.confirm(&self.pool.context).await?
         {
             self.baseline = Some(baseline);
-            let held = confirmed.awaiting_repair;
-            let pass = self.shared.begin_pass(JobId::Replicate, None);
+            let mut held = confirmed.awaiting_repair;
+            let mut due = 0;
+            let pass = Arc::new(self.shared.begin_pass(JobId::Replicate, None));
             pass.set_remaining(held);
             if held > 0 {
                 pass.hold(Obstacle::AwaitsRepair, held);
             }
-            return Ok(self.end_round(0, held, confirmed.rest));
+            if let Some(mut work) = confirmed.work {
+                pass.set_remaining(held + (work.due.len() + work.waiting.len()) as u64);
+                due = self.dispatch_watched(&mut work, &pass).await?;
+                held += show_held(&work, &pass);
+                self.pause = self.pause.min(self.shared.times.repair_tick * CLASS_PAUSE);
+            }
+            return Ok(self.end_round(due, held, confirmed.rest));
         }
         self.pass().await
+    }
+
+    /// Starts the tasks of watched blobs, those at risk first, and returns their number. Stops at a change of policy,
+    /// which may put other blobs at risk.
+    async fn dispatch_watched(&mut self, work: &mut Batch, pass: &Arc<Pass>) -> Result<usize, JobError> {
+        let mut due = std::mem::take(&mut work.due);
+        work.at_risk.sort_unstable();
+        due.sort_by_key(|blob| work.at_risk.binary_search(blob).is_err());
+        let mut started = 0;
+        for blobs in due.chunks(self.pool.context.settings().batch_size.max(1)) {
+            work.due = blobs.to_vec();
+            self.pool.dispatch(Lane::Walk, work, pass).await;
+            started += work.due.len();
+            if !self.pool.context.may_run() || self.pool.has_news()? {
+                break;
+            }
+        }
+        Ok(started)
     }
 
     /// Walks from the replicated cursor to the end of the table. Returns how long to rest.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use node_common::names;
-use node_planner::repair::{Lane, Page};
+use node_planner::repair::{Batch, Lane};
 use raft_machine::Effect;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
@@ -127,7 +127,7 @@ impl Repair {
     async fn mend_suspects(
         &mut self,
         pass: &Arc<Pass>,
-        mut dispatched: impl FnMut(&Page),
+        mut dispatched: impl FnMut(&Batch),
     ) -> Result<Scan, JobError> {
         let mut scan = Scan::new(&self.pool.context, Lane::Suspect, None);
         while let Some(mut page) = scan.next().await? {

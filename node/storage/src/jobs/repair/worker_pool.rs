@@ -1,24 +1,24 @@
 //! Worker pool for repair tasks: concurrency limit, backoff per blob and backend.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use node_backend::meter::housekeeping;
 use node_common::ReplicationSettings;
-use node_planner::repair::{Findings, Lane, Move, Obstacle, Page, Policies, Policy};
-use node_planner::{Availability, Candidate};
+use node_planner::Candidate;
+use node_planner::repair::{Batch, Findings, Goals, Hold, Lane, Move, Obstacle};
 use parking_lot::Mutex;
 use raft::View;
-use raft_machine::{Fault, queries};
+use raft_machine::Fault;
 use raft_trace::Instrument;
-use raft_types::records::{BackendRecord, BackendState};
+use raft_types::records::BackendRecord;
 use raft_types::{BackendId, BlobId};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinError, JoinSet};
 
 use super::backoff::Backoff;
 use super::claims::Claims;
+use super::goals::goals_for;
 use super::safety_stop;
 use super::task::RepairTask;
 use super::urgent::UrgentWork;
@@ -73,66 +73,21 @@ impl Context {
         }
     }
 
-    pub(super) fn policies(&self, view: &View) -> Result<Policies, Fault> {
+    pub(super) fn policies(&self, view: &View) -> Result<Goals, Fault> {
         self.policies_for(view, self.shared.backends.survey(view)?)
     }
 
     /// The policies without the free space of disks, so that a write does not count as a change of policy.
-    pub(super) fn comparable_policies(&self) -> Result<Policies, Fault> {
+    pub(super) fn comparable_policies(&self) -> Result<Goals, Fault> {
         let view = self.shared.metadata.local();
         self.policies_for(&view, self.shared.backends.survey_by_quota(&view)?)
     }
 
-    fn policies_for(&self, view: &View, survey: Vec<(Candidate, BackendRecord)>) -> Result<Policies, Fault> {
-        let settings = self.shared.backends.policy();
-        let (mut backends, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
+    fn policies_for(&self, view: &View, survey: Vec<(Candidate, BackendRecord)>) -> Result<Goals, Fault> {
+        let backends = &self.shared.backends;
         let now = Instant::now();
-        let mut refusing = Vec::new();
-        for (candidate, row) in backends.iter_mut().zip(&rows) {
-            let backend = candidate.backend;
-            // Candidates tell the outlook for writes. A full backend still serves as a source.
-            let takes_no_writes = candidate.availability == Availability::Down;
-            if takes_no_writes && self.shared.backends.is_usable(backend) {
-                candidate.availability = Availability::Doubted;
-            }
-            let is_closed = row.cordoned || !self.shared.backends.affords_copy(backend, 1);
-            if takes_no_writes || is_closed || self.targets.lock().obstacle(backend, now).is_some() {
-                refusing.push(backend);
-            }
-        }
-        let ids = || backends.iter().map(|candidate| candidate.backend);
-        let is_away = |backend: &BackendId| {
-            let away_for = self.shared.backends.health(*backend).away_for;
-            away_for.is_some_and(|time| time >= settings.replication.unhealthy_threshold)
-        };
-        let default = Policy {
-            factor: settings.replication.factor.max(1) as usize,
-            strategy: settings.routing,
-            away: ids().filter(is_away).collect(),
-            refusing,
-            read_only: ids()
-                .filter(|backend| self.shared.backends.is_read_only(*backend))
-                .collect(),
-            backends,
-        };
-        let mut buckets = BTreeMap::new();
-        for (name, own) in &settings.buckets {
-            let Some((bucket, _)) = queries::bucket_by_name(view, name)? else {
-                continue;
-            };
-            let mut policy = default.clone();
-            policy.factor = own.factor.map_or(policy.factor, |factor| factor as usize);
-            for (candidate, _) in policy
-                .backends
-                .iter_mut()
-                .zip(&rows)
-                .filter(|(_, row)| !own.allows(&row.name))
-            {
-                candidate.state = BackendState::Draining;
-            }
-            buckets.insert(bucket, policy);
-        }
-        Ok(Policies { default, buckets })
+        let is_backed_off = |backend| self.targets.lock().obstacle(backend, now).is_some();
+        goals_for(backends, view, &backends.policy(), survey, is_backed_off)
     }
 }
 
@@ -145,7 +100,7 @@ pub(super) struct WorkerPool {
     transfers: Arc<Semaphore>,
     concurrency: usize,
     /// The policy at the last look.
-    policy: Option<Policies>,
+    policy: Option<Goals>,
 }
 
 impl WorkerPool {
@@ -196,6 +151,15 @@ impl WorkerPool {
         Ok(true)
     }
 
+    /// Whether [`take_news`](Self::take_news) would find a changed policy.
+    pub(super) fn has_news(&self) -> Result<bool, Fault> {
+        let policy = self.context.comparable_policies()?;
+        Ok(self
+            .policy
+            .as_ref()
+            .is_none_or(|earlier| policy.differs_from(earlier)))
+    }
+
     /// Marks the job as not running. When it resumes, the policy counts as changed.
     pub(super) fn stand_by(&mut self) {
         self.policy = None;
@@ -204,12 +168,12 @@ impl WorkerPool {
     pub(super) fn sees_drain(&self) -> bool {
         self.policy
             .as_ref()
-            .is_some_and(|policies| policies.default.has_drain())
+            .is_some_and(|goals| goals.policies.default.has_drain())
     }
 
     /// Starts a repair task for each due blob of the page, waiting for a free slot. Blobs in backoff are counted as
     /// held.
-    pub(super) async fn dispatch(&mut self, lane: Lane, page: &mut Page, pass: &Arc<Pass>) {
+    pub(super) async fn dispatch(&mut self, lane: Lane, page: &mut Batch, pass: &Arc<Pass>) {
         let now = Instant::now();
         page.due.retain(|blob| {
             let obstacle = self.context.blobs.lock().obstacle((lane, *blob), now);
@@ -293,7 +257,7 @@ impl WorkerPool {
             match housekeeping(Box::pin(visit.run())).instrument(span).await {
                 // A blob that waits for an upload costs no requests, and is due as soon as the upload's attempt is
                 // abandoned.
-                None | Some(Obstacle::Pending) => context.blobs.lock().succeed((lane, blob)),
+                None | Some(Hold::Obstacle(Obstacle::Pending)) => context.blobs.lock().succeed((lane, blob)),
                 // A failed move is tried again by the next run.
                 Some(_) if moving.is_some() => {}
                 Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),

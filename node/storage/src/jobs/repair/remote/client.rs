@@ -125,6 +125,7 @@ pub(in crate::jobs) async fn verify_on_owner(
         shared,
         blob,
         content,
+        shard: None,
         pacer: Pacer::local(shared, None),
     };
     transfer.verify_on_owner(address).await
@@ -158,6 +159,7 @@ impl Transfer<'_> {
             content: self.content.encode(),
             source: source.encode(),
             target: target.map(|target| target.0),
+            shard: self.shard.map(|shard| shard.encode()),
         };
         let result = Box::pin(self.exchange(node, &request, permit)).await;
         let replica = result.unwrap_or_else(|error| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use node_backend::meter::housekeeping;
 use node_common::chain;
 use raft::PeerStream;
-use raft_types::records::BlobContent;
+use raft_types::records::{BlobContent, Shard};
 use raft_types::{AttemptAddress, BackendId, BlobId, Outcome, Record};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
@@ -79,10 +79,12 @@ async fn execute(
     }
     let content = BlobContent::decode(request.content).map_err(io::Error::other)?;
     let source = AttemptAddress::decode(request.source).map_err(io::Error::other)?;
+    let shard = request.shard.map(Shard::decode).transpose();
     let transfer = Transfer {
         shared,
         blob: request.blob.parse::<BlobId>().map_err(io::Error::other)?,
         content: &content,
+        shard: shard.map_err(io::Error::other)?,
         pacer: Pacer::Remote(leader),
     };
     let Some(target) = request.target else {
@@ -103,7 +105,7 @@ async fn execute(
     // If the leader has timed out, this fails and the attempt is discarded.
     leader.ask(Status::Written).await?;
     let address = copy.replica.address();
-    match copy.add(&shared.metadata).await? {
+    match transfer.add(copy).await? {
         Outcome::Done => Ok(Some(address)),
         Outcome::Rejected(_) => Ok(None),
         outcome => Err(JobError::Unexpected {

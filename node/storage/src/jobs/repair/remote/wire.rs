@@ -28,6 +28,10 @@ pub(super) struct Request {
     /// The backend to copy to. Without it, the source is only verified.
     #[prost(uint32, optional, tag = "5")]
     pub(super) target: Option<u32>,
+    /// An encoded `Shard`, if the source is one. Then `content` has the shard's length and checksum. Shards exist only
+    /// at a feature level at which every node reads this field.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub(super) shard: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

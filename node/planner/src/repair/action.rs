@@ -1,0 +1,142 @@
+//! Repair actions on replicas and shards, the requests that they cost, and the reasons why none is possible.
+
+use std::fmt;
+
+use raft_types::records::{BlobRecord, Coding, Replica};
+use raft_types::{AttemptAddress, BackendId};
+
+use super::shards::{length_of, shard_length};
+use super::{Obstacle, Step};
+
+/// One thing to do for a blob that may have shards. Executors match it exhaustively.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// A step that needs no codec. `Verify`, `Clear` and `Copy` may name a shard, which is copied unchanged.
+    Step(Step),
+    /// Compute shards from a whole replica.
+    Encode {
+        /// Any of these serves; at least one.
+        sources: Vec<Replica>,
+        /// The coding.
+        coding: Coding,
+        /// The index and backend of each new shard.
+        targets: Vec<(u8, BackendId)>,
+    },
+    /// Compute shards from other shards.
+    Reconstruct {
+        /// k shards with distinct indexes.
+        shards: Vec<Replica>,
+        /// Their coding.
+        coding: Coding,
+        /// The index and backend of each new shard.
+        targets: Vec<(u8, BackendId)>,
+    },
+    /// Decode exactly these k shards, and compare the result with the blob's checksum.
+    TrialDecode(Vec<Replica>),
+    /// Compute a whole replica from shards.
+    Decode {
+        /// k shards with distinct indexes.
+        shards: Vec<Replica>,
+        /// Where the replica goes.
+        target: BackendId,
+    },
+    /// Remove a replica or shard.
+    Remove {
+        /// The replica or shard.
+        address: AttemptAddress,
+        /// Apply refuses the removal unless all of these are still present.
+        keep: Vec<AttemptAddress>,
+    },
+}
+
+impl Action {
+    /// The backend and length of each read request. Of alternative sources, the first counts.
+    pub fn reads(&self, record: &BlobRecord) -> Vec<(BackendId, u64)> {
+        let read = |replica: &Replica| (replica.backend, length_of(record, replica));
+        match self {
+            Self::Step(Step::Verify(address)) => record.replica(address).map(read).into_iter().collect(),
+            Self::Step(Step::Copy { sources, .. }) => sources.iter().take(1).map(read).collect(),
+            Self::Encode { sources, coding, .. } => {
+                let Some((backend, stored)) = sources.first().map(read) else {
+                    return Vec::new();
+                };
+                let mut reads = vec![(backend, stored.div_ceil(coding.data.into())); coding.data.into()];
+                // The footer is read separately.
+                reads.push((backend, 0));
+                reads
+            }
+            Self::Reconstruct { shards, .. } | Self::TrialDecode(shards) | Self::Decode { shards, .. } => {
+                shards.iter().map(read).collect()
+            }
+            Self::Step(_) | Self::Remove { .. } => Vec::new(),
+        }
+    }
+
+    /// The backend and length of each write request.
+    pub fn writes(&self, record: &BlobRecord) -> Vec<(BackendId, u64)> {
+        match self {
+            Self::Step(Step::Copy { sources, target }) => {
+                let source = sources.iter().take(1);
+                source
+                    .map(|source| (*target, length_of(record, source)))
+                    .collect()
+            }
+            Self::Encode { coding, targets, .. } | Self::Reconstruct { coding, targets, .. } => {
+                let length = shard_length(record, *coding);
+                targets.iter().map(|(_, target)| (*target, length)).collect()
+            }
+            Self::Decode { target, .. } => record
+                .content
+                .iter()
+                .map(|content| (*target, content.stored))
+                .collect(),
+            Self::Step(_) | Self::TrialDecode(_) | Self::Remove { .. } => Vec::new(),
+        }
+    }
+}
+
+/// Why a blob does not reach its goal now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Hold {
+    /// A reason that applies to replicas and shards alike.
+    Obstacle(Obstacle),
+    /// It stays replicated, because the active backends cannot hold its coding.
+    TooFewDomains,
+    /// It stays replicated, because too few backends accept a shard now.
+    NoShardTarget,
+    /// Its shards match their own checksums, but do not decode to the blob.
+    Undecodable,
+    /// A change of class would exceed a budget or the housekeeping share.
+    Budget,
+}
+
+impl From<Obstacle> for Hold {
+    fn from(obstacle: Obstacle) -> Self {
+        Self::Obstacle(obstacle)
+    }
+}
+
+impl fmt::Display for Hold {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reason = match self {
+            Self::Obstacle(obstacle) => return fmt::Display::fmt(obstacle, formatter),
+            Self::TooFewDomains => {
+                "stays replicated: its class has too few active backends or failure domains for the coding; add \
+                 backends or choose fewer shards"
+            }
+            Self::NoShardTarget => {
+                "stays replicated until enough backends accept a shard: some are down, cordoned, full or over budget"
+            }
+            Self::Undecodable => {
+                "the shards do not decode to the blob's checksum, so nothing is removed; the leader's log names the blob"
+            }
+            Self::Budget => {
+                "moving to its storage class would exceed a monthly budget or housekeeping.share; raise it or wait \
+                 for the next month"
+            }
+        };
+        formatter.write_str(reason)
+    }
+}

@@ -1,0 +1,251 @@
+//! Streams a blob between whole replicas and shards. No put completes unless the data had the blob's checksum.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use node_backend::{Body, BodyWriter};
+use node_common::chain;
+use node_crypto::Crc64Nvme;
+use node_crypto::shard::{ShardEncoder, ShardError};
+use raft::ExecuteError;
+use raft_types::checksum::Crc64;
+use raft_types::commands::{AddShards, NewShard};
+use raft_types::records::{BlobContent, Coding, Replica, Shard};
+use raft_types::{AttemptAddress, BackendId, Command, Outcome};
+
+use super::stripes::Stripes;
+use super::transfer::{CopyError, Transfer};
+use crate::jobs::JobError;
+use crate::replicas::{Destination, VerifiedReplica, commit};
+
+/// Why nothing was encoded or decoded.
+#[derive(Debug)]
+pub(super) enum CodingError {
+    /// This source failed or is damaged.
+    Source(AttemptAddress, JobError),
+    /// Reading failed, and no single source is the cause.
+    Read(JobError),
+    /// This target did not take a file of this length.
+    Target(BackendId, u64, CopyError),
+    /// The sources were read, but do not give the blob.
+    Undecodable(String),
+}
+
+impl From<ShardError> for CodingError {
+    fn from(error: ShardError) -> Self {
+        Self::Undecodable(chain(&error))
+    }
+}
+
+/// A shard that is stored, but not recorded yet.
+pub(super) type WrittenShard = (VerifiedReplica, Shard);
+
+/// The sending side of one shard's put.
+struct Output {
+    index: usize,
+    writer: BodyWriter,
+    crc: Crc64Nvme,
+    checksum: Arc<OnceLock<Crc64>>,
+}
+
+impl Transfer<'_> {
+    /// Checks that exactly these shards decode to the blob.
+    pub(super) async fn trial_decode(&self, shards: &[Replica]) -> Result<(), CodingError> {
+        let stripes = Stripes::of_shards(self, shards).await?;
+        self.feed_shards(stripes, Vec::new()).await?;
+        self.pacer.finish().await;
+        Ok(())
+    }
+
+    /// Writes all of the shards or, after a failure, discards all.
+    pub(super) async fn write_shards(
+        &self,
+        stripes: Stripes,
+        coding: Coding,
+        targets: &[(u8, BackendId)],
+    ) -> Result<Vec<WrittenShard>, CodingError> {
+        let stored = stripes.shard_len;
+        let destinations = self.begin_all(targets, stored).await?;
+        let mut outputs = Vec::new();
+        let mut puts = Vec::new();
+        for (destination, &(index, target)) in destinations.into_iter().zip(targets) {
+            let (writer, body) = Body::channel(stored);
+            let checksum = Arc::new(OnceLock::new());
+            outputs.push(Output {
+                index: index.into(),
+                writer,
+                crc: Crc64Nvme::new(),
+                checksum: Arc::clone(&checksum),
+            });
+            puts.push(async move {
+                let put = self.put_shard(destination, body, &checksum).await;
+                put.map(|(copy, crc)| {
+                    (
+                        copy,
+                        Shard {
+                            coding,
+                            index,
+                            stored,
+                            crc,
+                        },
+                    )
+                })
+                .map_err(|error| CodingError::Target(target, stored, CopyError::Target(error)))
+            });
+        }
+        let (fed, mut written) = tokio::join!(self.feed_shards(stripes, outputs), join_all(puts));
+        // The other puts failed only because their bodies were cut off.
+        if let Some(closed) = fed? {
+            written.swap(0, closed);
+        }
+        self.pacer.finish().await;
+        written.into_iter().collect()
+    }
+
+    /// Records shards in one command. If it is rejected, they become garbage.
+    pub(super) async fn add_shards(&self, written: Vec<WrittenShard>) -> Result<Outcome, ExecuteError> {
+        let mut shards = Vec::new();
+        let mut tickets = Vec::new();
+        for (copy, shard) in written {
+            shards.push(NewShard {
+                replica: copy.replica,
+                shard,
+            });
+            tickets.push(copy.ticket);
+        }
+        let command = Command::AddShards(AddShards {
+            blob: self.blob,
+            shards,
+        });
+        commit(&self.shared.metadata, command, tickets).await
+    }
+
+    /// Writes a whole replica from shards.
+    pub(super) async fn decode(
+        &self,
+        shards: Vec<Replica>,
+        target: BackendId,
+    ) -> Result<VerifiedReplica, CodingError> {
+        let BlobContent { stored, crc, .. } = *self.content;
+        let refused = |error| CodingError::Target(target, stored, error);
+        let destination = self.begin(target, stored).await.map_err(refused)?;
+        let (writer, body) = Body::channel(stored);
+        let (fed, put) = tokio::join!(
+            Box::pin(self.feed_replica(shards, writer)),
+            destination.put(body, crc)
+        );
+        fed?;
+        let copy = put.map_err(|failed| refused(CopyError::Target(failed.cause.into())))?;
+        let confirmed = self.confirm(copy.replica.address()).await;
+        confirmed.map_err(|error| refused(CopyError::Target(error)))?;
+        self.pacer.finish().await;
+        Ok(copy)
+    }
+
+    /// Reserves capacity on every target before any put begins.
+    async fn begin_all(
+        &self,
+        targets: &[(u8, BackendId)],
+        stored: u64,
+    ) -> Result<Vec<Destination>, CodingError> {
+        let mut destinations = Vec::new();
+        for &(_, target) in targets {
+            match self.begin(target, stored).await {
+                Ok(destination) => destinations.push(destination),
+                Err(error) => {
+                    destinations.into_iter().for_each(Destination::withdraw);
+                    return Err(CodingError::Target(target, stored, error));
+                }
+            }
+        }
+        Ok(destinations)
+    }
+
+    async fn put_shard(
+        &self,
+        destination: Destination,
+        body: Body,
+        checksum: &OnceLock<Crc64>,
+    ) -> Result<(VerifiedReplica, Crc64), JobError> {
+        let put = destination.put_checked_by(body, checksum).await;
+        let copy = put.map_err(|failed| failed.withdraw_if_unsent().cause)?;
+        let address = copy.replica.address();
+        let Some(&crc) = checksum.get() else {
+            return Err(self.corrupt(address, "the put ended before its last byte".to_owned()));
+        };
+        let file = BlobContent {
+            stored: copy.stored,
+            crc,
+            ..self.content.clone()
+        };
+        self.confirm_file(address, &file).await?;
+        Ok((copy, crc))
+    }
+
+    /// Stops early if a put stops reading, and then returns its position.
+    async fn feed_shards(
+        &self,
+        mut stripes: Stripes,
+        mut outputs: Vec<Output>,
+    ) -> Result<Option<usize>, CodingError> {
+        let mut encoder = ShardEncoder::new(stripes.layout)?;
+        for stripe in 0..stripes.layout.stripes() {
+            let data = stripes.read(self, stripe).await?;
+            let length = data.iter().map(Bytes::len).sum();
+            self.admit(length).await?;
+            let blocks = encoder.encode(&data)?;
+            for (position, output) in outputs.iter_mut().enumerate() {
+                let block = blocks[output.index].clone();
+                output.crc.update(&block);
+                if output.writer.write(block).await.is_err() {
+                    return Ok(Some(position));
+                }
+            }
+            // A source in memory never yields.
+            tokio::task::yield_now().await;
+        }
+        let footer = stripes.finish().await?;
+        let tails = encoder.finish(&footer)?;
+        for (position, mut output) in outputs.into_iter().enumerate() {
+            let tail = tails[output.index].clone();
+            output.crc.update(&tail);
+            output.checksum.get_or_init(|| Crc64(output.crc.value()));
+            if output.writer.write(tail).await.is_err() {
+                return Ok(Some(position));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The reader reports damaged shards itself. A put that stops reading returns its own error.
+    async fn feed_replica(&self, shards: Vec<Replica>, mut writer: BodyWriter) -> Result<(), CodingError> {
+        let mut left = self.content.stored;
+        let mut crc = Crc64Nvme::new();
+        let opened = self
+            .shared
+            .reader
+            .read_shards(self.blob, self.content, shards, 0..left);
+        let mut source = opened.map_err(read_failed)?;
+        while let Some(piece) = source.next().await.map_err(read_failed)? {
+            crc.update(&piece);
+            left = left.saturating_sub(piece.len() as u64);
+            if left == 0 && crc.value() != self.content.crc.0 {
+                return Err(CodingError::Undecodable("checksum mismatch".to_owned()));
+            }
+            self.admit(piece.len()).await?;
+            if writer.write(piece).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn admit(&self, bytes: usize) -> Result<(), CodingError> {
+        self.pacer.admit(bytes as u64).await.map_err(read_failed)
+    }
+}
+
+fn read_failed(error: impl std::error::Error + Send + Sync + 'static) -> CodingError {
+    CodingError::Read(std::io::Error::other(error).into())
+}

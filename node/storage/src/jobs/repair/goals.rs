@@ -1,0 +1,106 @@
+//! Builds the planner's goals from the settings, the backend rows and their health.
+
+use std::collections::BTreeMap;
+
+use node_planner::repair::{Erasure, Goals, Policies, Policy};
+use node_planner::{Availability, Candidate};
+use raft::View;
+use raft_machine::{Fault, queries};
+use raft_types::records::{BackendRecord, BackendState};
+use raft_types::{BackendId, BackendName, FeatureV2};
+
+use crate::replicas::{Backends, StoragePolicy};
+
+/// The goals that repair would pursue under `settings`.
+///
+/// # Errors
+/// The state could not be read.
+pub fn goals(backends: &Backends, view: &View, settings: &StoragePolicy) -> Result<Goals, Fault> {
+    goals_for(backends, view, settings, backends.survey(view)?, |_| false)
+}
+
+pub(super) fn goals_for(
+    backends: &Backends,
+    view: &View,
+    settings: &StoragePolicy,
+    survey: Vec<(Candidate, BackendRecord)>,
+    is_backed_off: impl Fn(BackendId) -> bool,
+) -> Result<Goals, Fault> {
+    let (candidates, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
+    let mut goals = Goals::new(Policies {
+        default: default_policy(backends, settings, candidates, &rows, is_backed_off),
+        buckets: BTreeMap::new(),
+    });
+    let mut scopes = vec![(None, None)];
+    for (name, own) in &settings.buckets {
+        let Some((bucket, _)) = queries::bucket_by_name(view, name)? else {
+            continue;
+        };
+        let mut policy = restricted(&goals.policies.default, &rows, |backend| own.allows(backend));
+        policy.factor = own.factor.map_or(policy.factor, |factor| factor as usize);
+        goals.policies.buckets.insert(bucket, policy);
+        scopes.push((Some(bucket), Some(name)));
+    }
+    if !queries::has_feature_v2(view, FeatureV2::ErasureCoding)? {
+        return Ok(goals);
+    }
+    for (bucket, name) in scopes {
+        for placement in settings.class_placements(name) {
+            let mut policy = restricted(&goals.policies.default, &rows, |backend| {
+                placement.backends.contains(backend)
+            });
+            policy.factor = placement.factor.max(1) as usize;
+            let erasure = placement
+                .coding
+                .map(|coding| Erasure::new(coding, placement.min_size));
+            goals.set_class(bucket, placement.class, policy, erasure);
+        }
+    }
+    Ok(goals)
+}
+
+fn default_policy(
+    backends: &Backends,
+    settings: &StoragePolicy,
+    mut candidates: Vec<Candidate>,
+    rows: &[BackendRecord],
+    is_backed_off: impl Fn(BackendId) -> bool,
+) -> Policy {
+    let mut refusing = Vec::new();
+    for (candidate, row) in candidates.iter_mut().zip(rows) {
+        let backend = candidate.backend;
+        // Candidates tell the outlook for writes. A full backend still serves as a source.
+        let takes_no_writes = candidate.availability == Availability::Down;
+        if takes_no_writes && backends.is_usable(backend) {
+            candidate.availability = Availability::Doubted;
+        }
+        let is_closed = row.cordoned || !backends.affords_copy(backend, 1);
+        if takes_no_writes || is_closed || is_backed_off(backend) {
+            refusing.push(backend);
+        }
+    }
+    let ids = || candidates.iter().map(|candidate| candidate.backend);
+    let is_away = |backend: &BackendId| {
+        let away_for = backends.health(*backend).away_for;
+        away_for.is_some_and(|time| time >= settings.replication.unhealthy_threshold)
+    };
+    Policy {
+        factor: settings.replication.factor.max(1) as usize,
+        strategy: settings.routing,
+        away: ids().filter(is_away).collect(),
+        refusing,
+        read_only: ids().filter(|backend| backends.is_read_only(*backend)).collect(),
+        backends: candidates,
+    }
+}
+
+/// A backend that is not allowed counts as draining.
+fn restricted(default: &Policy, rows: &[BackendRecord], allows: impl Fn(&BackendName) -> bool) -> Policy {
+    let mut policy = default.clone();
+    for (candidate, row) in policy.backends.iter_mut().zip(rows) {
+        if !allows(&row.name) {
+            candidate.state = BackendState::Draining;
+        }
+    }
+    policy
+}

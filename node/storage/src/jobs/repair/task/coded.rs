@@ -1,0 +1,202 @@
+//! The actions of a repair task that encode or decode, and the budget checks of storage classes.
+
+use std::collections::BTreeMap;
+
+use node_backend::Operation;
+use node_backend::meter::cost;
+use node_common::names;
+use node_planner::repair::{Action, Finding, Hold, Lane, Obstacle, Policy};
+use raft_types::BackendId;
+use raft_types::records::{BackendState, BlobRecord, Coding, Counts, Replica, ReplicaState};
+
+use super::{Flow, RepairTask, held};
+use crate::jobs::JobError;
+use crate::jobs::repair::coding::{CodingError, WrittenShard};
+use crate::jobs::repair::stripes::Stripes;
+use crate::jobs::repair::transfer::Transfer;
+
+impl RepairTask {
+    /// Whether the work neither restores redundancy nor serves a drain or a rebalancing move.
+    pub(super) fn is_optional(&self, default: &Policy, record: &BlobRecord) -> bool {
+        let is_drained = |replica: &Replica| {
+            let mut backends = default.backends.iter();
+            replica.state != ReplicaState::Removing
+                && backends
+                    .any(|found| found.backend == replica.backend && found.state == BackendState::Draining)
+        };
+        self.urgent.is_none()
+            && self.moving.is_none()
+            && Lane::of(record) == Lane::Walk
+            && !record.replicas.iter().any(is_drained)
+    }
+
+    /// Checks the budgets of all backends before the first request. `None` lets the action go ahead.
+    pub(super) fn check_budgets(
+        &mut self,
+        action: &Action,
+        record: &BlobRecord,
+        is_optional: bool,
+    ) -> Option<Flow> {
+        let backends = &self.context.shared.backends;
+        if is_optional {
+            let mut costs = costs(action, record).into_iter();
+            if !costs.all(|(backend, cost)| backends.affords_housekeeping(backend, cost)) {
+                return Some(held(Hold::Budget));
+            }
+        }
+        let mut writes = action.writes(record).into_iter();
+        if let Some((target, _)) = writes.find(|(target, bytes)| !backends.affords_copy(*target, *bytes)) {
+            self.findings.note_refusal(target);
+            return Some(Flow::Continue(()));
+        }
+        let (Action::Reconstruct { shards, .. }
+        | Action::Decode { shards, .. }
+        | Action::TrialDecode(shards)) = action
+        else {
+            return None;
+        };
+        let mut reads = shards.iter().zip(action.reads(record));
+        let (spent, _) = reads.find(|(_, (backend, bytes))| {
+            let account = backends.account(*backend);
+            account.is_some_and(|account| !account.affords(cost(Operation::Get, *bytes)))
+        })?;
+        self.findings.note(spent.address(), Finding::Unreadable);
+        Some(Flow::Continue(()))
+    }
+
+    pub(super) async fn encode(
+        &mut self,
+        transfer: &Transfer<'_>,
+        sources: &[Replica],
+        coding: Coding,
+        targets: &[(u8, BackendId)],
+    ) -> Result<Flow, JobError> {
+        let Some(source) = sources.first().map(Replica::address) else {
+            return Ok(held(Obstacle::NoSource));
+        };
+        let stripes = match Stripes::of_replica(transfer, source, coding).await {
+            Ok(stripes) => stripes,
+            Err(error) => return self.coding_failed(error).await,
+        };
+        match transfer.write_shards(stripes, coding, targets).await {
+            Ok(written) => self.record_shards(transfer, written, "encode").await,
+            Err(CodingError::Undecodable(why)) => self.unread(source, &transfer.corrupt(source, why)).await,
+            Err(error) => self.coding_failed(error).await,
+        }
+    }
+
+    pub(super) async fn reconstruct(
+        &mut self,
+        transfer: &Transfer<'_>,
+        shards: &[Replica],
+        coding: Coding,
+        targets: &[(u8, BackendId)],
+    ) -> Result<Flow, JobError> {
+        let stripes = match Stripes::of_shards(transfer, shards).await {
+            Ok(stripes) => stripes,
+            Err(error) => return self.coding_failed(error).await,
+        };
+        match transfer.write_shards(stripes, coding, targets).await {
+            Ok(written) => self.record_shards(transfer, written, "reconstruct").await,
+            Err(error) => self.coding_failed(error).await,
+        }
+    }
+
+    pub(super) async fn trial_decode(
+        &mut self,
+        transfer: &Transfer<'_>,
+        shards: &[Replica],
+    ) -> Result<Flow, JobError> {
+        if let Err(error) = transfer.trial_decode(shards).await {
+            return self.coding_failed(error).await;
+        }
+        self.findings.note_decoded(shards);
+        count("trial_decode");
+        Ok(Flow::Continue(()))
+    }
+
+    /// The reader gets all present shards, so that it can fail over.
+    pub(super) async fn decode(
+        &mut self,
+        transfer: &Transfer<'_>,
+        record: &BlobRecord,
+        target: BackendId,
+    ) -> Result<Flow, JobError> {
+        let mut shards = record.replicas.clone();
+        shards.retain(|replica| replica.shard.is_some() && replica.state == ReplicaState::Present);
+        let copy = match transfer.decode(shards, target).await {
+            Ok(copy) => copy,
+            Err(error) => return self.coding_failed(error).await,
+        };
+        self.permit = None;
+        self.note_stored(copy.replica.address());
+        let outcome = copy.add(&transfer.shared.metadata).await?;
+        let flow = self.answered("AddReplica", outcome)?;
+        if flow.is_continue() {
+            self.count_copy(transfer.content.stored);
+            count("decode");
+        }
+        Ok(flow)
+    }
+
+    async fn record_shards(
+        &mut self,
+        transfer: &Transfer<'_>,
+        written: Vec<WrittenShard>,
+        operation: &'static str,
+    ) -> Result<Flow, JobError> {
+        self.permit = None;
+        let mut bytes = 0;
+        for (copy, _) in &written {
+            self.note_stored(copy.replica.address());
+            bytes += copy.stored;
+        }
+        let outcome = transfer.add_shards(written).await?;
+        let flow = self.answered("AddShards", outcome)?;
+        if flow.is_continue() {
+            self.pass.advance(1, bytes);
+            metrics::counter!(names::COPIED_BYTES).increment(bytes);
+            count(operation);
+        }
+        Ok(flow)
+    }
+
+    async fn coding_failed(&mut self, error: CodingError) -> Result<Flow, JobError> {
+        match error {
+            CodingError::Source(address, error) => self.unread(address, &error).await,
+            CodingError::Target(target, stored, error) => self.refused(target, stored, error),
+            CodingError::Read(error) => {
+                self.fail(&error);
+                Ok(held(Obstacle::NoSource))
+            }
+            CodingError::Undecodable(why) => {
+                tracing::error!(blob = %self.blob, %why, "shards do not decode to the blob; removing nothing");
+                metrics::counter!(names::COPY_ERRORS).increment(1);
+                Ok(held(Hold::Undecodable))
+            }
+        }
+    }
+}
+
+fn count(operation: &'static str) {
+    metrics::counter!(names::ERASURE_OPERATIONS, "operation" => operation).increment(1);
+}
+
+/// The cost of an action per backend. Encoding includes reading the shards back, without which it frees nothing.
+fn costs(action: &Action, record: &BlobRecord) -> BTreeMap<BackendId, Counts> {
+    let mut costs = BTreeMap::<BackendId, Counts>::new();
+    let mut add = |backend: BackendId, counts: Counts| {
+        let total = costs.entry(backend).or_default();
+        *total = *total + counts;
+    };
+    for (backend, bytes) in action.reads(record) {
+        add(backend, cost(Operation::Get, bytes));
+    }
+    for (backend, bytes) in action.writes(record) {
+        add(backend, cost(Operation::Put, bytes) + cost(Operation::Head, 0));
+        if matches!(action, Action::Encode { .. }) {
+            add(backend, cost(Operation::Get, bytes));
+        }
+    }
+    costs
+}
