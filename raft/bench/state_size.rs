@@ -24,7 +24,7 @@ use raft_types::commands::{
     NewReplica, OpenEpoch, OrderStamp, ProveKey, PutBucketKey, RecordKeyring, Written,
 };
 use raft_types::keys::Table;
-use raft_types::records::{Frame, Sealing, Suite};
+use raft_types::records::{Frame, Sealing, StorageClass, Suite};
 use raft_types::{
     Attempt, BackendId, BackendName, BackendNonce, BlobId, BucketId, BucketName, ETag, EpochId,
     IncarnationCounter, KeyVersion, MillisUtc, NodeName, ObjectKey, Outcome, PrincipalName,
@@ -230,6 +230,7 @@ fn commit(place: Place, number: u64, copies: u32) -> Result<Command, Failure> {
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     };
     // Folders of a thousand, as trees have them; 40 bytes in all.
     let key = format!("tree/{:06}/{:028}", number / 1000, number);

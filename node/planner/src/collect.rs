@@ -186,7 +186,7 @@ pub fn held_releases(tables: &impl ReadTables, horizon: &Horizon<'_>) -> Result<
 mod tests {
     use raft_machine::MemoryTables;
     use raft_types::keys::{BackupsKey, ReleaseKey};
-    use raft_types::records::{BackupMark, BlobList, DeathCause, ReleaseRecord, ReleaseSubject};
+    use raft_types::records::{BackupMark, BlobList, ClassSet, DeathCause, ReleaseRecord, ReleaseSubject};
     use raft_types::{Attempt, BlobId, EpochId, IncarnationCounter};
 
     use super::*;
@@ -372,7 +372,7 @@ mod tests {
         };
         for index in [10, 20, 30] {
             let record = ReleaseRecord {
-                subject: ReleaseSubject::Blobs(BlobList { blobs: Vec::new() }),
+                subject: ReleaseSubject::Blobs(BlobList { blobs: Vec::new(), classes: ClassSet::STANDARD }),
                 since: MillisUtc(1),
                 after: 0,
             };
@@ -401,7 +401,7 @@ mod tests {
                 ordinal: 0,
             };
             let record = ReleaseRecord {
-                subject: ReleaseSubject::Blobs(BlobList { blobs: Vec::new() }),
+                subject: ReleaseSubject::Blobs(BlobList { blobs: Vec::new(), classes: ClassSet::STANDARD }),
                 since: MillisUtc(since),
                 after: 5,
             };

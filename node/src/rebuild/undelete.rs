@@ -293,12 +293,15 @@ impl Walk<'_> {
                 rows.push(Undelete::Manifest(upload, manifest));
             }
         }
+        let referring = std::mem::take(&mut rows);
         for blob in blobs {
             let Some(row) = self.blob_row(blob)? else {
                 return Ok(None);
             };
             rows.push(row);
         }
+        // A part passes its storage classes on to its blobs, so these come first.
+        rows.extend(referring);
         Ok(Some(rows))
     }
 

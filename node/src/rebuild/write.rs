@@ -7,7 +7,7 @@ use raft_types::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope};
 use raft_types::commands::{
     Adopt, CommitObject, CommitPart, NewBlob, NewObject, OrderStamp, UploadTarget, Written,
 };
-use raft_types::records::{BucketLock, FindingRecord, Frame, MetadataPair, ObjectAttributes, Versioning};
+use raft_types::records::{BucketLock, FindingRecord, Frame, MetadataPair, ObjectAttributes, StorageClass, Versioning};
 use raft_types::{BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, PartNumber, UploadId};
 
 use super::draft::Draft;
@@ -71,6 +71,7 @@ impl Write {
             checksums: body.checksums.iter().map(checksum).collect(),
             storage_class,
             owner,
+            placement: StorageClass::Standard,
         };
         if let Some(rewrite) = &rewrite {
             object.etag = rewrite.etag.unwrap_or(object.etag);
@@ -220,7 +221,7 @@ pub(super) fn describe(footer: &Footer) -> FindingRecord {
 }
 
 pub(super) fn frame_of(footer: &Footer) -> Frame {
-    frame(footer.trailer().header().chunk, footer.trailer().protection())
+    frame(footer.trailer().header().chunk, footer.trailer().protection(), footer.frames())
 }
 
 fn part_of(facts: &FooterFacts) -> Option<(UploadId, PartNumber)> {

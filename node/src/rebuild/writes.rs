@@ -277,6 +277,7 @@ impl Walk<'_> {
             headers,
             metadata,
             storage_class,
+            placement,
             owner,
             size: _,
             etag: _,
@@ -291,6 +292,7 @@ impl Walk<'_> {
             algorithm: None,
             scope: ChecksumScope::Full,
             backends: Vec::new(),
+            placement,
         })))
     }
 }

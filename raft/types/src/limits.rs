@@ -19,6 +19,9 @@ pub const OUTCOMES_TRIMMED: usize = 64;
 /// Keys of one DeleteObjects: with at most 9 rows per key it stays under the bound of rows.
 pub const DELETE_KEYS: usize = 100;
 
+/// Versions in one `SetClass`. Each may rewrite its own row and those of [`INLINE_BLOBS`] blobs.
+pub const CLASS_TARGETS: usize = 12;
+
 /// Replicas of a blob that are moved to `garbage` in the command by which it dies; a blob with more goes to
 /// `release`.
 pub const INLINE_REPLICAS: usize = 3;

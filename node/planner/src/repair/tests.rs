@@ -45,6 +45,7 @@ impl Case {
                 references: 1,
                 replicas: Vec::new(),
                 short: false,
+                class_counts: Vec::new(),
             },
             pending: Vec::new(),
             damaged: Vec::new(),

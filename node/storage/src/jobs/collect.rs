@@ -42,6 +42,7 @@ impl Job for Reclaim {
         if shared.may_go_by_clock(JobId::Release, None) {
             shared.reclaim_due(stopped).await;
             shared.expire_due(stopped).await;
+            shared.relabel_queued(stopped).await;
         }
         Ok(())
     }

@@ -29,6 +29,7 @@ mod notify;
 mod per_backend;
 mod progress;
 mod prove_keys;
+mod relabel;
 mod repair;
 mod report;
 mod report_usage;

@@ -75,6 +75,7 @@ impl Steps {
     /// Takes dead content apart.
     pub async fn release(&self) {
         self.shared.reclaim_due(&self.running).await;
+        self.shared.relabel_queued(&self.running).await;
     }
 
     /// Deletes what is due, on each backend in turn.

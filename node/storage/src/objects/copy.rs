@@ -10,7 +10,7 @@ use api::port::{
 };
 use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
-use raft_types::records::{ObjectAttributes, ObjectRecord};
+use raft_types::records::{ObjectAttributes, ObjectRecord, StorageClass};
 use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
@@ -209,6 +209,7 @@ impl Gateway {
                 checksums,
                 storage_class: caller.context().storage_class.clone(),
                 owner: writer(caller, &bucket.record)?,
+                placement: StorageClass::Standard,
             },
             conditions: translate::conditions(&request.conditions),
         }));

@@ -12,7 +12,7 @@ use node_backend::{ErrorKind, Operation, Reply};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObject, TransferChange};
 use raft_types::keys::Table;
-use raft_types::records::{Content, MetadataPair, ObjectRecord, TransferSpec};
+use raft_types::records::{Content, MetadataPair, ObjectRecord, StorageClass, TransferSpec};
 use raft_types::{
     BackendName, BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, TransferId,
     limits,
@@ -125,6 +125,7 @@ pub(super) fn found_original(key: &ObjectKey, head: Head) -> Result<FoundOrigina
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     };
     if object.encoded_len() + tag.len() > limits::OBJECT_RECORD / 2 {
         return Err(RewriteError::Impossible("its metadata exceeds 8 KiB"));

@@ -68,6 +68,8 @@ impl WriteFacts {
             metadata: _,
             // This is what the rewrite changes.
             content: _,
+            // A transition changes it without rewriting the footer.
+            placement: _,
         } = object.clone();
         Self {
             headers: headers.unwrap_or_default(),

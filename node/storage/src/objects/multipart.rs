@@ -10,7 +10,7 @@ use api::port::{
 use bytes::Bytes;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::commands::{self, AbortUpload, CommitPart, UploadTarget};
-use raft_types::records::{BucketRecord, CompletionRecord, Content, UploadRecord};
+use raft_types::records::{BucketRecord, CompletionRecord, Content, StorageClass, UploadRecord};
 use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome, UploadId};
 
 use super::access::UsableBucket;
@@ -95,6 +95,7 @@ impl Gateway {
             algorithm,
             scope,
             backends,
+            placement: StorageClass::Standard,
         }));
         self.execute(command).await?;
         // Concurrent requests can all pass the first check. An upload beyond the limit is undone.

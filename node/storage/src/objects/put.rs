@@ -10,13 +10,14 @@ use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::{Clock, SystemClock, View};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
-use raft_types::records::{BucketRecord, ObjectAttributes};
+use raft_types::records::{BucketRecord, ObjectAttributes, StorageClass};
 use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome};
 
 use super::access::UsableBucket;
 use super::attributes::check_algorithm;
 
 use super::buckets::writer;
+use super::compress::FramedBody;
 use super::customer_key::{self, Layered};
 use super::errors::{
     execute_failed, keys_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
@@ -140,6 +141,7 @@ impl Gateway {
                     .collect(),
                 storage_class,
                 owner,
+                placement: StorageClass::Standard,
             },
             conditions: translate::conditions(&request.conditions),
             order,
@@ -202,10 +204,11 @@ impl Gateway {
             node_crypto::Encryption::Enabled(_) => Encryption::ServerManaged,
             node_crypto::Encryption::Disabled(_) => Encryption::None,
         };
-        let facts = BodyFacts {
+        let mut facts = BodyFacts {
             footer: self.footer(&of),
             bucket: of.bucket,
             computed: of.computed,
+            frames: None,
         };
         // Reserve the body's memory before reading any of it.
         let writer = &self.parts.writer;
@@ -222,6 +225,12 @@ impl Gateway {
                     (budget.of(user).take(needed + replay).await?, replay)
                 }
             };
+        let mut body = FramedBody::new(body);
+        if let Some(settings) = route.compression {
+            // SSE-C bodies arrive as ciphertext, which never shrinks.
+            let compressed = Box::pin(self.compress(user, &mut body, settings)).await;
+            facts.frames = compressed.map_err(write_failed)?;
+        }
         let session = self.parts.metadata.session();
         let written = tokio::select! {
             biased;

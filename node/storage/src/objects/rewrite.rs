@@ -6,7 +6,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
-use raft_types::records::{BucketRecord, Content, ObjectRecord, PartRecord, Piece};
+use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece};
 use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
 use super::body::source_memory;
@@ -91,6 +91,7 @@ impl StoredBody {
                 etag,
                 checksums: object.checksums.clone(),
                 modified,
+                classes: ClassSet::STANDARD,
             },
         }])
     }

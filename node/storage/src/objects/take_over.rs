@@ -6,10 +6,7 @@ use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
 };
-use raft_types::records::{
-    BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode,
-    Versioning,
-};
+use raft_types::records::{BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode, StorageClass, Versioning};
 use raft_types::{
     BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, VersionId, limits,
 };
@@ -306,6 +303,7 @@ impl Source {
             checksums: Vec::new(),
             storage_class: None,
             owner: None,
+            placement: StorageClass::Standard,
         });
         if state.is_level_6 {
             object.add_copied_attributes(attributes);

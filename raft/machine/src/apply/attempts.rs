@@ -43,6 +43,7 @@ pub(super) fn discard<T: ReadTables>(
         references: 0,
         replicas: Vec::new(),
         short: false,
+        class_counts: Vec::new(),
     });
     match record.replica(&attempt.address).map(|replica| replica.state) {
         Some(ReplicaState::Present | ReplicaState::Suspect) => return Ok(Discarded::Live),

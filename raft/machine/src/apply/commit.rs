@@ -84,6 +84,7 @@ pub(super) fn new_record<T: ReadTables>(
         metadata: object.metadata,
         checksums: object.checksums,
         storage_class: object.storage_class,
+        placement: object.placement,
         owner: object.owner,
     };
     if let Some(default) = place.default_retention {

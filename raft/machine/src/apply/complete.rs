@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use raft_types::commands::{CompleteUpload, ExpireCompletions, NewObject, PartsDigest, UploadTarget};
 use raft_types::keys::{CompletionDueKey, CompletionKey, KeyRange, ManifestKey, PartKey, Table};
-use raft_types::records::{
-    CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject, UploadRecord,
-};
+use raft_types::records::{ClassSet, CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject, StorageClass, UploadRecord};
 use raft_types::{Committed, Digest, Outcome, PartNumber, Rejection, Released, UploadId, limits};
 
 use super::commit::{committed, new_record, subject};
@@ -16,7 +14,7 @@ use super::references::release;
 use super::stop::Stop;
 use super::upload::key_of;
 use super::versions::{self, Place};
-use super::{bucket, conditions, events};
+use super::{bucket, class, class_counts, conditions, events};
 use crate::listed;
 use crate::port::ReadTables;
 use crate::rows;
@@ -47,13 +45,14 @@ pub(super) fn complete<T: ReadTables>(
     let place = Place::new(target.bucket, &bucket, &target.key);
     let existing = versions::current(context, &place)?;
     conditions::check(command.conditions.as_ref(), existing.as_ref().map(subject))?;
-    let has_unlisted = put_manifest(context, target, &command.listed, &command.digest, command.size)?;
+    let placement = upload.placement;
+    let has_unlisted = put_manifest(context, target, placement, &command.listed, &command.digest, command.size)?;
     let version = context.next_version()?;
     let object = new_object(&command, upload);
     let record = new_record(context, &place, version, object, Content::Manifest(target.upload));
     versions::put_current(context, &place, existing, &record)?;
     events::created(context, EventKind::Complete, &bucket, &target.key, &record)?;
-    close_upload(context, target, command.size, has_unlisted);
+    close_upload(context, target, placement, command.size, has_unlisted);
     let answer = Committed {
         checksums: record.checksums.clone(),
         ..committed(&record, bucket.versioning)
@@ -66,6 +65,7 @@ pub(super) fn complete<T: ReadTables>(
 pub(super) fn put_manifest<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     target: &UploadTarget,
+    placement: StorageClass,
     bits: &Bytes,
     digest: &Digest,
     size: u64,
@@ -80,6 +80,10 @@ pub(super) fn put_manifest<T: ReadTables>(
     if parts.size != size {
         return Err(Stop::malformed("the parts do not add up to the length"));
     }
+    // The row starts in the class of its parts, but the caller expects a `STANDARD` reference. The two changes cancel
+    // out if the version has the upload's class, so no part is relabelled.
+    let classes = ClassSet::of(placement);
+    context.references.relabel(&Content::Manifest(target.upload), classes, ClassSet::STANDARD);
     let manifest = ManifestRecord {
         bucket: target.bucket,
         size: parts.size,
@@ -88,6 +92,8 @@ pub(super) fn put_manifest<T: ReadTables>(
         listed: bits.clone(),
         offsets: parts.offsets,
         references: 1,
+        class_counts: class_counts::one(classes),
+        relabel_after: None,
     };
     context.put(
         &ManifestKey {
@@ -102,10 +108,12 @@ pub(super) fn put_manifest<T: ReadTables>(
 pub(super) fn close_upload<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     target: &UploadTarget,
+    placement: StorageClass,
     size: u64,
     has_unlisted: bool,
 ) {
     context.delete(&key_of(target));
+    class::leave(context, target.bucket, placement);
     let delta = context.deltas.bucket(target.bucket);
     delta.uploads -= 1;
     delta.part_bytes = delta.part_bytes.saturating_sub(signed(size));
@@ -123,6 +131,7 @@ fn new_object(command: &CompleteUpload, upload: UploadRecord) -> NewObject {
         metadata: upload.metadata,
         checksums: command.checksums.clone(),
         storage_class: upload.storage_class,
+        placement: upload.placement,
         owner: upload.owner,
     }
 }

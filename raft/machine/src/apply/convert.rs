@@ -2,7 +2,7 @@
 
 use raft_types::commands::{ClearBucketKey, ReplaceBlobs, Written};
 use raft_types::keys::{BucketKey, CurrentKey, PartKey, Table, VersionKey};
-use raft_types::records::{Content, VersionEntry};
+use raft_types::records::{ClassSet, Content, VersionEntry};
 use raft_types::{BlobId, BucketId, Feature, Outcome, Record, Rejection, limits};
 
 use super::context::Context;
@@ -56,7 +56,7 @@ pub(super) fn replace_blobs<T: ReadTables>(
     }
     transfer::let_go(context, bucket, &object)?;
     object.etag = etag.unwrap_or(object.etag);
-    context.references.let_go(&object.content);
+    context.references.let_go(&object);
     object.content = written::content_of(written::commit(
         context,
         bucket,
@@ -64,6 +64,7 @@ pub(super) fn replace_blobs<T: ReadTables>(
         &written,
         object.size,
     )?);
+    context.references.label(&object);
     if object.encoded_len() > limits::OBJECT_RECORD {
         return Err(Rejection::RecordTooLarge.into());
     }
@@ -89,8 +90,9 @@ pub(super) fn replace_part<T: ReadTables>(
     let mut row = required(row, Rejection::Changed)?;
     context
         .references
-        .let_go_list(row.pieces.iter().map(|piece| piece.blob).collect());
+        .let_go_list(&row.pieces, row.classes);
     row.pieces = written::commit(context, bucket, &settings, written, row.size)?;
+    context.references.label_part(&row, ClassSet::STANDARD);
     context.put(key, &row);
     Ok(Outcome::Done)
 }

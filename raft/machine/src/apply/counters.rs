@@ -4,6 +4,7 @@ use raft_types::keys::{BackendCountersKey, BucketCountersKey, BucketKey, WrapKey
 use raft_types::records::{IncidentKind, Replica, WrapRecord};
 use raft_types::{BackendId, BucketId, EpochId, KeyVersion};
 
+use super::class_counts::ClassDelta;
 use super::context::Context;
 use super::reservation;
 use super::stop::Stop;
@@ -11,13 +12,14 @@ use crate::port::ReadTables;
 use crate::queries;
 
 /// Changes of what a bucket holds.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct BucketDelta {
     pub(super) objects: i64,
     pub(super) versions: i64,
     pub(super) bytes: i64,
     pub(super) uploads: i64,
     pub(super) part_bytes: i64,
+    pub(super) classes: ClassDelta,
 }
 
 /// Changes of what a backend holds.
@@ -39,7 +41,7 @@ pub(super) struct Deltas {
     spent: Vec<((BackendId, EpochId), u64)>,
 }
 
-fn entry<I: PartialEq, D: Default>(list: &mut Vec<(I, D)>, id: I) -> &mut D {
+pub(super) fn entry<I: PartialEq, D: Default>(list: &mut Vec<(I, D)>, id: I) -> &mut D {
     let place = list
         .iter()
         .position(|(other, _)| *other == id)
@@ -88,7 +90,7 @@ fn add(value: &mut u64, delta: i64, what: &str) -> Result<(), Stop> {
 pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
     let deltas = std::mem::take(&mut context.deltas);
     for (bucket, delta) in deltas.buckets {
-        settle_bucket(context, bucket, delta)?;
+        settle_bucket(context, bucket, &delta)?;
     }
     for (backend, delta) in deltas.backends {
         settle_backend(context, backend, delta)?;
@@ -113,7 +115,7 @@ pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<
 fn settle_bucket<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
-    delta: BucketDelta,
+    delta: &BucketDelta,
 ) -> Result<(), Stop> {
     if context.get(&BucketKey { bucket })?.is_none() {
         return Ok(());
@@ -128,6 +130,7 @@ fn settle_bucket<T: ReadTables>(
         delta.part_bytes,
         "part bytes of a bucket",
     )?;
+    delta.classes.apply(&mut counters.class_counts, &bucket)?;
     context.put(&BucketCountersKey { bucket }, &counters);
     Ok(())
 }

@@ -5,6 +5,7 @@ use raft_types::keys::CurrentKey;
 use raft_types::records::{Content, ObjectAttributes, ObjectRecord, Original};
 use raft_types::{Record, TransferId, limits};
 
+use super::class;
 use super::commit::new_record;
 use super::context::Context;
 use super::counters::signed;
@@ -76,6 +77,8 @@ pub(super) fn import<T: ReadTables>(
             let key = place.key.clone();
             context.put(&CurrentKey { bucket, key }, &record);
             context.deltas.bucket(bucket).bytes += signed(size) - signed(stale.size);
+            class::leave(context, bucket, stale.placement);
+            class::enter(context, bucket, record.placement)?;
             let_go(context, bucket, &stale)?;
             count(context, bucket, transfer, |row| row.external.add(size))?;
         }

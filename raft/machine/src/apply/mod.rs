@@ -10,6 +10,8 @@ mod backend;
 mod backup;
 mod blob;
 mod bucket;
+mod class;
+mod class_counts;
 mod cluster;
 mod commit;
 mod complete;

@@ -9,7 +9,7 @@ use super::attempts::discard_all;
 use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
-    Verdict, attempt, backend, backup, blob, bucket, cluster, commit, complete, conclude, configuration,
+    Verdict, attempt, backend, backup, blob, bucket, class, cluster, commit, complete, conclude, configuration,
     convert, copy, declaration, delete, drain, events, job, keep_time, key, life, lock, member, rebuild,
     release, reservation, role, rotation, session, transfer, upload, usage, user,
 };
@@ -193,6 +193,8 @@ fn dispatch<T: ReadTables>(
         Command::DeleteObjects(command) => delete::delete_objects(context, &command, false),
         Command::DeleteBypassingGovernance(command) => delete::delete_objects(context, &command, true),
         Command::ExpireObjects(command) => delete::expire_objects(context, &command),
+        Command::SetClass(command) => class::set_class(context, &command),
+        Command::RelabelParts(command) => class::relabel_parts(context, &command),
         Command::ConfigureBucket(command) => configuration::configure_bucket(context, *command),
         Command::ChangeObject(command) => configuration::change_object(context, *command),
         Command::AdvanceLockClock(command) => lock::advance_clock(context, &command),

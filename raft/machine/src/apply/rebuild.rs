@@ -79,6 +79,7 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::DeleteObjects(_)
             | Command::DeleteBypassingGovernance(_)
             | Command::ExpireObjects(_)
+            | Command::SetClass(_)
             | Command::ConfigureBucket(_)
             | Command::ChangeObject(_)
             | Command::CopyReference(_)

@@ -5,7 +5,7 @@ use raft_types::commands::Release;
 use raft_types::keys::{
     KeyRange, KeyVersionKey, ManifestKey, OutcomeKey, PartKey, ReleaseKey, Table, UploadKey,
 };
-use raft_types::records::{BlobList, DeadUpload, IncidentKind, Piece, ReleaseRecord, ReleaseSubject};
+use raft_types::records::{BlobList, DeadUpload, IncidentKind, PartRecord, ReleaseRecord, ReleaseSubject};
 use raft_types::{BucketId, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits};
 
 use super::context::Context;
@@ -147,7 +147,7 @@ impl Walk {
             if !self.may_go_on(context) {
                 return Ok(Step::At(place as u64));
             }
-            drop_blob(context, blob, self.died)?;
+            drop_blob(context, blob, list.classes, self.died)?;
         }
         Ok(Step::Finished)
     }
@@ -196,7 +196,7 @@ impl Walk {
                     return Ok(Step::At(reached));
                 }
                 context.delete(&key);
-                self.pieces(context, &part.pieces)?;
+                self.pieces(context, &part)?;
                 if !is_listed {
                     let delta = context.deltas.bucket(parts.bucket);
                     delta.part_bytes = delta.part_bytes.saturating_sub(signed(part.size));
@@ -211,15 +211,17 @@ impl Walk {
         })
     }
 
-    fn pieces<T: ReadTables>(&self, context: &mut Context<'_, '_, T>, pieces: &[Piece]) -> Result<(), Stop> {
+    fn pieces<T: ReadTables>(&self, context: &mut Context<'_, '_, T>, part: &PartRecord) -> Result<(), Stop> {
+        let pieces = &part.pieces;
+        let classes = part.classes;
         if pieces.len() > limits::INLINE_PIECES {
             let blobs = pieces.iter().map(|piece| piece.blob).collect();
-            references::release(context, ReleaseSubject::Blobs(BlobList { blobs }));
+            references::release(context, ReleaseSubject::Blobs(BlobList { blobs, classes }));
             return Ok(());
         }
         pieces
             .iter()
-            .try_for_each(|piece| drop_blob(context, piece.blob, self.died))
+            .try_for_each(|piece| drop_blob(context, piece.blob, classes, self.died))
     }
 
     /// Ends the uploads of a deleted bucket, and destroys what is left of its keys.

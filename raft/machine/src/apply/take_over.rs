@@ -104,9 +104,9 @@ fn commit_content<T: ReadTables>(
                 key: place.key.clone(),
                 upload: parts.upload,
             };
-            required(context.get(&upload::key_of(&target))?, Rejection::NoSuchUpload)?;
-            let has_unlisted = complete::put_manifest(context, &target, &parts.listed, &parts.digest, size)?;
-            complete::close_upload(context, &target, size, has_unlisted);
+            let open = required(context.get(&upload::key_of(&target))?, Rejection::NoSuchUpload)?;
+            let has_unlisted = complete::put_manifest(context, &target, open.placement, &parts.listed, &parts.digest, size)?;
+            complete::close_upload(context, &target, open.placement, size, has_unlisted);
             Ok(Content::Manifest(parts.upload))
         }
     }
@@ -122,6 +122,7 @@ fn fill<T: ReadTables>(
 ) -> Result<(), Stop> {
     transfer::let_go(context, place.bucket, &object)?;
     object.content = content;
+    context.references.label(&object);
     object.add_copied_attributes(copied);
     versions::update(context, place, object)
 }

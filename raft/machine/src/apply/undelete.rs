@@ -5,17 +5,14 @@ use raft_types::keys::{
     BlobKey, BucketDocumentsKey, BucketKey, BucketNameKey, KeyVersionKey, ManifestKey, OriginKey, PartKey,
     Table, TransferKey,
 };
-use raft_types::records::{
-    BlobContent, BlobRecord, BucketDocument, BucketDocumentsRecord, BucketNameRecord, BucketRecord, Content,
-    KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry, VersionName,
-};
+use raft_types::records::{BlobContent, BlobRecord, BucketDocument, BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClassSet, Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry, VersionName};
 use raft_types::{BlobId, BucketId, ObjectKey, Rejection, UploadId};
 
 use super::context::Context;
 use super::counters::signed;
 use super::stop::Stop;
 use super::versions::{self, Found, Place};
-use super::{adopt, attempts, bucket, lock, transfer, written};
+use super::{adopt, attempts, bucket, class, lock, transfer, written};
 use crate::port::ReadTables;
 
 /// A row to put back.
@@ -58,15 +55,16 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undele
         }
         Undelete::Origin(key, record) => context.put(&key, &record),
         Undelete::Blob(id, content, replicas) => put_blob(context, id, content, &replicas)?,
-        Undelete::Part(key, record) => context.put(&key, &record),
-        Undelete::Manifest(manifest, mut record) => {
-            let key = ManifestKey { manifest };
-            record.references = context.get(&key)?.map_or(0, |known| known.references) + 1;
+        Undelete::Part(key, record) => {
+            context.references.label_part(&record, ClassSet::STANDARD);
             context.put(&key, &record);
         }
+        Undelete::Manifest(manifest, record) => put_manifest(context, manifest, record)?,
         Undelete::Version(id, key, entry) => {
             if let VersionEntry::Object(object) = &entry {
                 context.deltas.bucket(id).bytes += signed(object.size);
+                class::enter(context, id, object.placement)?;
+                context.references.label(object);
                 if let Content::External(transfer) = object.content {
                     transfer::count(context, id, transfer, |row| row.external.add(object.size))?;
                 }
@@ -84,6 +82,19 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undele
             versions::remove(context, &place, marker, false)?;
         }
     }
+    Ok(())
+}
+
+/// The new reference is `STANDARD` until its version is put back.
+fn put_manifest<T: ReadTables>(context: &mut Context<'_, '_, T>, manifest: UploadId, earlier: ManifestRecord) -> Result<(), Stop> {
+    let key = ManifestKey { manifest };
+    let had_classes = !earlier.class_counts.is_empty() || earlier.relabel_after.is_some();
+    let mut record = context.get(&key)?.unwrap_or(ManifestRecord { references: 0, class_counts: Vec::new(), ..earlier });
+    record.references += 1;
+    if had_classes || !record.class_counts.is_empty() {
+        class::begin_relabel(context, manifest, &mut record);
+    }
+    context.put(&key, &record);
     Ok(())
 }
 
@@ -127,6 +138,7 @@ fn put_blob<T: ReadTables>(
         references: 0,
         replicas: Vec::new(),
         short: false,
+        class_counts: Vec::new(),
     });
     for new in replicas {
         adopt::check_replica(context, new)?;

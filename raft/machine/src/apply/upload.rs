@@ -2,7 +2,7 @@
 
 use raft_types::commands::{AbortUpload, CommitPart, CreateUpload, UploadTarget};
 use raft_types::keys::{CompletionKey, KeyRange, ManifestKey, PartKey, Table, UploadKey};
-use raft_types::records::{DeadUpload, PartRecord, ReleaseSubject, UploadRecord};
+use raft_types::records::{ClassSet, DeadUpload, PartRecord, ReleaseSubject, UploadRecord};
 use raft_types::{Outcome, Record, Rejection, UploadId, limits};
 
 use super::context::Context;
@@ -10,7 +10,7 @@ use super::counters::signed;
 use super::numbered::required;
 use super::references::release;
 use super::stop::Stop;
-use super::{bucket, written};
+use super::{bucket, class, written};
 use crate::port::{Cursor, ReadTables};
 
 /// The row of an upload, as a request names it.
@@ -50,6 +50,7 @@ pub(super) fn create<T: ReadTables>(
         headers: command.headers.filter(|headers| !headers.is_empty()),
         metadata: command.metadata,
         storage_class: command.storage_class,
+        placement: command.placement,
         algorithm: command.algorithm,
         scope: command.scope,
         backends: command.backends,
@@ -59,6 +60,7 @@ pub(super) fn create<T: ReadTables>(
     }
     context.put(&key, &record);
     context.deltas.bucket(target.bucket).uploads += 1;
+    class::enter(context, target.bucket, record.placement)?;
     Ok(Outcome::Done)
 }
 
@@ -70,7 +72,7 @@ pub(super) fn commit_part<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     let target = &command.target;
     let bucket = bucket::open(context, target.bucket)?;
-    required(context.get(&key_of(target))?, Rejection::NoSuchUpload)?;
+    let upload = required(context.get(&key_of(target))?, Rejection::NoSuchUpload)?;
     let key = PartKey {
         upload: target.upload,
         number: command.number,
@@ -80,7 +82,7 @@ pub(super) fn commit_part<T: ReadTables>(
     if let Some(earlier) = &earlier {
         context
             .references
-            .let_go_list(earlier.pieces.iter().map(|piece| piece.blob).collect());
+            .let_go_list(&earlier.pieces, earlier.classes);
     }
     let record = PartRecord {
         pieces,
@@ -88,7 +90,9 @@ pub(super) fn commit_part<T: ReadTables>(
         etag: command.etag,
         checksums: command.checksums,
         modified: context.now,
+        classes: ClassSet::of(upload.placement),
     };
+    context.references.label_part(&record, ClassSet::STANDARD);
     context.put(&key, &record);
     let delta = context.deltas.bucket(target.bucket);
     let freed = earlier.map_or(0, |earlier| signed(earlier.size));
@@ -107,9 +111,10 @@ pub(super) fn abort<T: ReadTables>(
     let target = &command.target;
     bucket::open(context, target.bucket)?;
     let key = key_of(target);
-    required(context.get(&key)?, Rejection::NoSuchUpload)?;
+    let upload = required(context.get(&key)?, Rejection::NoSuchUpload)?;
     context.delete(&key);
     context.deltas.bucket(target.bucket).uploads -= 1;
+    class::leave(context, target.bucket, upload.placement);
     if has_parts(context, target.upload)? {
         let dead = DeadUpload {
             bucket: target.bucket,

@@ -11,6 +11,7 @@ use raft_types::records::{
 };
 use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, PrincipalName, Record, Rejection, VersionId, limits};
 
+use super::class;
 use super::context::Context;
 use super::counters::signed;
 use super::stop::Stop;
@@ -72,7 +73,8 @@ pub(super) fn current<T: ReadTables>(
     Ok(context.get(&place.current())?)
 }
 
-/// Makes a record the current version, in the place of `existing`. The record's content is already counted.
+/// Makes a record the current version, in the place of `existing`. The record's content is already counted,
+/// as `STANDARD`.
 pub(super) fn put_current<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
@@ -84,6 +86,8 @@ pub(super) fn put_current<T: ReadTables>(
     }
     displace(context, place, existing)?;
     context.put(&place.current(), record);
+    class::enter(context, place.bucket, record.placement)?;
+    context.references.label(record);
     let delta = context.deltas.bucket(place.bucket);
     delta.objects += 1;
     delta.bytes = delta.bytes.saturating_add(signed(record.size));
@@ -253,7 +257,8 @@ fn drop_object<T: ReadTables>(
     place: &Place<'_>,
     object: &ObjectRecord,
 ) -> Result<(), Stop> {
-    context.references.let_go(&object.content);
+    context.references.let_go(object);
+    class::leave(context, place.bucket, object.placement);
     let delta = context.deltas.bucket(place.bucket);
     delta.bytes = delta.bytes.saturating_sub(signed(object.size));
     super::transfer::let_go(context, place.bucket, object)

@@ -255,6 +255,7 @@ fn commit_blob<T: ReadTables>(
             references: 1,
             replicas,
             short,
+            class_counts: Vec::new(),
         },
     );
     Ok(())

@@ -11,7 +11,7 @@ use raft_types::records::{
 };
 use raft_types::{BlobId, UploadId};
 
-use super::World;
+use super::{World, classes};
 use crate::listed;
 
 /// How often each blob is referred to.
@@ -49,7 +49,7 @@ fn manifest_references(world: &World) -> BTreeMap<UploadId, u64> {
 }
 
 pub(super) fn i1_references_equal_rows(world: &World) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut found = classes::miscounted(world);
     let blobs = blob_references(world);
     for (key, record) in &world.blobs {
         let rows = blobs.get(&key.blob).copied().unwrap_or(0);
@@ -192,6 +192,9 @@ fn count_buckets(world: &World) -> BTreeMap<BucketCountersKey, BucketCounters> {
     }
     for (bucket, object) in world.objects() {
         counts.entry(BucketCountersKey { bucket }).or_default().bytes += object.size;
+    }
+    for (bucket, by_class) in classes::of_buckets(world) {
+        counts.entry(BucketCountersKey { bucket }).or_default().class_counts = by_class;
     }
     let mut owners = BTreeMap::new();
     for key in world.uploads.keys() {

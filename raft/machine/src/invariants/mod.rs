@@ -5,6 +5,7 @@
 //! rejects the command and records an incident row.
 
 mod blobs;
+mod classes;
 mod names;
 mod objects;
 mod sessions;
@@ -38,7 +39,7 @@ pub struct Violation {
 pub const ALL: &[Invariant] = &[
     Invariant {
         id: "I1",
-        sentence: "the reference count of a blob or manifest equals the number of rows that refer to it",
+        sentence: "the reference count of a blob or manifest equals the number of rows that refer to it, also per class",
         check: blobs::i1_references_equal_rows,
     },
     Invariant {
@@ -74,7 +75,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I8",
-        sentence: "a live manifest lists only existing parts, and they add up to its length",
+        sentence: "a live manifest lists only existing parts, which add up to its length and have or await its classes",
         check: objects::i8_manifests_and_parts,
     },
     Invariant {

@@ -9,7 +9,7 @@ use raft_types::limits::PARTS_PER_OFFSET;
 use raft_types::records::{Content, ReleaseSubject, VersionEntry, Versioning};
 use raft_types::{BucketId, ObjectKey, PartNumber, UploadId, VersionId};
 
-use super::World;
+use super::{World, classes};
 use crate::listed;
 
 type ByKey<'a> = BTreeMap<(BucketId, &'a ObjectKey), Vec<(VersionId, &'a VersionEntry)>>;
@@ -112,7 +112,7 @@ pub(super) fn i5_null_versions(world: &World) -> Vec<String> {
 }
 
 pub(super) fn i8_manifests_and_parts(world: &World) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut found = classes::mislabelled_parts(world);
     for (key, manifest) in world
         .manifests
         .iter()

@@ -120,6 +120,7 @@ impl Blob {
             references,
             replicas: replicas.collect(),
             short: self.missing.is_some(),
+            class_counts: Vec::new(),
         }
     }
 }

@@ -117,6 +117,7 @@ impl Model {
                 }
             }
         }
+        counters.class_counts = self.bucket_class_counts(bucket);
         counters.uploads = self.uploads.keys().filter(|(of, ..)| *of == bucket).count() as u64;
         for (upload, parts) in &self.parts {
             let is_listed = |number| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::Release;
-use raft_types::records::{BlobList, Content, DeadUpload, PartRecord, Piece, ReleaseRecord, ReleaseSubject};
+use raft_types::records::{BlobList, ClassSet, Content, DeadUpload, PartRecord, Piece, ReleaseRecord, ReleaseSubject};
 use raft_types::{BlobId, BucketId, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits};
 
 use super::{Model, No};
@@ -22,33 +22,34 @@ enum Going {
 }
 
 impl Model {
-    /// How often each blob is referred to: by versions, by parts, and by releases that have not come to it.
-    pub(super) fn references(&self) -> BTreeMap<BlobId, u32> {
-        let mut counts: BTreeMap<BlobId, u32> = BTreeMap::new();
-        let mut count = |blob: BlobId| *counts.entry(blob).or_default() += 1;
+    /// The classes of each reference to each blob: by versions, by parts, and by releases that have not come to it.
+    pub(super) fn references(&self) -> BTreeMap<BlobId, Vec<ClassSet>> {
+        let mut counts: BTreeMap<BlobId, Vec<ClassSet>> = BTreeMap::new();
+        let mut count = |blob: BlobId, classes: ClassSet| counts.entry(blob).or_default().push(classes);
         for (.., object) in self.objects() {
+            let classes = ClassSet::of(object.placement);
             match &object.content {
-                Content::Blob(blob) => count(*blob),
-                Content::Blobs(list) => list.pieces.iter().for_each(|piece| count(piece.blob)),
+                Content::Blob(blob) => count(*blob, classes),
+                Content::Blobs(list) => list.pieces.iter().for_each(|piece| count(piece.blob, classes)),
                 Content::Manifest(_) | Content::External(_) => {}
             }
         }
         for part in self.parts.values().flat_map(BTreeMap::values) {
-            part.pieces.iter().for_each(|piece| count(piece.blob));
+            part.pieces.iter().for_each(|piece| count(piece.blob, part.classes));
         }
         for release in self.releases.values() {
             if let ReleaseSubject::Blobs(list) = &release.subject {
                 list.blobs
                     .iter()
                     .skip(release.after as usize)
-                    .for_each(|blob| count(*blob));
+                    .for_each(|blob| count(*blob, list.classes));
             }
         }
         counts
     }
 
     pub(super) fn references_of(&self, blob: BlobId) -> u32 {
-        self.references().get(&blob).copied().unwrap_or_default()
+        self.references().get(&blob).map_or(0, Vec::len) as u32
     }
 
     /// How many versions hold a manifest.
@@ -63,21 +64,23 @@ impl Model {
     pub(super) fn bury_lost(&mut self) {
         let mut lost = std::mem::take(&mut self.moment.lost);
         for taken in std::mem::take(&mut self.moment.taken) {
-            if let Some(place) = lost.iter().position(|content| *content == taken) {
+            if let Some(place) = lost.iter().position(|(content, _)| *content == taken) {
                 lost.remove(place);
             }
         }
-        for content in &lost {
+        for (content, classes) in &lost {
             if let Content::Blobs(list) = content {
-                self.release_blobs(&list.pieces);
+                self.release_blobs(&list.pieces, *classes);
             }
         }
-        for content in &lost {
+        for (content, _) in &lost {
             if let Content::Blob(blob) = content {
-                self.bury_unreferenced(*blob);
+                let same = lost.iter().filter(|(other, _)| other == content);
+                let classes = same.map(|(_, classes)| *classes).reduce(ClassSet::union);
+                self.bury_unreferenced(*blob, classes.unwrap_or_default());
             }
         }
-        for content in &lost {
+        for (content, _) in &lost {
             let Content::Manifest(upload) = *content else {
                 continue;
             };
@@ -89,7 +92,7 @@ impl Model {
         }
     }
 
-    fn bury_unreferenced(&mut self, id: BlobId) {
+    fn bury_unreferenced(&mut self, id: BlobId, classes: ClassSet) {
         let Some(blob) = self.blobs.get(&id) else { return };
         let is_dead = blob.not_removing() == 0 && blob.lost.is_none();
         if is_dead || self.references_of(id) > 0 {
@@ -99,13 +102,13 @@ impl Model {
         if blob.not_removing() <= limits::INLINE_REPLICAS && !has_work {
             self.bury(id, self.moment.index);
         } else {
-            self.release_blobs(&[Piece { blob: id, length: 0 }]);
+            self.release_blobs(&[Piece { blob: id, length: 0 }], classes);
         }
     }
 
-    fn release_blobs(&mut self, pieces: &[Piece]) {
+    fn release_blobs(&mut self, pieces: &[Piece], classes: ClassSet) {
         let blobs = pieces.iter().map(|piece| piece.blob).collect();
-        self.release_later(ReleaseSubject::Blobs(BlobList { blobs }));
+        self.release_later(ReleaseSubject::Blobs(BlobList { blobs, classes }));
     }
 
     /// Leaves dead content to be walked in steps.
@@ -209,7 +212,7 @@ impl Model {
         }
         self.parts.retain(|_, parts| !parts.is_empty());
         if part.pieces.len() > limits::INLINE_PIECES {
-            return self.release_blobs(&part.pieces);
+            return self.release_blobs(&part.pieces, part.classes);
         }
         for piece in &part.pieces {
             self.bury_if_unreferenced(piece.blob, died);

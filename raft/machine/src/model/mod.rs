@@ -22,6 +22,7 @@ mod backend;
 mod backup;
 mod blob;
 mod bucket;
+mod class;
 mod cluster;
 mod configuration;
 mod death;
@@ -58,13 +59,7 @@ use std::collections::BTreeMap;
 
 use raft_types::commands::{Command, Numbered, Proposal, Settle};
 use raft_types::keys::Table;
-use raft_types::records::{
-    BackendRecord, BackupsRecord, BucketRecord, CompletionRecord, Content, CountersRecord, DeathCause,
-    DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity, IncarnationRecord,
-    IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord, Original, PartRecord,
-    RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord, SkippedRecord, TokenRecord,
-    TransferRecord, UploadRecord, VersionEntry,
-};
+use raft_types::records::{BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord, DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord, Original, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry};
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, Feature, IncarnationCounter,
     KeyVersion, MillisUtc, NodeId, ObjectKey, Outcome, PartNumber, Refusal, Rejection, RowId, SessionId,
@@ -118,6 +113,8 @@ pub struct Model {
     uploads: BTreeMap<(BucketId, ObjectKey, UploadId), UploadRecord>,
     parts: BTreeMap<UploadId, BTreeMap<PartNumber, PartRecord>>,
     manifests: BTreeMap<UploadId, Manifest>,
+    /// The last relabelled part of each manifest whose classes have changed.
+    relabels: BTreeMap<UploadId, u32>,
     completions: BTreeMap<UploadId, CompletionRecord>,
     blobs: BTreeMap<BlobId, Blob>,
     releases: BTreeMap<RowId, ReleaseRecord>,
@@ -148,7 +145,7 @@ struct Moment {
     versions: u32,
     rows: u32,
     /// Contents that versions and parts have let go, and those that versions took anew.
-    lost: Vec<Content>,
+    lost: Vec<(Content, ClassSet)>,
     taken: Vec<Content>,
     /// Live attempts that it would have deleted, and the incident of each.
     live: Vec<(BlobId, AttemptAddress, RowId)>,
@@ -212,6 +209,7 @@ impl Model {
             uploads: BTreeMap::new(),
             parts: BTreeMap::new(),
             manifests: BTreeMap::new(),
+            relabels: BTreeMap::new(),
             completions: BTreeMap::new(),
             blobs: BTreeMap::new(),
             releases: BTreeMap::new(),
@@ -319,6 +317,7 @@ impl Model {
         let no = match body(self) {
             Ok(outcome) => {
                 self.bury_lost();
+                self.queue_relabels(&before);
                 self.forget_sessions();
                 self.note_changes(&before);
                 return Ok(outcome);
@@ -480,6 +479,8 @@ impl Model {
                 self.delete_objects(command, true)
             }
             Command::ExpireObjects(command) => self.expire_objects(command),
+            Command::SetClass(command) => self.set_class(command),
+            Command::RelabelParts(command) => self.relabel_parts(command),
             Command::AdvanceLockClock(command) => self.advance_lock_clock(command.to),
             Command::AdvanceEvents(command) => self.advance_events(command),
             Command::ReplaceBlobs(command) => self.replace_blobs(command),

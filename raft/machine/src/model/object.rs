@@ -3,9 +3,7 @@
 use raft_types::commands::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, NewObject,
 };
-use raft_types::records::{
-    Content, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning,
-};
+use raft_types::records::{ClassSet, Content, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning};
 use raft_types::{
     BucketId, Committed, DeleteResult, Deletions, Gone, ObjectKey, Outcome, PrincipalName, Record, Rejection,
     VersionId, limits,
@@ -132,6 +130,7 @@ impl Model {
         let mut record = self.new_version(versioning, object, content);
         self.retain_by_default(bucket, &mut record)?;
         check_size(&record)?;
+        self.check_placement(record.placement)?;
         let committed = Committed {
             version: record.version,
             is_null: record.is_null,
@@ -163,6 +162,7 @@ impl Model {
             metadata: object.metadata,
             checksums: object.checksums,
             storage_class: object.storage_class,
+            placement: object.placement,
             owner: object.owner,
         }
     }
@@ -191,7 +191,7 @@ impl Model {
             self.versions.remove(&place);
         }
         if let VersionEntry::Object(object) = &removed {
-            self.moment.lost.push(object.content.clone());
+            self.moment.lost.push((object.content.clone(), ClassSet::of(object.placement)));
         }
         Some(removed)
     }

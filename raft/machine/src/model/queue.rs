@@ -11,17 +11,18 @@ use crate::queries::AttemptState;
 impl Model {
     /// A blob.
     pub fn blob(&self, blob: BlobId) -> Option<BlobRecord> {
-        Some(self.blobs.get(&blob)?.record(self.references_of(blob)))
+        let found = self.blobs.get(&blob)?;
+        Some(found.classed_record(&self.references().remove(&blob).unwrap_or_default()))
     }
 
     /// Blobs after an id.
     pub fn blobs_after(&self, after: Option<BlobId>, limit: usize) -> Vec<(BlobId, BlobRecord)> {
         let references = self.references();
-        let count = |id| references.get(id).copied().unwrap_or_default();
+        let classes = |id| references.get(id).cloned().unwrap_or_default();
         let later = self.blobs.iter().filter(|(id, _)| Some(**id) > after);
         later
             .take(limit)
-            .map(|(id, blob)| (*id, blob.record(count(id))))
+            .map(|(id, blob)| (*id, blob.classed_record(&classes(id))))
             .collect()
     }
 

@@ -32,6 +32,7 @@ const WAITING: &[&str] = &[
     "RemoveReplica",
     "ReplaceBlobs",
     "SetBackendState",
+    "SetClass",
     "SetVersioning",
 ];
 

@@ -1,7 +1,7 @@
 //! Rewrites: a version or part gets new blobs and keeps its id, time, metadata and locks.
 
 use raft_types::commands::ReplaceBlobs;
-use raft_types::records::Content;
+use raft_types::records::{ClassSet, Content};
 use raft_types::{Feature, Outcome, Rejection};
 
 use super::blob::{content_of, pieces_of};
@@ -18,13 +18,13 @@ impl Model {
         match (before.content, command.part) {
             (Content::Manifest(upload), Some(number)) => {
                 let mut part = self.part(upload, number).ok_or(Rejection::Changed)?;
-                let new = self.rewrite(command, content_of(part.pieces), part.size)?;
+                let new = self.rewrite(command, content_of(part.pieces), part.classes, part.size)?;
                 part.pieces = pieces_of(&new, part.size);
                 self.parts.entry(upload).or_default().insert(number, part);
             }
             (Content::Manifest(_), None) | (_, Some(_)) => return Err(Rejection::Changed.into()),
             (old, None) => {
-                let new = self.rewrite(command, old, before.size)?;
+                let new = self.rewrite(command, old, ClassSet::of(before.placement), before.size)?;
                 let object = self.version_mut(command.bucket, &command.key, command.version)?;
                 object.content = new;
                 object.etag = command.etag.unwrap_or(before.etag);
@@ -35,11 +35,11 @@ impl Model {
     }
 
     /// Exchanges `old` for the written blobs, if it is the content that the proposer read.
-    fn rewrite(&mut self, command: &ReplaceBlobs, old: Content, size: u64) -> Result<Content, No> {
+    fn rewrite(&mut self, command: &ReplaceBlobs, old: Content, classes: ClassSet, size: u64) -> Result<Content, No> {
         if pieces_of(&old, size).first().map(|piece| piece.blob) != command.old {
             return Err(Rejection::Changed.into());
         }
-        self.moment.lost.push(old);
+        self.moment.lost.push((old, classes));
         self.write(command.bucket, &command.written, size)
     }
 }

@@ -72,6 +72,7 @@ impl Model {
                 let mut object = self.copied_version(bucket, key, copy)?;
                 object.modified = modified;
                 check_size(&object)?;
+                self.check_placement(object.placement)?;
                 VersionEntry::Object(Box::new(object))
             }
             None if versioning == Versioning::Off => {

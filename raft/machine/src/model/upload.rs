@@ -7,16 +7,14 @@ use raft_types::commands::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, NewObject, PartsDigest,
     UploadTarget,
 };
-use raft_types::records::{
-    CompletionRecord, Content, DeadUpload, EventKind, ManifestRecord, PartRecord, Piece, ReleaseSubject,
-    UploadRecord,
-};
+use raft_types::records::{ClassSet, CompletionRecord, Content, DeadUpload, EventKind, ManifestRecord, PartRecord, Piece, ReleaseSubject, UploadRecord};
 use raft_types::{
     BucketId, Committed, Digest, MillisUtc, ObjectKey, Outcome, PartNumber, Record, Rejection, Released,
     UploadId, limits,
 };
 
 use super::blob::{content_of, pieces_of};
+use super::class::class_counts;
 use super::object::check;
 use super::{Model, No, malformed};
 use crate::queries::{ManifestPart, PieceSpan};
@@ -93,6 +91,7 @@ impl Model {
             headers: command.headers.filter(|headers| !headers.is_empty()),
             metadata: command.metadata,
             storage_class: command.storage_class,
+            placement: command.placement,
             algorithm: command.algorithm,
             scope: command.scope,
             backends: command.backends,
@@ -100,6 +99,7 @@ impl Model {
         if record.encoded_len() > limits::OBJECT_RECORD {
             return Err(Rejection::RecordTooLarge.into());
         }
+        self.check_placement(record.placement)?;
         self.uploads.insert(place, record);
         Ok(Outcome::Done)
     }
@@ -118,7 +118,7 @@ impl Model {
             etag,
             checksums,
         } = command;
-        self.open_upload(target)?;
+        let begun = self.open_upload(target)?;
         let content = self.write(target.bucket, written, *size)?;
         let part = PartRecord {
             pieces: pieces_of(&content, *size),
@@ -126,11 +126,12 @@ impl Model {
             etag: *etag,
             checksums: checksums.clone(),
             modified: self.now,
+            classes: ClassSet::of(begun.placement),
         };
         let earlier = self.parts.entry(target.upload).or_default().insert(*number, part);
         self.moment
             .lost
-            .extend(earlier.map(|part| content_of(part.pieces)));
+            .extend(earlier.map(|part| (content_of(part.pieces), part.classes)));
         Ok(Outcome::Done)
     }
 
@@ -156,6 +157,7 @@ impl Model {
             metadata: begun.metadata,
             checksums: command.checksums.clone(),
             storage_class: begun.storage_class,
+            placement: begun.placement,
             owner: begun.owner,
         };
         let committed = self.put_object(
@@ -302,6 +304,8 @@ impl Model {
                 .step_by(limits::PARTS_PER_OFFSET)
                 .collect(),
             references: self.objects_of_manifest(upload) as u32,
+            class_counts: class_counts(&self.manifest_holders(upload)),
+            relabel_after: self.relabels.get(&upload).copied(),
         })
     }
 

@@ -7,6 +7,7 @@
 mod backends;
 mod blobs;
 mod buckets;
+mod classes;
 mod cluster;
 mod configuration;
 mod content;
@@ -31,6 +32,7 @@ mod versions_listing;
 pub use backends::{backend, backend_by_name, backend_counters, backends};
 pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
 pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after};
+pub use classes::{bucket_classes, class_in_use, next_relabel};
 pub use cluster::{
     backups, clock, counters, has_feature, has_feature_v2, identity, incarnation, incarnations, incidents,
     node, node_by_name, nodes, revision, settings, tokens,

@@ -8,6 +8,7 @@ mod backend;
 mod backup;
 mod blob;
 mod bucket;
+mod class;
 mod cluster;
 mod configuration;
 mod declaration;
@@ -35,6 +36,7 @@ pub use blob::{
     NewReplica, Release, RemoveReplica, Written,
 };
 pub use bucket::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
+pub use class::{RelabelParts, SetClass};
 pub use cluster::{
     BindCluster, BoundNode, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
     SettingsProposal,
@@ -244,6 +246,11 @@ choice! {
         189 => ProposeDeclarations(Box<ProposeDeclarations>),
         /// Ends the sessions of a single sign-on role.
         174 => RevokeRoleSessions(RevokeRoleSessions),
+
+        /// Moves versions to another storage class.
+        210 => SetClass(SetClass),
+        /// Passes the changed classes of a manifest on to a batch of its parts.
+        211 => RelabelParts(RelabelParts),
     }
 }
 

@@ -4,7 +4,7 @@ use crate::codec::{choice, record};
 use crate::etag::ETag;
 use crate::ids::{BucketId, IncarnationCounter, VersionId};
 use crate::names::{ObjectKey, PrincipalName};
-use crate::records::{MetadataPair, SystemHeaders, VersionName};
+use crate::records::{MetadataPair, StorageClass, SystemHeaders, VersionName};
 use crate::time::MillisUtc;
 
 record! {
@@ -42,6 +42,8 @@ record! {
         6 => storage_class: Option<String>,
         /// The writing user, if not the bucket's owner.
         7 => owner: Option<PrincipalName>,
+        /// The class that decides where the bytes are stored. `storage_class` is only the label that clients see.
+        8 => placement: StorageClass,
     }
 }
 

@@ -19,7 +19,7 @@ use crate::ids::{
     VersionId,
 };
 use crate::keys::{BlobKey, CurrentKey, TableKey};
-use crate::records::{
+use crate::records::{StorageClass, 
     BackendState, BlobContent, BlobRecord, Content, Frame, MetadataPair, ObjectRecord, Piece, Replica,
     ReplicaState, Sealing, Suite, SweepPass, SystemHeaders, VersionName, Versioning, VoteWish,
 };
@@ -120,6 +120,7 @@ fn object() -> NewObject {
         checksums: checksums(),
         storage_class: Some("STANDARD_IA".to_owned()),
         owner: Some("bob".parse().unwrap()),
+        placement: StorageClass::Standard,
     }
 }
 
@@ -189,7 +190,7 @@ fn commands() -> Vec<Command> {
         Command::CommitObject(Box::new(CommitObject { bucket, key, written: written(), object: object(), conditions: conditions(), order })),
         Command::DeleteObjects(DeleteObjects { bucket, targets: vec![target], owner: Some("bob".parse().unwrap()) }),
         Command::CopyReference(Box::new(CopyReference { bucket, source: "a".parse().unwrap(), source_version: version(), source_conditions: conditions(), key: "b".parse().unwrap(), object: object(), conditions: conditions() })),
-        Command::CreateUpload(Box::new(CreateUpload { target: upload(), owner: Some("bob".parse().unwrap()), headers: headers(), metadata: metadata(), storage_class: Some("COLD".to_owned()), algorithm: Some(ChecksumAlgorithm::Sha256), scope: ChecksumScope::Composite, backends: vec![backend] })),
+        Command::CreateUpload(Box::new(CreateUpload { target: upload(), owner: Some("bob".parse().unwrap()), headers: headers(), metadata: metadata(), storage_class: Some("COLD".to_owned()), algorithm: Some(ChecksumAlgorithm::Sha256), scope: ChecksumScope::Composite, backends: vec![backend], placement: StorageClass::Standard })),
         Command::CommitPart(Box::new(CommitPart { target: upload(), number: PartNumber::MAX, written: written(), size: 4096, etag: ETag::of_whole([9; 16]), checksums: checksums() })),
         Command::CompleteUpload(Box::new(CompleteUpload { target: upload(), listed: Bytes::from_static(&[7]), digest: fingerprint, size: 4096, etag: ETag::of_parts([9; 16], 3), checksums: checksums(), conditions: conditions(), kept_millis: 90_000 })),
         Command::AbortUpload(AbortUpload { target: upload() }),
@@ -616,6 +617,7 @@ fn an_object_of_two_copies_costs_less_than_400_bytes_of_rows() {
         }],
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     };
     let replica = |backend| Replica {
         backend: BackendId(backend),
@@ -637,6 +639,7 @@ fn an_object_of_two_copies_costs_less_than_400_bytes_of_rows() {
         references: 1,
         replicas: vec![replica(1), replica(2)],
         short: false,
+        class_counts: Vec::new(),
     };
     let key = CurrentKey {
         bucket: BucketId(1000),

@@ -8,7 +8,7 @@ use crate::digest::Digest;
 use crate::etag::ETag;
 use crate::ids::{BackendId, BucketId, PartNumber, UploadId};
 use crate::names::{ObjectKey, PrincipalName};
-use crate::records::{MetadataPair, Piece, SystemHeaders};
+use crate::records::{MetadataPair, Piece, StorageClass, SystemHeaders};
 
 record! {
     /// Identifies an upload in a request.
@@ -42,6 +42,8 @@ record! {
         7 => scope: ChecksumScope,
         /// The preferred backends for its parts.
         8 => backends: Vec<BackendId>,
+        /// The class that decides where the bytes are stored. `storage_class` is only the label that clients see.
+        9 => placement: StorageClass,
     }
 }
 

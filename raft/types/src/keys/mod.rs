@@ -67,7 +67,7 @@ pub use rows::{
     EpochKey, EventQueueKey, EventsKey, FindingKey, FormerNameKey, GarbageKey, GrantKey, IdentityKey,
     IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, LockClockKey, LogoutKey, ManifestKey,
     MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
-    ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey,
+    RelabelKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey,
     UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;

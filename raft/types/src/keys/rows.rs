@@ -13,7 +13,7 @@ use crate::records::{
     CompletionRecord, CountersRecord, EpochRecord, EventQueueRecord, EventsRecord, FindingRecord,
     FormerNameRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord,
     KeyRecord, KeyringRecord, LockClockRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NameKind,
-    NodeNameRecord, NodeRecord, OriginRecord, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord,
+    NodeNameRecord, NodeRecord, OriginRecord, PartRecord, RebuildRecord, RelabelRecord, ReleaseRecord, ReservationRecord,
     RevisionRecord, SessionRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord,
     UserRecord, WorkKind, WorkRecord, WrapRecord,
 };
@@ -167,6 +167,14 @@ row_key! {
         manifest: UploadId,
     }
     holds ManifestRecord
+}
+row_key! {
+    /// A manifest whose parts wait for a change of storage class.
+    RelabelKey in Relabels {
+        /// The manifest.
+        manifest: UploadId,
+    }
+    holds RelabelRecord
 }
 row_key! {
     /// How many blobs a bucket key version wraps.

@@ -94,6 +94,8 @@ numbered! {
         0x5a => Origins,
         /// Names of deleted users and buckets.
         0x60 => FormerNames,
+        /// Manifests whose parts wait for a change of storage class.
+        0x61 => Relabels,
     }
 }
 
@@ -146,6 +148,7 @@ impl Table {
             Table::Skipped => "skipped",
             Table::Origins => "origins",
             Table::FormerNames => "former_names",
+            Table::Relabels => "relabels",
         }
     }
 }

@@ -1,5 +1,6 @@
 use bytes::Bytes;
 
+use super::ClassCount;
 use crate::address::AttemptAddress;
 use crate::checksum::Crc64;
 use crate::codec::{numbered, record};
@@ -19,6 +20,8 @@ record! {
         3 => replicas: Vec<Replica>,
         /// Whether a `work` row says that copies are missing.
         4 => short: bool,
+        /// The references that are not just `STANDARD`.
+        5 => class_counts: Vec<ClassCount>,
     }
 }
 
@@ -156,6 +159,10 @@ record! {
         5 => offsets: Vec<u64>,
         /// How many objects refer to it.
         6 => references: u32,
+        /// The references that are not just `STANDARD`.
+        7 => class_counts: Vec<ClassCount>,
+        /// Set while listed parts above this number may have other classes than the manifest.
+        8 => relabel_after: Option<u32>,
     }
 }
 

@@ -1,3 +1,4 @@
+use super::ClassCount;
 use crate::codec::{numbered, record};
 use crate::ids::{BucketId, KeyVersion};
 use crate::names::{BucketName, PrincipalName};
@@ -62,6 +63,8 @@ record! {
         4 => uploads: u64,
         /// Logical bytes of part rows that no manifest lists.
         5 => part_bytes: u64,
+        /// Versions and open uploads that are not placed as `STANDARD`.
+        6 => class_counts: Vec<ClassCount>,
     }
 }
 

@@ -4,6 +4,7 @@ mod attributes;
 mod backend;
 mod blob;
 mod bucket;
+mod class;
 mod cluster;
 mod encryption;
 mod event;
@@ -30,6 +31,7 @@ pub use blob::{
     BlobContent, BlobRecord, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
 };
 pub use bucket::{BucketCounters, BucketNameRecord, BucketRecord, Declaration, Versioning};
+pub use class::{ClassCount, ClassSet, RelabelRecord, StorageClass};
 pub use cluster::{
     BackupMark, BackupsRecord, ClockRecord, CountersRecord, Identity, IncarnationRecord, RevisionRecord,
 };

@@ -6,7 +6,7 @@ use crate::codec::{choice, record};
 use crate::etag::ETag;
 use crate::ids::{BlobId, InvalidId, TransferId, UploadId, VersionId};
 use crate::names::PrincipalName;
-use crate::records::ObjectAttributes;
+use crate::records::{ObjectAttributes, StorageClass};
 use crate::time::MillisUtc;
 
 record! {
@@ -34,6 +34,8 @@ record! {
         10 => storage_class: Option<String>,
         /// Who wrote it, where that is not the bucket's owner.
         11 => owner: Option<PrincipalName>,
+        /// The class that decides where the bytes are stored. `storage_class` is only the label that clients see.
+        12 => placement: StorageClass,
     }
 }
 

@@ -1,3 +1,4 @@
+use super::ClassSet;
 use crate::address::AttemptAddress;
 use crate::codec::{choice, numbered, record};
 use crate::ids::{BlobId, BucketId, IncarnationCounter, SessionId, UploadId};
@@ -127,5 +128,7 @@ record! {
     pub struct BlobList {
         /// The blobs; one that was referred to twice stands twice.
         1 => blobs: Vec<BlobId>,
+        /// The classes of these references.
+        2 => classes: ClassSet,
     }
 }

@@ -3,7 +3,7 @@ use crate::codec::record;
 use crate::etag::ETag;
 use crate::ids::{BackendId, BucketId, VersionId};
 use crate::names::{ObjectKey, PrincipalName};
-use crate::records::{MetadataPair, Piece, SystemHeaders, Versioning};
+use crate::records::{ClassSet, MetadataPair, Piece, StorageClass, SystemHeaders, Versioning};
 use crate::time::MillisUtc;
 
 record! {
@@ -25,6 +25,8 @@ record! {
         7 => scope: ChecksumScope,
         /// The backends that its parts prefer, so that a large object depends on few of them.
         8 => backends: Vec<BackendId>,
+        /// The class that decides where the bytes are stored. `storage_class` is only the label that clients see.
+        9 => placement: StorageClass,
     }
 }
 
@@ -41,6 +43,8 @@ record! {
         4 => checksums: Vec<Checksum>,
         /// When it was applied.
         5 => modified: MillisUtc,
+        /// The classes under which it refers to its blobs.
+        6 => classes: ClassSet,
     }
 }
 

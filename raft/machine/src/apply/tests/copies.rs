@@ -6,7 +6,7 @@ use raft_types::{Command, Outcome, Rejection, VersionId};
 
 use super::fixture::{MIB, Machine, key, new_object, written_of};
 
-fn copy(machine: &Machine, source: &str, version: VersionId, target: &str) -> CopyReference {
+pub(super) fn copy(machine: &Machine, source: &str, version: VersionId, target: &str) -> CopyReference {
     let object = machine.current(source).unwrap();
     let mut new = new_object(object.size);
     new.etag = object.etag;

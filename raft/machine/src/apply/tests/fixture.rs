@@ -8,9 +8,7 @@ use raft_types::commands::{
     OpenSession, OrderStamp, PartsDigest, SetVersioning, UploadTarget, Written,
 };
 use raft_types::keys::GarbageKey;
-use raft_types::records::{
-    BlobRecord, Frame, GarbageRecord, ObjectRecord, Piece, ReleaseRecord, Suite, VersionName, Versioning,
-};
+use raft_types::records::{BlobRecord, Frame, GarbageRecord, ObjectRecord, Piece, ReleaseRecord, StorageClass, Suite, VersionName, Versioning};
 use raft_types::{
     Attempt, BackendId, BackendNonce, BlobAttempt, BlobId, BootNonce, BucketId, BucketName, ClusterId,
     Command, Committed, DeleteResult, DiskId, ETag, EncryptionDomain, Envelope, EpochId, FeatureLevel,
@@ -487,6 +485,7 @@ pub(super) fn new_object(size: u64) -> NewObject {
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     }
 }
 
@@ -500,6 +499,7 @@ pub(super) fn create_upload(target: UploadTarget) -> CreateUpload {
         algorithm: None,
         scope: ChecksumScope::Full,
         backends: Vec::new(),
+        placement: StorageClass::Standard,
     }
 }
 

@@ -5,6 +5,7 @@ mod backups;
 mod blobs;
 mod bounds;
 mod buckets;
+mod classes;
 mod cluster;
 mod configuration;
 mod copies;

@@ -9,12 +9,7 @@ use raft_types::keys::{
     CurrentKey, EpochKey, GarbageKey, KeyVersionKey, NullVersionKey, OutcomeKey, PartKey, ReservationKey,
     UploadKey, VersionKey, WorkKey,
 };
-use raft_types::records::{
-    BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord,
-    CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord,
-    NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, Suite,
-    UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord,
-};
+use raft_types::records::{BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, ClassSet, CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord, NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord};
 use raft_types::{
     Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc, Outcome,
     PartNumber, SessionId, UploadId,
@@ -237,6 +232,7 @@ fn i8_finds_a_manifest_whose_parts_are_missing() {
             listed: crate::listed::encode([PartNumber::MIN]),
             offsets: vec![0],
             references: 1,
+            class_counts: Vec::new(), relabel_after: None,
         };
         state.put(&raft_types::keys::ManifestKey { manifest }, &record);
     });
@@ -249,6 +245,7 @@ fn part() -> PartRecord {
         etag: ETag::of_whole([0; 16]),
         checksums: Vec::new(),
         modified: MillisUtc(1),
+        classes: ClassSet::STANDARD,
     }
 }
 
@@ -348,6 +345,7 @@ fn i13_finds_rows_of_buckets_that_do_not_stand() {
             algorithm: None,
             scope: ChecksumScope::Full,
             backends: Vec::new(),
+            placement: StorageClass::Standard,
         };
         state.put(
             &UploadKey {

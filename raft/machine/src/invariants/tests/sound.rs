@@ -7,11 +7,7 @@ use raft_types::keys::{
     BackendCountersKey, BackendKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey, CurrentKey, RowKey,
     SessionKey,
 };
-use raft_types::records::{
-    BackendCounters, BackendRecord, BackendState, BlobContent, BlobRecord, BucketCounters, BucketNameRecord,
-    BucketRecord, Content, CountersRecord, Frame, Identity, ObjectRecord, Replica, ReplicaState,
-    SessionRecord, Suite, Versioning,
-};
+use raft_types::records::{BackendCounters, BackendRecord, BackendState, BlobContent, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, Content, CountersRecord, Frame, Identity, ObjectRecord, Replica, ReplicaState, SessionRecord, StorageClass, Suite, Versioning};
 use raft_types::{
     Attempt, BackendId, BackendNonce, BlobId, BootNonce, BucketId, ClusterId, ETag, EncryptionDomain,
     EpochId, FeatureLevel, Incarnation, IncarnationCounter, MillisUtc, NodeId, ObjectKey, SessionId,
@@ -68,6 +64,7 @@ pub(super) fn object(index: u64) -> ObjectRecord {
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     }
 }
 
@@ -99,6 +96,7 @@ pub(super) fn blob() -> BlobRecord {
         references: 1,
         replicas: vec![replica(1, ReplicaState::Present)],
         short: false,
+        class_counts: Vec::new(),
     }
 }
 

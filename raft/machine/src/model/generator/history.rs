@@ -1,6 +1,7 @@
 //! Runs one history on both the state machine and the model.
 
 use bytes::Bytes;
+use raft_types::records::{StorageClass};
 use raft_types::commands::{
     ActivateBackend, AttachBackend, BeginLife, BindCluster, BoundNode, Command, CreateBucket, Envelope,
     MemberChange, OpenEpoch, OpenSession, Proposal, UploadTarget,
@@ -36,6 +37,8 @@ pub(crate) struct History {
     pub(crate) log: Vec<(EntryContext, Envelope)>,
     /// All uploads that were ever asked for.
     pub(crate) targets: Vec<UploadTarget>,
+    /// The class of new uploads.
+    pub(crate) upload_class: StorageClass,
     pub(crate) drawn: u64,
     /// What was proposed, and what became of it.
     pub(crate) seen: Vec<(&'static str, Outcome)>,
@@ -60,6 +63,7 @@ impl History {
             held: Vec::new(),
             log: Vec::new(),
             targets: Vec::new(),
+            upload_class: StorageClass::Standard,
             drawn: 0,
             seen: Vec::new(),
             check,

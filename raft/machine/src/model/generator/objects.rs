@@ -162,6 +162,7 @@ impl History {
                     headers: object.headers,
                     metadata: object.metadata,
                     storage_class: object.storage_class,
+                    placement: self.upload_class,
                     algorithm: dice.pick(&[None, Some(ChecksumAlgorithm::Crc32c)])?,
                     scope: dice.one(&[ChecksumScope::Full, ChecksumScope::Composite]),
                     backends: vec![BackendId(1)],

@@ -6,7 +6,7 @@ use raft_types::commands::{
     CommitPart, CompleteUpload, NewBlob, NewObject, NewReplica, PartsDigest, UploadTarget, Written,
 };
 use raft_types::limits::COMPLETION_KEPT_MILLIS;
-use raft_types::records::{Frame, MetadataPair, Sealing, Suite, SystemHeaders};
+use raft_types::records::{Frame, MetadataPair, Sealing, StorageClass, Suite, SystemHeaders};
 use raft_types::{
     Attempt, AttemptAddress, BlobAttempt, BlobId, BucketId, ETag, IncarnationCounter, KeyVersion, PartNumber,
     SessionId,
@@ -263,5 +263,6 @@ pub(super) fn some_object(size: u64, dice: &mut Dice) -> NewObject {
         checksums: Vec::new(),
         storage_class: dice.once_in(4).then(|| "COLD".to_owned()),
         owner: dice.once_in(4).then(|| "bob".parse().unwrap()),
+        placement: StorageClass::Standard,
     }
 }

@@ -133,6 +133,7 @@ const UNREACHED: &[Table] = &[
     Table::Principals,
     Table::Logouts,
     Table::FormerNames,
+    Table::Relabels,
     Table::BucketDocuments,
     Table::Events,
 ];

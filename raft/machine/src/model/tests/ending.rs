@@ -12,7 +12,7 @@ use crate::model::generator::history::History;
 use crate::queries;
 
 /// Tables that hold nothing then.
-const EMPTY: [Table; 23] = [
+const EMPTY: [Table; 24] = [
     Table::Buckets,
     Table::BucketNames,
     Table::BucketCounters,
@@ -36,6 +36,7 @@ const EMPTY: [Table; 23] = [
     Table::Transfers,
     Table::Skipped,
     Table::Origins,
+    Table::Relabels,
 ];
 
 impl History {

@@ -73,6 +73,7 @@ const CASES: &[(&str, &[&str])] = &[
         ],
     ),
     ("PutMasterKey", &["Done", "Changed"]),
+    ("RelabelParts", &["Released", "NoSuchRow"]),
     ("ReplaceBlobs", &["Changed", "Malformed"]),
     ("ReplaceBlobs External", &["Done"]),
     ("ReplaceBlobs Part", &["Done"]),
@@ -80,6 +81,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("RevokeRoleSessions", &["Done", "Changed"]),
     ("RewrapBucketKeys", &["Done", "Changed"]),
     ("RewrapDataKeys", &["Done", "Malformed"]),
+    ("SetClass", &["Released", "Changed", "Malformed"]),
     ("SetVersioning", &["Changed", "LockNeedsVersioning"]),
 ];
 
@@ -95,10 +97,12 @@ const GATED: &[&str] = &[
     "ExpireObjects",
     "ProposeDeclarations",
     "PutMasterKey",
+    "RelabelParts",
     "ReplaceBlobs",
     "RevokeRoleSessions",
     "RewrapBucketKeys",
     "RewrapDataKeys",
+    "SetClass",
 ];
 
 impl History {

@@ -1,5 +1,5 @@
 use raft_types::keys::CurrentKey;
-use raft_types::records::{Content, ObjectRecord};
+use raft_types::records::{Content, ObjectRecord, StorageClass};
 use raft_types::{BlobId, BucketId, ETag, IncarnationCounter, MillisUtc, VersionId};
 
 use super::*;
@@ -24,6 +24,7 @@ fn record() -> ObjectRecord {
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     }
 }
 

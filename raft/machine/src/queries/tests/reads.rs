@@ -1,7 +1,7 @@
 //! The cost of a listing is proportional to its result.
 
 use raft_types::keys::CurrentKey;
-use raft_types::records::{Content, ObjectRecord};
+use raft_types::records::{Content, ObjectRecord, StorageClass};
 use raft_types::{BlobId, BucketId, ETag, IncarnationCounter, MillisUtc, VersionId};
 
 use super::*;
@@ -28,6 +28,7 @@ fn keys_under_a_common_prefix_are_passed_over_by_one_seek() {
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     };
     for folder in 0..20 {
         for file in 0..100 {

@@ -1,6 +1,6 @@
 use raft_types::checksum::ChecksumScope;
 use raft_types::keys::UploadKey;
-use raft_types::records::UploadRecord;
+use raft_types::records::{StorageClass, UploadRecord};
 use raft_types::{BucketId, MillisUtc, UploadId};
 
 use super::*;
@@ -18,6 +18,7 @@ fn record() -> UploadRecord {
         algorithm: None,
         scope: ChecksumScope::Full,
         backends: Vec::new(),
+        placement: StorageClass::Standard,
     }
 }
 

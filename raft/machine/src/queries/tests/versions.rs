@@ -1,7 +1,5 @@
 use raft_types::keys::{CurrentKey, NullVersionKey, VersionKey};
-use raft_types::records::{
-    Content, DeleteMarker, NullVersionRecord, ObjectRecord, VersionEntry, VersionName,
-};
+use raft_types::records::{Content, DeleteMarker, NullVersionRecord, ObjectRecord, StorageClass, VersionEntry, VersionName};
 use raft_types::{BlobId, BucketId, ETag, IncarnationCounter, MillisUtc, VersionId};
 
 use super::*;
@@ -30,6 +28,7 @@ fn object(index: u64) -> ObjectRecord {
         checksums: Vec::new(),
         storage_class: None,
         owner: None,
+        placement: StorageClass::Standard,
     }
 }
 

@@ -2,6 +2,7 @@
 //! own weights, so a new action here does not change the seeded histories of the core commands.
 
 mod buckets;
+mod classes;
 mod declarations;
 mod keys;
 mod transfers;
@@ -34,6 +35,10 @@ pub(crate) enum FeatureAction {
     ClearKey,
     Declare,
     RevokeRole,
+    ClassedUpload,
+    ClassedWrite,
+    Transition,
+    Relabel,
 }
 
 /// The actions and their weights.
@@ -70,6 +75,10 @@ const ACTIONS: &[(u32, FeatureAction)] = &[
     (4, FeatureAction::ClearKey),
     (6, FeatureAction::Declare),
     (2, FeatureAction::RevokeRole),
+    (4, FeatureAction::ClassedUpload),
+    (8, FeatureAction::ClassedWrite),
+    (8, FeatureAction::Transition),
+    (5, FeatureAction::Relabel),
     (2, FeatureAction::Core(Action::ProposeSettings)),
 ];
 
@@ -105,6 +114,10 @@ impl History {
         let command = match action {
             FeatureAction::Core(action) => return self.act(action, *dice, *asking),
             FeatureAction::EnableLock => return self.lock_some_bucket(place, dice, asking),
+            FeatureAction::ClassedUpload => return self.upload_in_some_class(dice, asking),
+            FeatureAction::ClassedWrite => self.some_classed_write(session, dice),
+            FeatureAction::Transition => self.some_transition(dice),
+            FeatureAction::Relabel => self.some_relabel(dice),
             FeatureAction::Configure => Some(self.some_configuration(dice)),
             FeatureAction::AdvanceLockClock => Some(self.some_clock_advance(dice)),
             FeatureAction::AdvanceEvents => Some(self.some_cursor_change(dice)),
