@@ -33,6 +33,8 @@ TRAILER_LEN = 184
 TAG_LEN = 16
 MAX_FOOTER_LEN = 32 << 10
 MAX_PLAINTEXT_LEN = 1 << 30
+FRAME_LEN = 256 << 10
+MAX_FRAMES = 64
 CLUSTER_SECRET = b"cluster-secret\0\0"
 ZERO_NONCE = bytes(12)
 
@@ -102,6 +104,19 @@ def gcm_open(key, nonce, ciphertext_and_tag, aad, what):
 
 
 # ---- Protobuf, as far as it is used: varints and length-delimited fields ----
+
+
+def packed(data):
+    """The numbers of a packed repeated field."""
+    numbers, value, shift = [], 0, 0
+    for byte in data:
+        value |= (byte & 0x7F) << shift
+        shift += 7
+        if byte < 0x80:
+            numbers.append(value)
+            value, shift = 0, 0
+    require(shift == 0, "a varint does not end")
+    return numbers
 
 
 def fields(data):
@@ -234,7 +249,7 @@ class Trailer:
         require(raw[158] == 1, f"footer version {raw[158]}")
         require(xxh3_128(raw[:160]) == raw[160:176], "the trailer's checksum does not hold")
         header = raw[:HEADER_LEN]
-        require(header[:8] == b"HOLDFST1" and header[8] == 1, "the trailer's header")
+        require(header[:8] == b"HOLDFST1" and header[8] in (1, 2), "the trailer's header")
         suite, log2 = header[9], header[10]
         require(suite in (0, 1) and 12 <= log2 <= 20 and header[11:16] == bytes(5), "the trailer's header")
         plaintext_len, domain, key_id, key_version, reserved = struct.unpack(">Q16s16sII", raw[32:80])
@@ -270,7 +285,8 @@ class Blob:
         require((trailer.suite == 1) == (data_key is not None), f"the blob is of suite {trailer.suite}")
         if data_key is None:
             return
-        derive = lambda label, length: hkdf(trailer.domain, data_key, label + trailer.header, length)
+        version_1 = trailer.header[:8] + b"\1" + trailer.header[9:]
+        derive = lambda label, length: hkdf(trailer.domain, data_key, label + version_1, length)
         require(
             hmac.compare_digest(derive(b"holdfast/commitment/v1\0", 32), trailer.commitment),
             "the data key does not match the commitment",
@@ -292,7 +308,12 @@ class Blob:
         return data
 
     def body(self):
-        return b"".join(self.chunk(index) for index in range(self.trailer.chunks))
+        """The plaintext, decompressed if the header has version 2."""
+        plaintext = b"".join(self.chunk(index) for index in range(self.trailer.chunks))
+        if self.trailer.header[8] == 1:
+            return plaintext
+        footer = self.footer()
+        return decompress(plaintext, footer.get("frames", []), footer["content_len"])
 
     def range(self, start, end):
         """Plaintext bytes start to end - 1, from the chunks that hold them and no others."""
@@ -315,6 +336,30 @@ class Blob:
         return footer_facts(message(padded[4 : 4 + length]))
 
 
+def decompress(plaintext, lengths, content_len):
+    require(1 <= len(lengths) <= MAX_FRAMES and len(lengths) == -(-content_len // FRAME_LEN), "the number of frames")
+    require(sum(lengths) == len(plaintext), "the lengths of the frames")
+    content, at = bytearray(), 0
+    for length in lengths:
+        expected = min(FRAME_LEN, content_len - len(content))
+        require(1 <= length <= expected, "the length of a frame")
+        frame = plaintext[at : at + length]
+        content += frame if length == expected else decompress_frame(frame, expected)
+        at += length
+    return bytes(content)
+
+
+def decompress_frame(frame, expected):
+    import zstandard  # Imported here, so that uncompressed blobs can be read without it.
+
+    try:
+        content = zstandard.ZstdDecompressor().stream_reader(frame).read(expected + 1)
+    except zstandard.ZstdError as error:
+        raise Damaged(f"a frame does not decompress: {error}") from None
+    require(len(content) == expected, "the decompressed length of a frame")
+    return content
+
+
 def footer_facts(payload):
     entries = lambda number: [[text(entry, 1), text(entry, 2)] for entry in map(message, payload.get(number, []))]
     upload, body = one(payload, 5, None), one(payload, 15, None)
@@ -334,6 +379,7 @@ def footer_facts(payload):
         "unix_ms": one(payload, 13, 0),
         "content_len": one(payload, 14, 0),
         "body": body if body is None else body_facts(message(body)),
+        **({"frames": packed(b"".join(payload[16]))} if 16 in payload else {}),
     }
 
 
@@ -457,6 +503,9 @@ def self_test(directory):
         others = [stored[f"{suite}-4k-4096.blob"], stored[f"{suite}-inner.blob"]]
         check_alterations(stored[f"{suite}-4k-1.blob"], ring, others)
         check_alterations(stored[f"{suite}-4k-4097.blob"], ring, others)
+        compressed = directory.resolve().with_name("golden-compressed") / f"{suite}-compressed.blob"
+        length = 2 * FRAME_LEN + 5000
+        assert open_blob(compressed.read_bytes(), ring).body() == golden_plaintext(length, length), compressed
     refused("a sealed blob as a clear one", lambda: open_blob(stored["sealed-4k-1.blob"], None))
     refused("a clear blob as a sealed one", lambda: open_blob(stored["clear-4k-1.blob"], keyring))
 

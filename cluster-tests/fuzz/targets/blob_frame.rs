@@ -31,7 +31,7 @@ fn repair_footer(blob: &mut [u8]) -> Option<Trailer> {
 }
 
 fn verify(blob: &[u8], trailer: &Trailer, piece_size: usize) -> Option<(Footer, u64)> {
-    let opener = Opener::clear(trailer.header().blob, trailer.header().chunk);
+    let opener = Opener::clear(trailer.header().blob, trailer.header().chunk).for_trailer(trailer);
     // Like a rebuild, read the footer without the body first.
     let footer = Footer::open(blob, trailer.stored_len(), &opener).ok();
     let mut verifier = Verifier::new(opener, trailer.layout(), trailer.stored_len());

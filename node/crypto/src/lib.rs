@@ -16,6 +16,7 @@
 //! - reading: [`keys::Keyring::opener`] (or [`frame::Opener::clear`]) → [`frame::Decoder`] over a
 //!   [`frame::RangeMap`], [`frame::Verifier`] over all stored bytes;
 //! - a stored blob's own metadata: [`footer::Trailer`] → [`footer::Footer`];
+//! - erasure coding: [`shard::ShardEncoder`] and [`shard::StripeDecoder`];
 //! - keys: [`keys::KeyProvider`] → [`keys::MasterKey`] → [`keys::Keyring`], stored as [`keys::KeyringContents`];
 //! - operations keyed by the cluster secret: [`ClusterSecret`].
 //!
@@ -26,6 +27,7 @@
 pub mod aead;
 mod checksum;
 mod cluster_secret;
+pub mod compression;
 mod encryption;
 pub mod envelope;
 pub mod footer;
@@ -34,6 +36,7 @@ mod ids;
 mod kdf;
 pub mod keys;
 mod secret;
+pub mod shard;
 #[cfg(test)]
 mod tests;
 

@@ -74,6 +74,7 @@ pub(super) fn open_footer(tail: &[u8], keyring: &Keyring) -> Result<(Footer, Ope
         trailer.header().chunk,
         trailer.protection(),
     )?;
+    let opener = opener.for_trailer(&trailer);
     Ok((Footer::open(tail, trailer.stored_len(), &opener)?, opener))
 }
 

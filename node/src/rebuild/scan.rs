@@ -190,7 +190,7 @@ impl Scan<'_> {
         };
         let copy = NewBlob {
             blob: key.blob,
-            size: footer.trailer().layout().plaintext_len(),
+            size: footer.size(),
             stored: seen.listed.size,
             crc: Crc64(inspected.crc),
             frame: frame_of(&footer),

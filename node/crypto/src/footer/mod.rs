@@ -24,7 +24,8 @@ pub(crate) use plan::SealError;
 pub use plan::{Expected, FooterPlan, PlanError};
 pub use trailer::{TRAILER_LEN, TRAILER_MAGIC, Trailer};
 
-use crate::frame::{HeaderError, Opener, TAG_LEN};
+use crate::compression::FrameIndex;
+use crate::frame::{HeaderError, Opener, TAG_LEN, Version};
 
 /// Maximum footer length: twice the 16 KiB limit of a version's record. One range read of this length from the end
 /// of any blob returns its whole footer.
@@ -84,6 +85,7 @@ pub struct Footer {
     trailer: Trailer,
     facts: FooterFacts,
     results: FooterResults,
+    frames: Option<FrameIndex>,
 }
 
 impl Footer {
@@ -94,7 +96,7 @@ impl Footer {
     /// The bytes are not exactly the footer that was written for `opener`'s blob.
     pub fn open(tail: &[u8], stored_len: u64, opener: &Opener) -> Result<Self, FooterError> {
         let trailer = Trailer::parse(tail)?;
-        if trailer.header() != opener.header() {
+        if trailer.stored_header() != *opener.codec.header() {
             return Err(FooterError::OtherBlob);
         }
         if trailer.stored_len() != stored_len {
@@ -120,14 +122,23 @@ impl Footer {
             .codec
             .open_footer(raw_trailer, &mut payload, tag)
             .map_err(|_| FooterError::Authentication)?;
-        let (facts, results) = wire::decode(&payload)?;
-        if results.content_len > trailer.layout().plaintext_len() {
+        let (facts, results, lengths) = wire::decode(&payload)?;
+        let frames = match trailer.version() {
+            Version::Plain => None,
+            Version::Compressed => {
+                let frames = FrameIndex::new(results.content_len, lengths)
+                    .filter(|frames| frames.compressed_len() == trailer.layout().plaintext_len());
+                Some(frames.ok_or(PayloadError::Field("frame lengths"))?)
+            }
+        };
+        if frames.is_none() && results.content_len > trailer.layout().plaintext_len() {
             return Err(PayloadError::Field("content length").into());
         }
         Ok(Self {
             trailer,
             facts,
             results,
+            frames,
         })
     }
 
@@ -144,6 +155,17 @@ impl Footer {
     /// The fields that are known after the blob's last byte is verified.
     pub const fn results(&self) -> &FooterResults {
         &self.results
+    }
+
+    /// The frame lengths, if the blob is compressed.
+    pub const fn frames(&self) -> Option<&FrameIndex> {
+        self.frames.as_ref()
+    }
+
+    /// The blob's size as its metadata records it: the length of its plaintext after any decompression.
+    pub fn size(&self) -> u64 {
+        self.frames()
+            .map_or(self.trailer.layout().plaintext_len(), FrameIndex::content_len)
     }
 
     /// The parts by value.

@@ -1,13 +1,14 @@
 //! Computes the footer length before the ETag and checksums are known.
 
 use crate::aead;
+use crate::compression::FrameIndex;
 use crate::footer::payload::{
     BodyResults, Checksum, ChecksumAlgorithm, FooterFacts, FooterResults, MAX_BUCKET_NAME_LEN, MAX_ETAG_LEN,
     MAX_METADATA_ENTRIES, MAX_OBJECT_KEY_LEN, MAX_UPLOAD_ID_LEN,
 };
 use crate::footer::wire::{PREFIX_LEN, Payload};
 use crate::footer::{MAX_FOOTER_LEN, PAYLOAD_ALIGN, TRAILER_LEN, Trailer};
-use crate::frame::{Layout, Sealer, TAG_LEN};
+use crate::frame::{Layout, Sealer, TAG_LEN, Version};
 
 /// An error fitting the fields into a footer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +35,7 @@ pub enum PlanError {
     /// A digest does not have its algorithm's length.
     #[error("a {0:?} digest has the wrong length")]
     Digest(ChecksumAlgorithm),
-    /// More client bytes than the blob has plaintext.
+    /// More client bytes than the blob has plaintext, or lengths that differ from those of its frames.
     #[error("the footer's content length of {0} bytes exceeds the blob's plaintext length")]
     ContentLength(u64),
 }
@@ -61,13 +62,30 @@ pub struct FooterPlan {
     payload: Payload,
     padded_len: usize,
     footer_len: u32,
+    frames: Option<FrameIndex>,
 }
 
 impl FooterPlan {
     /// Computes the length from `facts` and the largest possible `expected` results.
     pub fn new(facts: FooterFacts, expected: Expected<'_>) -> Result<Self, PlanError> {
+        Self::of(facts, expected, None)
+    }
+
+    /// Like [`FooterPlan::new`], for a blob whose plaintext is these frames. Its header gets version 2.
+    pub fn compressed(
+        facts: FooterFacts,
+        expected: Expected<'_>,
+        frames: FrameIndex,
+    ) -> Result<Self, PlanError> {
+        Self::of(facts, expected, Some(frames))
+    }
+
+    fn of(facts: FooterFacts, expected: Expected<'_>, frames: Option<FrameIndex>) -> Result<Self, PlanError> {
         check(&facts)?;
         let mut payload = Payload::of(facts);
+        if let Some(frames) = &frames {
+            payload.set_frames(frames.lengths());
+        }
         payload.set_results(longest(expected));
         let padded_len = (PREFIX_LEN + prost::Message::encoded_len(&payload)).next_multiple_of(PAYLOAD_ALIGN);
         let footer_len = padded_len + TAG_LEN + TRAILER_LEN;
@@ -76,6 +94,7 @@ impl FooterPlan {
                 payload,
                 padded_len,
                 footer_len: len,
+                frames,
             }),
             _ => Err(PlanError::TooLong(footer_len)),
         }
@@ -86,6 +105,14 @@ impl FooterPlan {
         self.footer_len
     }
 
+    pub(crate) const fn version(&self) -> Version {
+        if self.frames.is_some() {
+            Version::Compressed
+        } else {
+            Version::Plain
+        }
+    }
+
     /// The footer of a blob of this layout, exactly as long as planned.
     pub(crate) fn seal(
         mut self,
@@ -93,9 +120,11 @@ impl FooterPlan {
         layout: &Layout,
         results: FooterResults,
     ) -> Result<Vec<u8>, SealError> {
-        check_results(&results, layout).map_err(SealError::Plan)?;
+        check_results(&results, layout, self.frames.as_ref()).map_err(SealError::Plan)?;
         self.payload.set_results(results);
-        let trailer = Trailer::new(sealer.header, *layout, sealer.protection, self.footer_len).encode();
+        let trailer = Trailer::new(sealer.header, *layout, sealer.protection, self.footer_len)
+            .with_version(self.version())
+            .encode();
         let mut out = self
             .payload
             .encode_padded(self.padded_len)
@@ -154,8 +183,18 @@ fn check(facts: &FooterFacts) -> Result<(), PlanError> {
     within("part number", upload.part_number as usize, 1, 10_000)
 }
 
-fn check_results(results: &FooterResults, layout: &Layout) -> Result<(), PlanError> {
-    if results.content_len > layout.plaintext_len() {
+fn check_results(
+    results: &FooterResults,
+    layout: &Layout,
+    frames: Option<&FrameIndex>,
+) -> Result<(), PlanError> {
+    let fits = match frames {
+        Some(frames) => {
+            results.content_len == frames.content_len() && layout.plaintext_len() == frames.compressed_len()
+        }
+        None => results.content_len <= layout.plaintext_len(),
+    };
+    if !fits {
         return Err(PlanError::ContentLength(results.content_len));
     }
     let Some(body) = &results.body else { return Ok(()) };

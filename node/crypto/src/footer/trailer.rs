@@ -21,7 +21,8 @@
 
 use crate::footer::{FooterError, MAX_FOOTER_LEN};
 use crate::frame::{
-    Commitment, EncryptionDescriptor, HEADER_LEN, Header, Layout, Protection, Suite, TAG_LEN, xxh3_128,
+    Commitment, EncryptionDescriptor, HEADER_LEN, Header, Layout, Protection, Suite, TAG_LEN, Version,
+    xxh3_128,
 };
 use crate::kdf::{WRAPPED_KEY_LEN, WrappedKey};
 use crate::{DomainId, KeyId, KeyRef, KeyVersion};
@@ -43,6 +44,7 @@ const CHECKED_LEN: usize = 160;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trailer {
     header: Header,
+    version: Version,
     layout: Layout,
     protection: Protection,
     footer_len: u32,
@@ -53,10 +55,23 @@ impl Trailer {
         debug_assert_eq!((header.suite, header.chunk), (protection.suite(), layout.chunk()));
         Self {
             header,
+            version: Version::Plain,
             layout,
             protection,
             footer_len,
         }
+    }
+
+    pub(crate) const fn with_version(self, version: Version) -> Self {
+        Self { version, ..self }
+    }
+
+    pub(crate) const fn version(&self) -> Version {
+        self.version
+    }
+
+    pub(crate) fn stored_header(&self) -> [u8; HEADER_LEN] {
+        self.version.apply(self.header.encode())
     }
 
     /// The blob's header.
@@ -87,7 +102,7 @@ impl Trailer {
     /// The stored form.
     pub(crate) fn encode(&self) -> [u8; TRAILER_LEN] {
         let mut out = [0; TRAILER_LEN];
-        out[..32].copy_from_slice(&self.header.encode());
+        out[..32].copy_from_slice(&self.stored_header());
         out[32..40].copy_from_slice(&self.layout.plaintext_len().to_be_bytes());
         if let Protection::Encrypted(descriptor) = &self.protection {
             out[40..56].copy_from_slice(descriptor.domain.as_bytes());
@@ -126,7 +141,7 @@ impl Trailer {
         if field::<4>(raw, 76) != [0; 4] || raw[159] != 0 {
             return Err(FooterError::Malformed("reserved field"));
         }
-        let header = Header::decode(&field::<HEADER_LEN>(raw, 0))?;
+        let (header, version) = Header::decode_versioned(&field::<HEADER_LEN>(raw, 0))?;
         let plaintext_len = u64::from_be_bytes(field(raw, 32));
         let layout = Layout::new(header.chunk, plaintext_len)
             .map_err(|_| FooterError::Malformed("plaintext length"))?;
@@ -141,6 +156,7 @@ impl Trailer {
         };
         Ok(Self {
             header,
+            version,
             layout,
             protection,
             footer_len,

@@ -50,6 +50,8 @@ pub(crate) struct Payload {
     content_len: u64,
     #[prost(message, optional, tag = "15")]
     body: Option<Body>,
+    #[prost(uint32, repeated, tag = "16")]
+    frames: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -119,7 +121,12 @@ impl Payload {
             unix_ms: facts.order.unix_ms,
             content_len: 0,
             body: None,
+            frames: Vec::new(),
         }
+    }
+
+    pub(crate) fn set_frames(&mut self, lengths: &[u32]) {
+        self.frames = lengths.to_vec();
     }
 
     pub(crate) fn set_results(&mut self, results: FooterResults) {
@@ -153,8 +160,8 @@ impl Payload {
     }
 }
 
-/// Parses the padded form.
-pub(crate) fn decode(padded: &[u8]) -> Result<(FooterFacts, FooterResults), PayloadError> {
+/// Parses the padded form. The list holds the frame lengths of a compressed blob.
+pub(crate) fn decode(padded: &[u8]) -> Result<(FooterFacts, FooterResults, Vec<u32>), PayloadError> {
     let (len, rest) = padded
         .split_first_chunk::<PREFIX_LEN>()
         .ok_or(PayloadError::Framing)?;
@@ -188,7 +195,7 @@ pub(crate) fn decode(padded: &[u8]) -> Result<(FooterFacts, FooterResults), Payl
             unix_ms: payload.unix_ms,
         },
     };
-    Ok((facts, results))
+    Ok((facts, results, payload.frames))
 }
 
 fn id(bytes: &[u8], field: &'static str) -> Result<[u8; 16], PayloadError> {

@@ -4,7 +4,7 @@ use subtle::ConstantTimeEq;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::aead::{self, Aead, AwsLc, NONCE_LEN};
-use crate::frame::{Commitment, HEADER_LEN, Header, Suite, TAG_LEN};
+use crate::frame::{Commitment, HEADER_LEN, Header, Suite, TAG_LEN, Version};
 use crate::kdf::{Prk, label};
 use crate::{DomainId, SecretKey};
 
@@ -97,6 +97,11 @@ impl<A: Aead> Codec<A> {
         &self.header
     }
 
+    /// Sets the version that every chunk authenticates. Keys are always derived from the version 1 header.
+    pub(crate) fn set_version(&mut self, version: Version) {
+        self.header = version.apply(self.header);
+    }
+
     /// Encrypts (suite 1) one chunk in place and returns its tag.
     pub(crate) fn seal_chunk(
         &self,
@@ -161,7 +166,7 @@ impl<A: Aead> Codec<A> {
         match &self.suite {
             SuiteState::Clear => Ok(xxh3_128(&[label::FOOTER_KEY, trailer, data])),
             SuiteState::Aes256Gcm { keys, .. } => {
-                A::new(&keys.expand(&[label::FOOTER_KEY, &self.header]))?.seal(&[0; NONCE_LEN], trailer, data)
+                self.footer_cipher(keys)?.seal(&[0; NONCE_LEN], trailer, data)
             }
         }
     }
@@ -177,10 +182,14 @@ impl<A: Aead> Codec<A> {
             SuiteState::Clear if xxh3_128(&[label::FOOTER_KEY, trailer, data]) == *tag => Ok(()),
             SuiteState::Clear => Err(aead::Error::TagMismatch),
             SuiteState::Aes256Gcm { keys, .. } => {
-                let key = keys.expand(&[label::FOOTER_KEY, &self.header]);
-                A::new(&key)?.open(&[0; NONCE_LEN], trailer, data, tag)
+                self.footer_cipher(keys)?
+                    .open(&[0; NONCE_LEN], trailer, data, tag)
             }
         }
+    }
+
+    fn footer_cipher(&self, keys: &Prk) -> Result<A, aead::Error> {
+        A::new(&keys.expand(&[label::FOOTER_KEY, &Version::Plain.apply(self.header)]))
     }
 
     fn chunk_aad(&self, index: u32, position: Position) -> [u8; CHUNK_AAD_LEN] {

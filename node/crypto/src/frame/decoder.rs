@@ -5,7 +5,8 @@ use std::ops::Range;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::BlobId;
-use crate::frame::{HEADER_LEN, Opener, Position, RangeMap, TAG_LEN};
+use crate::compression::{Decompressor, FrameIndex};
+use crate::frame::{HEADER_LEN, Layout, LayoutError, Opener, Position, RangeMap, TAG_LEN, Version};
 
 /// A mismatch between the bytes read and the bytes written. The replica is corrupt or was tampered with, or the
 /// backend returned the wrong data.
@@ -63,6 +64,7 @@ pub struct Decoder {
     /// Part of chunk `next`, when a piece ended within it.
     partial: BytesMut,
     failed: bool,
+    decompressor: Option<Decompressor>,
 }
 
 impl Decoder {
@@ -78,7 +80,33 @@ impl Decoder {
             header_left,
             partial: BytesMut::new(),
             failed: false,
+            decompressor: None,
         }
+    }
+
+    /// Reads the client bytes `range` of a compressed blob. [`Decoder::map`] covers the frames that hold them.
+    ///
+    /// # Errors
+    /// The range is empty or not within the content.
+    pub fn decompressing(
+        mut opener: Opener,
+        index: FrameIndex,
+        range: Range<u64>,
+    ) -> Result<Self, LayoutError> {
+        if range.is_empty() || range.end > index.content_len() {
+            return Err(LayoutError::Range {
+                start: range.start,
+                end: range.end,
+                len: index.content_len(),
+            });
+        }
+        let layout = Layout::new(opener.header.chunk, index.compressed_len())?;
+        let map = layout.range(index.covering(&range))?;
+        opener.codec.set_version(Version::Compressed);
+        Ok(Self {
+            decompressor: Some(Decompressor::new(index, range)),
+            ..Self::new(opener, map)
+        })
     }
 
     /// The range that is read.
@@ -92,12 +120,15 @@ impl Decoder {
 
     /// Plaintext offset of the next byte that will be returned.
     pub fn position(&self) -> u64 {
+        if let Some(decompressor) = &self.decompressor {
+            return decompressor.position();
+        }
         let Range { start, end } = self.map.plaintext();
         (u64::from(self.next) << self.map.layout().chunk().log2()).clamp(start, end)
     }
 
     /// Takes stored bytes from `input` until it is empty (`None`) or a verified piece of plaintext
-    /// is ready. Call again with the rest.
+    /// is ready. Call again with the rest, even if that is empty: one chunk can hold several compressed frames.
     ///
     /// # Errors
     /// The replica is corrupt. No byte of the affected chunk is ever returned.
@@ -106,7 +137,7 @@ impl Decoder {
         if self.failed {
             return Err(DecodeError::AfterFailure { blob });
         }
-        let pushed = self.try_push(input);
+        let pushed = self.next_content(input);
         if pushed.is_err() {
             self.failed = true;
             self.partial.clear();
@@ -135,6 +166,13 @@ impl Decoder {
 
     /// Whether the whole range was returned.
     pub const fn is_complete(&self) -> bool {
+        match &self.decompressor {
+            Some(decompressor) => decompressor.is_complete(),
+            None => self.has_all_chunks(),
+        }
+    }
+
+    const fn has_all_chunks(&self) -> bool {
         self.next > self.map.last_chunk()
     }
 
@@ -146,14 +184,34 @@ impl Decoder {
         if self.is_complete() {
             return None;
         }
+        // Frames can be outstanding after the last chunk. It is then read again, so that the range is not empty.
+        self.next = self.next.min(self.map.last_chunk());
         self.header_left = if self.next == 0 { HEADER_LEN } else { 0 };
         Some(self.map.stored_from(self.next))
+    }
+
+    fn next_content(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
+        loop {
+            if let Some(decompressor) = &mut self.decompressor {
+                let content = decompressor.pop().map_err(|_| DecodeError::Chunk {
+                    blob: self.opener.header.blob,
+                    index: self.next.saturating_sub(1),
+                })?;
+                if content.is_some() {
+                    return Ok(content);
+                }
+            }
+            match (self.try_push(input)?, &mut self.decompressor) {
+                (Some(plaintext), Some(decompressor)) => decompressor.push(&plaintext),
+                (plaintext, _) => return Ok(plaintext),
+            }
+        }
     }
 
     fn try_push(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
         self.compare_header(input)?;
         while !input.is_empty() {
-            if self.is_complete() {
+            if self.has_all_chunks() {
                 return Err(DecodeError::Trailing {
                     blob: self.opener.header.blob,
                 });

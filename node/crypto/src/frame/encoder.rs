@@ -96,8 +96,9 @@ pub struct Encoder {
 
 impl Encoder {
     /// Starts a blob of exactly `plaintext_len` bytes. Consumes the sealer, so that its data key cannot be reused.
-    pub fn new(sealer: Sealer, plaintext_len: u64, plan: FooterPlan) -> Result<Self, EncodeError> {
+    pub fn new(mut sealer: Sealer, plaintext_len: u64, plan: FooterPlan) -> Result<Self, EncodeError> {
         let layout = Layout::new(sealer.header.chunk, plaintext_len)?;
+        sealer.codec.set_version(plan.version());
         let mut encoder = Self {
             sealer,
             layout,

@@ -7,8 +7,25 @@ use crate::frame::ChunkSize;
 pub const HEADER_LEN: usize = 32;
 /// First bytes of every blob.
 pub const MAGIC: [u8; 8] = *b"HOLDFST1";
-/// The only frame version so far.
-const VERSION: u8 = 1;
+/// The version that [`Header`] encodes and decodes.
+const VERSION: u8 = Version::Plain as u8;
+
+/// The header's version byte, which says what the chunks hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// The client's bytes.
+    Plain = 1,
+    /// The frames of [`crate::compression`].
+    Compressed = 2,
+}
+
+impl Version {
+    /// The stored `header` with this version.
+    pub(crate) const fn apply(self, mut header: [u8; HEADER_LEN]) -> [u8; HEADER_LEN] {
+        header[8] = self as u8;
+        header
+    }
+}
 
 /// How the chunks of a blob are protected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -83,7 +100,15 @@ impl Header {
         out
     }
 
-    /// Parses the stored form, which is canonical.
+    /// Parses the stored form of any supported version.
+    pub(crate) fn decode_versioned(bytes: &[u8; HEADER_LEN]) -> Result<(Self, Version), HeaderError> {
+        if bytes[8] == Version::Compressed as u8 {
+            return Ok((Self::decode(&Version::Plain.apply(*bytes))?, Version::Compressed));
+        }
+        Ok((Self::decode(bytes)?, Version::Plain))
+    }
+
+    /// Parses the stored form of an uncompressed blob's header, which is canonical.
     pub fn decode(bytes: &[u8; HEADER_LEN]) -> Result<Self, HeaderError> {
         let [magic @ .., _, _, _, _, _, _, _, _] = bytes.first_chunk::<16>().ok_or(HeaderError::Magic)?;
         if *magic != MAGIC {

@@ -15,6 +15,7 @@ pub use codec::WrongKey;
 pub(crate) use codec::{Codec, Position, xxh3_128};
 pub use decoder::{DecodeError, Decoder};
 pub use encoder::{EncodeError, Encoder, Sealed};
+pub(crate) use header::Version;
 pub use header::{HEADER_LEN, Header, HeaderError, MAGIC, Suite};
 pub use layout::{ChunkSize, Layout, LayoutError, MAX_PLAINTEXT_LEN, RangeMap, TAG_LEN};
 pub use opener::{Commitment, EncryptionDescriptor, Opener, Protection, Sealer};

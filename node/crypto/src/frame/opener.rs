@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::aead;
 use crate::encryption::EncryptionDisabled;
+use crate::footer::Trailer;
 use crate::frame::{ChunkSize, Codec, Header, Suite, WrongKey};
 use crate::kdf::WrappedKey;
 use crate::{BlobId, DomainId, KeyRef, SecretKey};
@@ -159,6 +160,13 @@ impl Opener {
         };
         let codec = Codec::open_with(&header, &descriptor.domain, data_key, &descriptor.commitment)?;
         Ok(codec.map(|codec| Self { codec, header }))
+    }
+
+    /// Expects the header version of `trailer`, to open or verify a blob that may be compressed without its metadata.
+    #[must_use]
+    pub fn for_trailer(mut self, trailer: &Trailer) -> Self {
+        self.codec.set_version(trailer.version());
+        self
     }
 
     /// The header that the blob must begin with.

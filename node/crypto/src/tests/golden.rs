@@ -4,6 +4,8 @@
 //! Regenerate them with `cargo test -p node-crypto write_golden_files -- --ignored`, and only for a new format
 //! version: all data ever stored must stay readable.
 
+mod compressed;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;

@@ -26,17 +26,17 @@ fn python(test: &str) -> Option<PathBuf> {
     let venv = env::var_os("HOLDFAST_VENV").map(|venv| PathBuf::from(venv).join("bin/python"));
     let python = venv.clone().unwrap_or_else(|| PathBuf::from("python3"));
     let imports = Command::new(&python)
-        .args(["-c", "import cryptography, xxhash"])
+        .args(["-c", "import cryptography, xxhash, zstandard"])
         .output();
     if imports.is_ok_and(|output| output.status.success()) {
         return Some(python);
     }
     assert!(
         venv.is_none(),
-        "{} lacks cryptography or xxhash",
+        "{} lacks cryptography, xxhash or zstandard",
         python.display()
     );
-    let reason = format!("{test}: python3 with cryptography and xxhash is not installed");
+    let reason = format!("{test}: python3 with cryptography, xxhash and zstandard is not installed");
     if let Some(report) = env::var_os("HOLDFAST_SKIP_REPORT") {
         let mut report = OpenOptions::new().append(true).create(true).open(report).unwrap();
         writeln!(report, "{reason}").unwrap();

@@ -13,6 +13,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use futures_util::{FutureExt, Stream};
 use node_backend::meter::charged_as_caller;
 use node_backend::{Taken, budget};
+use node_crypto::compression::FRAME_LEN;
 use raft_machine::{ReadTables, queries};
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
@@ -202,10 +203,17 @@ impl Reading {
             .map(|content| 1 << content.frame.chunk_log2.min(MOST_CHUNK_LOG2))
             .max()
             .unwrap_or(0);
+        // A compressed frame is collected whole and decompressed while the one before it is sent.
+        let frames = contents()
+            .filter(|content| content.frame.compression.is_some())
+            .map(|content| 3 * content.size.min(FRAME_LEN))
+            .max()
+            .unwrap_or(0);
         let all: u64 = contents().map(|content| content.size).sum();
         // Whole chunks are read, and opened beside what was read.
         let small = 2 * all.min(length + 2 * chunk);
-        small.min(budget::streamed_get() + 2 * chunk + UNSENT)
+        let shards = self.pieces.iter().map(PieceRead::shard_memory).max().unwrap_or(0);
+        frames + shards + small.min(budget::streamed_get() + 2 * chunk + UNSENT)
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
@@ -247,9 +255,12 @@ impl Reading {
     async fn read_ahead(&mut self, current: u64) -> Result<(), Error> {
         while self.ahead.len() < self.window.unwrap_or(0)
             && current + self.ahead.iter().map(|ahead| ahead.length).sum::<u64>() <= READ_AHEAD_BYTES
-            && let Some(memory) = self.source.budget.take_spare(budget::streamed_get())
         {
             self.refill().await?;
+            let needed = self.pieces.front().map(|piece| piece.shard_memory().max(budget::streamed_get()));
+            let Some(memory) = needed.and_then(|bytes| self.source.budget.take_spare(bytes)) else {
+                break;
+            };
             let Some(piece) = self.pieces.pop_front() else {
                 break;
             };

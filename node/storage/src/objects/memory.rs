@@ -58,6 +58,13 @@ impl BodyBudget {
         is_spare.then(|| self.of(user).memory.try_take(bytes))?
     }
 
+    /// Takes `bytes` for a user only if a third of the whole budget stays free. That is less than
+    /// [`take_spare`](Self::take_spare) leaves, so replay buffers alone do not prevent compression.
+    pub(super) fn take_for_compression(&self, user: &Arc<str>, bytes: u64) -> Option<Taken> {
+        let is_free = self.memory.in_use() + bytes <= self.memory.size() / 3 * 2;
+        is_free.then(|| self.of(user).memory.try_take(bytes))?
+    }
+
     /// What a user may have of it.
     pub(super) fn of(&self, user: &Arc<str>) -> UserBudget {
         let mut shares = self.shares.lock();

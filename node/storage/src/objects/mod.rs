@@ -19,6 +19,7 @@ mod bucket_names;
 mod buckets;
 mod compare;
 mod complete;
+mod compress;
 mod configuration;
 mod copy;
 mod copy_external;

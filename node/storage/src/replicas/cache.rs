@@ -28,7 +28,7 @@ const ENTRY_OVERHEAD: u64 = 384;
 /// The disk tier is a ring of files, each held open: at most this many, of at least this size.
 const DISK_FILES: (usize, usize) = (256, 16 << 20);
 
-/// A range of a blob's plaintext that consists of whole chunks.
+/// A range of a blob's plaintext that consists of whole chunks, or of whole frames if the blob is compressed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
     pub(super) blob: BlobId,

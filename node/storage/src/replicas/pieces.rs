@@ -2,14 +2,19 @@
 
 use std::ops::Range;
 
+use node_backend::budget;
+use node_crypto::compression::FrameIndex;
 use node_crypto::frame::{
     ChunkSize, Commitment, Decoder, EncryptionDescriptor, Layout, LayoutError, Protection,
 };
 use node_crypto::keys::{self, Keyring, WRAPPED_KEY_LEN, WrappedKey};
+use node_crypto::shard::BLOCK_LEN;
 use node_crypto::{KeyId, KeyRef};
 use raft_types::commands::DataKey;
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{BlobContent, Replica, Suite};
+
+use super::shards::coding_of;
 
 /// A range of a blob to read.
 #[derive(Debug, Clone)]
@@ -22,6 +27,19 @@ pub struct PieceRead {
     pub replicas: Vec<Replica>,
     /// The plaintext range. Empty only if the blob is empty.
     pub range: Range<u64>,
+}
+
+impl PieceRead {
+    /// The memory that reading from shards may need in addition to one get: k gets, their blocks and a decoded block.
+    pub(crate) fn shard_memory(&self) -> u64 {
+        let widths = self.replicas.iter().filter_map(coding_of).map(|coding| u64::from(coding.data));
+        widths.max().map_or(0, |data| {
+            let chunk = 1_u64 << self.content.frame.chunk_log2.min(20);
+            let covered = self.range.end - self.range.start + 2 * (chunk + BLOCK_LEN);
+            let get = covered.min(self.content.stored).min(budget::streamed_get());
+            data * get + (data + 1) * get.min(BLOCK_LEN)
+        })
+    }
 }
 
 /// Why a piece cannot be opened. These errors do not indicate a bad replica.
@@ -104,7 +122,16 @@ impl PieceOpener<'_> {
         let opener = self
             .keyring
             .opener(node_crypto::BlobId(blob.0), chunk, &protection)?;
-        Ok(Decoder::new(opener, map))
+        let Some(compression) = &piece.content.frame.compression else {
+            return Ok(Decoder::new(opener, map));
+        };
+        let index =
+            FrameIndex::new(piece.content.size, compression.frames.clone()).ok_or(OpenError::Row {
+                blob,
+                what: "invalid lengths of compressed frames",
+            })?;
+        Decoder::decompressing(opener, index, piece.range.clone())
+            .map_err(|source| OpenError::Layout { blob, source })
     }
 
     /// The blob's data key under the active key of its bucket; `None` unless an earlier version wraps it.

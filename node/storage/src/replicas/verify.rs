@@ -5,20 +5,22 @@ use std::sync::Arc;
 use node_backend::meter::housekeeping;
 use node_common::chain;
 use node_common::names::{INTEGRITY_CHECKS, INTEGRITY_ERRORS};
+use node_crypto::compression::FRAME_LEN;
 use raft_types::BlobId;
-use raft_types::records::{BlobContent, Replica};
+use raft_types::records::{BlobContent, Replica, Shard};
 
 use super::checked::CheckedBody;
 use super::pieces::PieceRead;
 use super::reader::{BlobReader, ReadError, ReplicaError};
+use super::shards::{ShardCursor, ShardFile, ShardReadError, shard_layout};
 use crate::keys::BucketKeys;
 
 /// How much of a replica is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// All stored bytes, checked against the blob's checksum.
+    /// All stored bytes, checked against the checksum of the blob or shard.
     Full,
-    /// One random chunk, checked as a client's read is.
+    /// One random chunk, checked as a client's read is, or one random block of a shard.
     Sample,
 }
 
@@ -27,6 +29,10 @@ impl Depth {
     pub(crate) fn bytes(self, content: &BlobContent) -> u64 {
         match self {
             Self::Full => content.stored,
+            Self::Sample if content.frame.compression.is_some() => {
+                let frame = content.stored / content.size.div_ceil(FRAME_LEN).max(1);
+                content.stored.min(frame + (1 << content.frame.chunk_log2.min(63)))
+            }
             Self::Sample => content.stored.min(1 << content.frame.chunk_log2.min(63)),
         }
     }
@@ -50,9 +56,10 @@ impl BlobReader {
         replica: &Replica,
         depth: Depth,
     ) -> Verification {
-        let read = match depth {
-            Depth::Full => housekeeping(Box::pin(self.read_all(blob, content, replica))).await,
-            Depth::Sample => {
+        let read = match (depth, &replica.shard) {
+            (Depth::Full, _) => housekeeping(Box::pin(self.read_all(blob, content, replica))).await,
+            (Depth::Sample, Some(shard)) => housekeeping(Box::pin(self.read_block(blob, content, replica, shard))).await,
+            (Depth::Sample, None) => {
                 match housekeeping(Box::pin(self.read_sample(keys, blob, content, replica))).await {
                     Err(ReadError::Replicas {
                         last: Some(error), ..
@@ -67,8 +74,8 @@ impl BlobReader {
             Ok(()) => Verification::Sound,
             Err(error) if error.is_evidence() => {
                 metrics::counter!(INTEGRITY_ERRORS, "operation" => "scrub").increment(1);
-                // A sample is an ordinary read, which has reported the replica already.
-                if depth == Depth::Full {
+                // A sample of a whole replica is an ordinary read, which has reported it already.
+                if depth == Depth::Full || replica.shard.is_some() {
                     tracing::warn!(%blob, replica = %replica.address(), error = chain(&error), "replica is missing or corrupt");
                     self.suspect(blob, replica.address());
                 }
@@ -85,8 +92,22 @@ impl BlobReader {
         replica: &Replica,
     ) -> Result<(), ReplicaError> {
         let (attached, key) = self.locate(blob, &replica.address())?;
-        let mut body = CheckedBody::open(&*attached.backend, key, content).await?;
+        let mut file = content.clone();
+        if let Some(shard) = &replica.shard {
+            file.stored = shard.stored;
+            file.crc = shard.crc;
+        }
+        let mut body = CheckedBody::open(&*attached.backend, key, &file).await?;
         while body.next().await?.is_some() {}
+        Ok(())
+    }
+
+    async fn read_block(&self, blob: BlobId, content: &BlobContent, replica: &Replica, shard: &Shard) -> Result<(), ReplicaError> {
+        let layout = shard_layout(blob, content, shard.coding).map_err(ShardReadError::from)?;
+        let (attached, key) = self.locate(blob, &replica.address())?;
+        let file = ShardFile::new(shard.index as usize, Arc::clone(&attached.backend), key);
+        let block = getrandom::u64().unwrap_or(0) % layout.blocks();
+        ShardCursor::blocks(layout, file, block..block + 1).next_block().await?;
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use api::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::{Buf, Bytes, BytesMut};
 use node_backend::{Taken, budget};
 use node_common::CipherTime;
+use node_crypto::compression::FrameIndex;
 use node_crypto::footer::{
     BodyResults, Checksum as FooterChecksum, ChecksumAlgorithm as FooterAlgorithm, Expected, FooterFacts,
     FooterPlan, FooterResults, Place,
@@ -16,7 +17,7 @@ use node_crypto::{Encryption, keys};
 use raft_types::checksum::Crc64;
 use raft_types::commands::{NewBlob, Written};
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
-use raft_types::records::{Frame, Sealing, Suite};
+use raft_types::records::{Compression, Frame, Sealing, Suite};
 
 use super::attempts::Attempts;
 use super::destination::BeginError;
@@ -88,6 +89,8 @@ pub struct BodyFacts {
     pub bucket: BucketId,
     /// The checksum to compute if the client declares none.
     pub computed: Option<ChecksumAlgorithm>,
+    /// Set if the body consists of compressed frames. It must then fit one blob.
+    pub frames: Option<FrameIndex>,
 }
 
 /// A verified body that is stored on backends but not committed yet.
@@ -122,6 +125,11 @@ impl BlobWriter {
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn with_blobs_of(self, blob_bytes: u64) -> Self {
         Self { blob_bytes, ..self }
+    }
+
+    /// The longest body that becomes a single blob.
+    pub(crate) fn blob_bytes(&self) -> u64 {
+        self.blob_bytes
     }
 
     /// The maximum memory needed to write a body of `length` bytes to `copies` backends.
@@ -196,7 +204,7 @@ impl BlobWriter {
             let blob = generate_blob_id()?;
             let crypto_blob = node_crypto::BlobId(blob.0);
             let first = *first.get_or_insert(crypto_blob);
-            let shape = |index| self.shape(&facts.footer, &algorithms, first, length, index);
+            let shape = |index| self.shape(&facts, &algorithms, first, length, index);
             let Shape { size, stored, plan } = shape(index)?;
             let to_come: Result<u64, _> = (index + 1..count)
                 .map(|later| shape(later).map(|later| later.stored))
@@ -215,6 +223,7 @@ impl BlobWriter {
             let mut one = OneBlob {
                 blob,
                 size,
+                frames: facts.frames.as_ref(),
                 cipher_time: CipherTime::encrypting(matches!(encoder.protection(), Protection::Encrypted(_))),
                 encoder,
                 fanout,
@@ -248,7 +257,7 @@ impl BlobWriter {
     /// The blob at `index` of a body of `length` bytes whose first blob is `body`.
     fn shape(
         &self,
-        footer: &FooterFacts,
+        facts: &BodyFacts,
         algorithms: &[FooterAlgorithm],
         body: node_crypto::BlobId,
         length: u64,
@@ -266,11 +275,15 @@ impl BlobWriter {
         } else {
             Expected::Inner
         };
-        let facts = FooterFacts {
+        let footer = FooterFacts {
             place,
-            ..footer.clone()
+            ..facts.footer.clone()
         };
-        let plan = FooterPlan::new(facts, expected).map_err(|error| internal(BlobId(body.0), &error))?;
+        let plan = match &facts.frames {
+            Some(frames) => FooterPlan::compressed(footer, expected, frames.clone()),
+            None => FooterPlan::new(footer, expected),
+        };
+        let plan = plan.map_err(|error| internal(BlobId(body.0), &error))?;
         let layout = Layout::new(self.chunk, size).map_err(|error| internal(BlobId(body.0), &error))?;
         Ok(Shape {
             size,
@@ -290,7 +303,9 @@ struct Shape {
 /// A blob that is being written.
 struct OneBlob<'a> {
     blob: BlobId,
+    /// The plaintext length, after any compression.
     size: u64,
+    frames: Option<&'a FrameIndex>,
     encoder: Encoder,
     cipher_time: CipherTime,
     fanout: FanOut<'a>,
@@ -328,12 +343,14 @@ impl OneBlob<'_> {
         let Self {
             blob,
             size,
+            frames,
             encoder,
             mut cipher_time,
             mut fanout,
             whole,
         } = self;
-        let frame = frame(encoder.layout().chunk(), encoder.protection());
+        let frame = frame(encoder.layout().chunk(), encoder.protection(), frames);
+        let size = frames.map_or(size, FrameIndex::content_len);
         let results = FooterResults {
             content_len: size,
             body,
@@ -391,13 +408,17 @@ async fn next_piece<B: VerifiedBody>(
 }
 
 /// The frame description stored in a blob's row.
-pub fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
+pub fn frame(chunk: ChunkSize, protection: &Protection, frames: Option<&FrameIndex>) -> Frame {
+    let compression = frames.map(|frames| Compression {
+        frames: frames.lengths().to_vec(),
+    });
     let chunk_log2 = u32::from(chunk.log2());
     match protection {
         Protection::Clear => Frame {
             suite: Suite::Clear,
             chunk_log2,
             sealing: None,
+            compression,
         },
         Protection::Encrypted(descriptor) => Frame {
             suite: Suite::Aes256Gcm,
@@ -407,6 +428,7 @@ pub fn frame(chunk: ChunkSize, protection: &Protection) -> Frame {
                 wrapped: Bytes::copy_from_slice(&descriptor.wrapped.0),
                 commitment: Bytes::copy_from_slice(&descriptor.commitment.0),
             }),
+            compression,
         },
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of the use cases, with a real state machine and scripted backend faults.
 
+mod compression;
 mod copies;
 mod deletes;
 mod dropped;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use node_backend::Operation;
 use node_backend::meter::cost;
+use node_crypto::compression::FRAME_LEN;
 
 use super::{BlobReader, PieceStream};
 use crate::replicas::cache::{CacheKey, Fill, Filled};
@@ -28,10 +29,13 @@ impl BlobReader {
         let piece = &stream.piece;
         let map = *stream.decoder.map();
         let size = piece.content.size;
-        let chunk = map.layout().chunk().bytes() as u64;
+        let unit = match piece.content.frame.compression {
+            Some(_) => FRAME_LEN,
+            None => map.layout().chunk().bytes() as u64,
+        };
         let key = CacheKey {
             blob: piece.blob,
-            range: piece.range.start / chunk * chunk..piece.range.end.next_multiple_of(chunk).min(size),
+            range: piece.range.start / unit * unit..piece.range.end.next_multiple_of(unit).min(size),
         };
         let mut cached = cache.in_memory(&key, size);
         if cached.is_none() {
@@ -49,11 +53,13 @@ impl BlobReader {
             && let Some(account) = stream
                 .untried
                 .last()
+                .or(stream.shards.first())
                 .and_then(|best| self.backends.account(best.backend))
         {
             account.note_saved(cost(Operation::Get, map.stored().end - map.stored().start));
         }
-        let wanted = map.skip()..map.skip() + (piece.range.end - piece.range.start) as usize;
+        let skip = (piece.range.start - key.range.start) as usize;
+        let wanted = skip..skip + (piece.range.end - piece.range.start) as usize;
         stream.cached = cached.map(|cached| cached.bytes.slice(wanted));
         Ok(stream)
     }
