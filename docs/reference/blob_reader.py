@@ -6,6 +6,7 @@ with a keyring object, the master key and a blob it yields the bytes and the foo
 
     blob_reader.py --keyring KEYRING --master-key-file FILE BLOB > BODY
     blob_reader.py --clear BLOB > BODY                       (a blob that was stored unencrypted)
+    blob_reader.py ... SHARD SHARD... > BODY                 (any k shards; needs shard_reader.py)
     blob_reader.py --footer-only ... BLOB                    (what it says about itself, as JSON)
     blob_reader.py --self-test DIRECTORY                     (the golden files and alterations of them)
 
@@ -15,6 +16,7 @@ The body goes to standard output, the footer as JSON to standard error. Needs re
 import argparse
 import base64
 import hmac
+import itertools
 import json
 import pathlib
 import struct
@@ -392,6 +394,19 @@ def body_facts(body):
     return {"len": one(body, 1, 0), "etag": text(body, 2), "checksums": checksums}
 
 
+def read_stored(paths):
+    """The stored bytes of a blob, from one whole replica or from its shards."""
+    files = [path.read_bytes() for path in paths]
+    if len(files) == 1 and not files[0].endswith(b"HOLDSHD1"):
+        return files[0]
+    import shard_reader  # Imported here, so that whole replicas can be read without it.
+
+    try:
+        return shard_reader.join(files)
+    except shard_reader.Unrecoverable as error:
+        raise Damaged(str(error)) from None
+
+
 def open_blob(stored, keyring):
     """`keyring` is None for a blob that the caller knows to be unencrypted."""
     return Blob(stored, None if keyring is None else keyring.data_key(Trailer.parse(stored)))
@@ -506,6 +521,11 @@ def self_test(directory):
         compressed = directory.resolve().with_name("golden-compressed") / f"{suite}-compressed.blob"
         length = 2 * FRAME_LEN + 5000
         assert open_blob(compressed.read_bytes(), ring).body() == golden_plaintext(length, length), compressed
+    for k, m in ((3, 2), (4, 3)):
+        shards = [directory.resolve().with_name("golden-shards") / f"{k}-{m}-{index}.shard" for index in range(k + m)]
+        for chosen in itertools.combinations(shards, k):
+            assert read_stored(chosen) == stored["sealed-4k-4097.blob"], chosen
+            refused("too few shards", lambda: read_stored(chosen[1:]))
     refused("a sealed blob as a clear one", lambda: open_blob(stored["sealed-4k-1.blob"], None))
     refused("a clear blob as a sealed one", lambda: open_blob(stored["clear-4k-1.blob"], keyring))
 
@@ -538,17 +558,17 @@ def main():
     parser.add_argument("--master-key-file", type=pathlib.Path, help="32 raw bytes, or their base64 or hex")
     parser.add_argument("--clear", action="store_true", help="the blob was stored unencrypted")
     parser.add_argument("--footer-only", action="store_true", help="print the footer to standard output")
-    parser.add_argument("blob", nargs="?", type=pathlib.Path)
+    parser.add_argument("blob", nargs="*", type=pathlib.Path, help="a whole replica, or shards of one blob")
     arguments = parser.parse_args()
     if arguments.self_test is not None:
         return self_test(arguments.self_test)
-    if arguments.blob is None or arguments.clear == (arguments.keyring is not None):
+    if not arguments.blob or arguments.clear == (arguments.keyring is not None):
         parser.error("a blob, and either --clear or --keyring with --master-key-file")
     keyring = None
     if arguments.keyring is not None:
         key = None if arguments.master_key_file is None else read_key(arguments.master_key_file)
         keyring = Keyring(arguments.keyring.read_bytes(), key)
-    blob = open_blob(arguments.blob.read_bytes(), keyring)
+    blob = open_blob(read_stored(arguments.blob), keyring)
     footer = blob.footer()
     described = json.dumps(footer, indent=2, ensure_ascii=False)
     if arguments.footer_only:

@@ -27,6 +27,14 @@ impl Crc64Nvme {
     pub fn of(bytes: &[u8]) -> u64 {
         crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, bytes)
     }
+
+    /// The checksum of two concatenated byte strings, from their checksums.
+    pub(crate) fn combine(first: u64, second: u64, second_len: u64) -> u64 {
+        if second_len == 0 {
+            return first;
+        }
+        crc_fast::checksum_combine(crc_fast::CrcAlgorithm::Crc64Nvme, first, second, second_len)
+    }
 }
 
 impl Default for Crc64Nvme {

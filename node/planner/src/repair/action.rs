@@ -61,10 +61,7 @@ impl Action {
                 let Some((backend, stored)) = sources.first().map(read) else {
                     return Vec::new();
                 };
-                let mut reads = vec![(backend, stored.div_ceil(coding.data.into())); coding.data.into()];
-                // The footer is read separately.
-                reads.push((backend, 0));
-                reads
+                vec![(backend, stored.div_ceil(coding.data.into())); coding.data.into()]
             }
             Self::Reconstruct { shards, .. } | Self::TrialDecode(shards) | Self::Decode { shards, .. } => {
                 shards.iter().map(read).collect()

@@ -97,11 +97,11 @@ fn has_lost_version(
     Ok(false)
 }
 
-/// Whether one of the version's blobs has no present replica.
+/// Whether one of the version's blobs cannot be recovered from its present replicas.
 pub(super) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
     let bodies = StoredBody::all_of(tables, object)?;
     for piece in bodies.iter().flat_map(|body| &body.record.pieces) {
-        if queries::blob(tables, piece.blob)?.is_none_or(|blob| blob.present() == 0) {
+        if queries::blob(tables, piece.blob)?.is_none_or(|blob| blob.redundancy() == 0) {
             return Ok(true);
         }
     }

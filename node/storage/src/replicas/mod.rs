@@ -31,6 +31,7 @@ mod reservation;
 mod reservations;
 mod retry_budget;
 mod route;
+mod shards;
 #[cfg(test)]
 mod tests;
 mod ticket;
@@ -53,6 +54,7 @@ pub use quotas::Quotas;
 pub use reader::BlobReader;
 pub(crate) use reader::{PieceStream, ReadError, Suspicion};
 pub(crate) use route::{PlaceError, Route};
+pub use shards::{ShardCursor, ShardFile, ShardReadError, ShardStream, shard_layout};
 pub(crate) use ticket::Discarded;
 pub use ticket::Discards;
 #[cfg(test)]

@@ -14,8 +14,6 @@ use raft_types::commands::DataKey;
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{BlobContent, Replica, Suite};
 
-use super::shards::coding_of;
-
 /// A range of a blob to read.
 #[derive(Debug, Clone)]
 pub struct PieceRead {
@@ -32,7 +30,11 @@ pub struct PieceRead {
 impl PieceRead {
     /// The memory that reading from shards may need in addition to one get: k gets, their blocks and a decoded block.
     pub(crate) fn shard_memory(&self) -> u64 {
-        let widths = self.replicas.iter().filter_map(coding_of).map(|coding| u64::from(coding.data));
+        let widths = self
+            .replicas
+            .iter()
+            .filter_map(Replica::coding)
+            .map(|coding| u64::from(coding.data));
         widths.max().map_or(0, |data| {
             let chunk = 1_u64 << self.content.frame.chunk_log2.min(20);
             let covered = self.range.end - self.range.start + 2 * (chunk + BLOCK_LEN);

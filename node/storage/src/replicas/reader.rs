@@ -1,6 +1,7 @@
 //! Reads one piece of a blob, failing over between replicas until every chunk has been verified and returned.
 
 mod cached;
+mod coded;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,10 +21,12 @@ use raft_types::records::{Replica, ReplicaState};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::coded::CodedSource;
 use super::attached::{AttachedBackend, Backends};
 use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
+use super::shards::ShardReadError;
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
 /// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
@@ -66,6 +69,9 @@ pub(crate) enum ReplicaError {
     /// The data failed verification.
     #[error(transparent)]
     Damaged(#[from] node_crypto::frame::DecodeError),
+    /// The shards of a coding failed. Each bad shard has been reported.
+    #[error(transparent)]
+    Shards(#[from] ShardReadError),
     /// This node has not attached the backend.
     #[error("backend {0} is not attached on this node")]
     NotAttached(BackendId),
@@ -83,12 +89,13 @@ impl ReplicaError {
         match self {
             Self::Backend(error) => error.class() == Class::Suspect,
             Self::Damaged(_) => true,
-            Self::NotAttached(_) | Self::UnknownIncarnation(_) | Self::Key(_) => false,
+            Self::Shards(_) | Self::NotAttached(_) | Self::UnknownIncarnation(_) | Self::Key(_) => false,
         }
     }
 
     pub(crate) fn is_over_budget(&self) -> bool {
         matches!(self, Self::Backend(error) if error.is_over_budget())
+            || matches!(self, Self::Shards(error) if error.is_over_budget())
     }
 }
 
@@ -106,7 +113,7 @@ pub struct Suspicion {
 pub struct BlobReader {
     cluster: ClusterId,
     incarnations: Vec<Incarnation>,
-    backends: Arc<Backends>,
+    pub(super) backends: Arc<Backends>,
     suspicions: mpsc::Sender<Suspicion>,
     cache: Option<ReadCache>,
     /// `None` if reads are not hedged.
@@ -120,8 +127,11 @@ pub struct PieceStream {
     piece: PieceRead,
     decoder: Decoder,
     cipher_time: CipherTime,
-    /// Replicas still to be tried, best last.
+    /// Whole replicas still to be tried, best last.
     untried: Vec<Replica>,
+    /// Shards of the codings that have not failed, best first.
+    shards: Vec<Replica>,
+    coded: Option<Box<CodedSource>>,
     tried: Vec<AttemptAddress>,
     reopenings: u32,
     has_second_try: bool,
@@ -204,6 +214,7 @@ impl BlobReader {
         let mut untried = piece.replicas.clone();
         self.backends
             .read_order(&mut untried, piece.range.end - piece.range.start);
+        let shards = take_shards(&mut untried);
         untried.reverse();
         let reader = Arc::clone(self);
         Ok(PieceStream {
@@ -212,6 +223,8 @@ impl BlobReader {
             piece,
             decoder,
             untried,
+            shards,
+            coded: None,
             tried: Vec::new(),
             reopenings: 0,
             has_second_try: true,
@@ -241,13 +254,15 @@ impl BlobReader {
         }
     }
 
+    pub(super) fn is_healthy(&self, replica: &Replica) -> bool {
+        replica.state == ReplicaState::Present && self.backends.is_usable(replica.backend)
+    }
+
     /// Completes when a get that is sent to `first` now should also be sent to `second`.
     async fn until_hedge(&self, first: BackendId, second: Option<&Replica>) {
         if let Some(budget) = &self.hedges
             && let Some(attached) = self.backends.get(first)
-            && second.is_some_and(|second| {
-                second.state == ReplicaState::Present && self.backends.is_usable(second.backend)
-            })
+            && second.is_some_and(|second| self.is_healthy(second))
         {
             attached.response_times.until_hedge(budget).await;
             return metrics::counter!(names::READ_HEDGES).increment(1);
@@ -306,11 +321,21 @@ impl PieceStream {
             );
         }
         loop {
+            if self.reads_shards() {
+                let next = Box::pin(self.next_from_shards()).await;
+                match next {
+                    Ok(bytes) => return Ok(bytes),
+                    Err(error) => self.note_shard_failure(error),
+                }
+                continue;
+            }
             let mut source = match self.source.take() {
                 Some(source) => source,
-                None => match self.next_source().await? {
-                    Some(source) => source,
-                    None => return Ok(None),
+                None => match self.next_source().await {
+                    Ok(Some(source)) => source,
+                    Ok(None) => return Ok(None),
+                    Err(_) if !self.shards.is_empty() => continue,
+                    Err(error) => return Err(error),
                 },
             };
             match self.advance(&mut source).await {
@@ -328,7 +353,9 @@ impl PieceStream {
 
     /// Sends the get before the piece is read. A failure is reported by [`next`](Self::next).
     pub(crate) async fn prefetch(mut self) -> Self {
-        if self.cached.is_none() {
+        if self.cached.is_none() && self.reads_shards() {
+            Box::pin(self.prefetch_shards()).await;
+        } else if self.cached.is_none() {
             match self.next_source().await {
                 Ok(source) => {
                     self.source = source.map(|source| Source {
@@ -345,13 +372,29 @@ impl PieceStream {
 
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
-        replicas.retain(|replica| !self.tried.contains(&replica.address()));
+        let is_new = |replica: &Replica| !self.tried.contains(&replica.address());
+        // Decoding from a new shard also needs the shards that were tried.
+        let has_new_shard = replicas
+            .iter()
+            .any(|replica| replica.shard.is_some() && is_new(replica));
+        replicas.retain(|replica| is_new(replica) || (has_new_shard && replica.shard.is_some()));
         self.reader
             .backends
             .read_order(&mut replicas, self.piece.range.end - self.piece.range.start);
+        self.shards = take_shards(&mut replicas);
         replicas.reverse();
         self.untried = replicas;
-        !self.untried.is_empty()
+        has_new_shard || !self.untried.is_empty()
+    }
+
+    /// The stored range that a new source must provide; `None` when nothing is left to read.
+    fn resume(&mut self) -> Option<Range<u64>> {
+        let range = self.decoder.resume()?;
+        if let Some(recording) = &mut self.recording {
+            // Drops what the last source sent beyond its last good chunk.
+            recording.truncate((range.start - self.decoder.map().stored().start) as usize);
+        }
+        Some(range)
     }
 
     /// Decodes until plaintext is available, the range is complete, or the source fails.
@@ -379,13 +422,9 @@ impl PieceStream {
     /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when
     /// nothing is left to read.
     async fn next_source(&mut self) -> Result<Option<Source>, ReadError> {
-        let Some(range) = self.decoder.resume() else {
+        let Some(range) = self.resume() else {
             return Ok(None);
         };
-        if let Some(recording) = &mut self.recording {
-            // Drops what the last source sent beyond its last good chunk.
-            recording.truncate((range.start - self.decoder.map().stored().start) as usize);
-        }
         self.reader.hedges.iter().for_each(HedgeBudget::deposit);
         let mut gets = Vec::new();
         while !gets.is_empty() || self.send_next(&range, &mut gets) {
@@ -483,10 +522,7 @@ impl PieceStream {
         );
         let in_doubt = error.is_evidence();
         if let ReplicaError::Damaged(_) = &error {
-            sealing::wrong_read();
-            if let Some(operation) = opening(&self.piece) {
-                operation.failed(SealingFailure::Damaged);
-            }
+            count_damage(&self.piece);
         }
         // Replicas that are already suspect or being removed need no report.
         if in_doubt && replica.state == ReplicaState::Present {
@@ -494,6 +530,12 @@ impl PieceStream {
         }
         self.last = Some(error);
     }
+}
+
+fn take_shards(replicas: &mut Vec<Replica>) -> Vec<Replica> {
+    replicas
+        .extract_if(.., |replica| replica.shard.is_some())
+        .collect()
 }
 
 /// The decrypt operation to count for a piece, or `None` if it is unencrypted.
@@ -511,6 +553,13 @@ fn count_opened(piece: &PieceRead) {
     sealing::verifying_read();
     if let Some(operation) = opening(piece) {
         operation.done();
+    }
+}
+
+fn count_damage(piece: &PieceRead) {
+    sealing::wrong_read();
+    if let Some(operation) = opening(piece) {
+        operation.failed(SealingFailure::Damaged);
     }
 }
 

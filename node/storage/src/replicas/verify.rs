@@ -31,7 +31,9 @@ impl Depth {
             Self::Full => content.stored,
             Self::Sample if content.frame.compression.is_some() => {
                 let frame = content.stored / content.size.div_ceil(FRAME_LEN).max(1);
-                content.stored.min(frame + (1 << content.frame.chunk_log2.min(63)))
+                content
+                    .stored
+                    .min(frame + (1 << content.frame.chunk_log2.min(63)))
             }
             Self::Sample => content.stored.min(1 << content.frame.chunk_log2.min(63)),
         }
@@ -58,7 +60,9 @@ impl BlobReader {
     ) -> Verification {
         let read = match (depth, &replica.shard) {
             (Depth::Full, _) => housekeeping(Box::pin(self.read_all(blob, content, replica))).await,
-            (Depth::Sample, Some(shard)) => housekeeping(Box::pin(self.read_block(blob, content, replica, shard))).await,
+            (Depth::Sample, Some(shard)) => {
+                housekeeping(Box::pin(self.read_block(blob, content, replica, shard))).await
+            }
             (Depth::Sample, None) => {
                 match housekeeping(Box::pin(self.read_sample(keys, blob, content, replica))).await {
                     Err(ReadError::Replicas {
@@ -92,22 +96,30 @@ impl BlobReader {
         replica: &Replica,
     ) -> Result<(), ReplicaError> {
         let (attached, key) = self.locate(blob, &replica.address())?;
-        let mut file = content.clone();
-        if let Some(shard) = &replica.shard {
-            file.stored = shard.stored;
-            file.crc = shard.crc;
-        }
+        let file = BlobContent {
+            stored: replica.stored(content),
+            crc: replica.crc(content),
+            ..content.clone()
+        };
         let mut body = CheckedBody::open(&*attached.backend, key, &file).await?;
         while body.next().await?.is_some() {}
         Ok(())
     }
 
-    async fn read_block(&self, blob: BlobId, content: &BlobContent, replica: &Replica, shard: &Shard) -> Result<(), ReplicaError> {
+    async fn read_block(
+        &self,
+        blob: BlobId,
+        content: &BlobContent,
+        replica: &Replica,
+        shard: &Shard,
+    ) -> Result<(), ReplicaError> {
         let layout = shard_layout(blob, content, shard.coding).map_err(ShardReadError::from)?;
         let (attached, key) = self.locate(blob, &replica.address())?;
-        let file = ShardFile::new(shard.index as usize, Arc::clone(&attached.backend), key);
+        let file = ShardFile::new(shard.index.into(), Arc::clone(&attached.backend), key);
         let block = getrandom::u64().unwrap_or(0) % layout.blocks();
-        ShardCursor::blocks(layout, file, block..block + 1).next_block().await?;
+        ShardCursor::blocks(layout, file, block..block + 1)
+            .next_block()
+            .await?;
         Ok(())
     }
 

@@ -45,7 +45,6 @@ pub(super) type WrittenShard = (VerifiedReplica, Shard);
 struct Output {
     index: usize,
     writer: BodyWriter,
-    crc: Crc64Nvme,
     checksum: Arc<OnceLock<Crc64>>,
 }
 
@@ -65,7 +64,7 @@ impl Transfer<'_> {
         coding: Coding,
         targets: &[(u8, BackendId)],
     ) -> Result<Vec<WrittenShard>, CodingError> {
-        let stored = stripes.shard_len;
+        let stored = stripes.layout.shard_len();
         let destinations = self.begin_all(targets, stored).await?;
         let mut outputs = Vec::new();
         let mut puts = Vec::new();
@@ -75,7 +74,6 @@ impl Transfer<'_> {
             outputs.push(Output {
                 index: index.into(),
                 writer,
-                crc: Crc64Nvme::new(),
                 checksum: Arc::clone(&checksum),
             });
             puts.push(async move {
@@ -189,15 +187,14 @@ impl Transfer<'_> {
         mut stripes: Stripes,
         mut outputs: Vec<Output>,
     ) -> Result<Option<usize>, CodingError> {
-        let mut encoder = ShardEncoder::new(stripes.layout)?;
-        for stripe in 0..stripes.layout.stripes() {
+        let mut encoder = ShardEncoder::new(stripes.layout, self.content.crc.0)?;
+        for stripe in 0..stripes.layout.blocks() {
             let data = stripes.read(self, stripe).await?;
             let length = data.iter().map(Bytes::len).sum();
             self.admit(length).await?;
-            let blocks = encoder.encode(&data)?;
+            let blocks = encoder.push(&data)?;
             for (position, output) in outputs.iter_mut().enumerate() {
                 let block = blocks[output.index].clone();
-                output.crc.update(&block);
                 if output.writer.write(block).await.is_err() {
                     return Ok(Some(position));
                 }
@@ -205,13 +202,12 @@ impl Transfer<'_> {
             // A source in memory never yields.
             tokio::task::yield_now().await;
         }
-        let footer = stripes.finish().await?;
-        let tails = encoder.finish(&footer)?;
+        stripes.finish().await?;
+        let ends = encoder.finish()?;
         for (position, mut output) in outputs.into_iter().enumerate() {
-            let tail = tails[output.index].clone();
-            output.crc.update(&tail);
-            output.checksum.get_or_init(|| Crc64(output.crc.value()));
-            if output.writer.write(tail).await.is_err() {
+            let end = &ends[output.index];
+            output.checksum.get_or_init(|| Crc64(end.crc));
+            if output.writer.write(end.tail.clone()).await.is_err() {
                 return Ok(Some(position));
             }
         }
@@ -222,11 +218,14 @@ impl Transfer<'_> {
     async fn feed_replica(&self, shards: Vec<Replica>, mut writer: BodyWriter) -> Result<(), CodingError> {
         let mut left = self.content.stored;
         let mut crc = Crc64Nvme::new();
-        let opened = self
+        let coding = shards
+            .iter()
+            .find_map(Replica::coding)
+            .ok_or(ShardError::NotAShard)?;
+        let mut source = self
             .shared
             .reader
-            .read_shards(self.blob, self.content, shards, 0..left);
-        let mut source = opened.map_err(read_failed)?;
+            .open_shards(self.blob, self.content, coding, &shards, 0..left)?;
         while let Some(piece) = source.next().await.map_err(read_failed)? {
             crc.update(&piece);
             left = left.saturating_sub(piece.len() as u64);

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use node_backend::{ByteRange, GetOptions, ReadBody};
-use node_crypto::footer::{MAX_FOOTER_LEN, Trailer};
+use node_crypto::footer::MAX_FOOTER_LEN;
 use node_crypto::shard::{SHARD_TRAILER_LEN, ShardLayout, StripeDecoder};
 use raft_types::AttemptAddress;
 use raft_types::records::{Coding, Replica};
@@ -15,25 +15,23 @@ use raft_types::records::{Coding, Replica};
 use super::coding::CodingError;
 use super::transfer::{Transfer, file_of};
 use crate::jobs::JobError;
-use crate::replicas::CheckedBody;
+use crate::replicas::{CheckedBody, shard_layout};
 
 pub(super) struct Stripes {
     pub(super) layout: ShardLayout,
-    /// The length of each shard.
-    pub(super) shard_len: u64,
     inputs: Vec<Input>,
     origin: Origin,
 }
 
 enum Origin {
-    Replica { footer: Bytes },
+    Replica,
     Shards(Box<StripeDecoder>),
 }
 
 /// One shard, or the range of a replica that becomes one.
 struct Input {
     address: AttemptAddress,
-    index: u8,
+    index: usize,
     body: InputBody,
     /// The offsets that have not been taken yet.
     left: Range<u64>,
@@ -52,10 +50,9 @@ impl Stripes {
         coding: Coding,
     ) -> Result<Self, CodingError> {
         let failed = |error| CodingError::Source(address, error);
-        let layout = layout(transfer, coding)?;
-        let footer = read_footer(transfer, address).await.map_err(failed)?;
+        let layout = shard_layout(transfer.blob, transfer.content, coding)?;
         let mut inputs = Vec::new();
-        for index in 0..coding.data {
+        for index in 0..layout.data() {
             let left = layout.piece(index);
             let body = open_range(transfer, address, left.clone())
                 .await
@@ -70,16 +67,15 @@ impl Stripes {
         }
         Ok(Self {
             layout,
-            shard_len: layout.shard_len(footer.len() as u64),
             inputs,
-            origin: Origin::Replica { footer },
+            origin: Origin::Replica,
         })
     }
 
     pub(super) async fn of_shards(transfer: &Transfer<'_>, shards: &[Replica]) -> Result<Self, CodingError> {
         let first = shards.first().and_then(|replica| replica.shard);
         let first = first.ok_or_else(|| CodingError::Undecodable("no shard was given".to_owned()))?;
-        let layout = layout(transfer, first.coding)?;
+        let layout = shard_layout(transfer.blob, transfer.content, first.coding)?;
         let mut inputs = Vec::new();
         for replica in shards {
             let Some(shard) = replica.shard else { continue };
@@ -90,65 +86,51 @@ impl Stripes {
             let body = opened.map_err(|error| CodingError::Source(address, error))?;
             inputs.push(Input {
                 address,
-                index: shard.index,
+                index: shard.index.into(),
                 body: InputBody::Shard(Box::new(body)),
                 left: 0..shard.stored,
                 buffered: Bytes::new(),
             });
         }
+        let indexes: Vec<usize> = inputs.iter().map(|input| input.index).collect();
         Ok(Self {
             layout,
-            shard_len: first.stored,
             inputs,
-            origin: Origin::Shards(Box::new(StripeDecoder::new(layout)?)),
+            origin: Origin::Shards(Box::new(StripeDecoder::new(&layout, &indexes)?)),
         })
     }
 
-    /// The padded data blocks of the next stripe, whose number is `stripe`.
+    /// The data blocks of the next stripe, whose number is `stripe`.
     pub(super) async fn read(
         &mut self,
         transfer: &Transfer<'_>,
         stripe: u64,
     ) -> Result<Vec<Bytes>, CodingError> {
         let layout = self.layout;
-        match &mut self.origin {
-            Origin::Replica { footer } => {
-                let length = layout.block_len(stripe);
-                let footer_start = transfer.content.stored - footer.len() as u64;
-                let mut blocks = Vec::new();
+        let mut blocks = Vec::new();
+        match &self.origin {
+            Origin::Replica => {
                 for input in &mut self.inputs {
-                    let start = input.left.start;
-                    let mut block = input.take(length).await?;
-                    // The footer was read separately, so the blob's checksum does not cover it.
-                    if !overlap_matches(&block, start, footer, footer_start) {
-                        return Err(input.corrupt(transfer, "two reads of the footer differ".to_owned()));
-                    }
-                    block.resize(length, 0);
-                    blocks.push(block.freeze());
+                    blocks.push(input.take(layout.block_len(stripe)).await?.freeze());
                 }
                 Ok(blocks)
             }
             Origin::Shards(decoder) => {
-                let mut blocks = Vec::new();
+                let range = layout.stored_blocks(stripe..stripe + 1);
                 for input in &mut self.inputs {
-                    let framed = input.take(layout.framed_len(stripe)).await?;
-                    let opened = layout.open_block(input.index, stripe, framed.freeze());
-                    let block = opened.map_err(|error| input.corrupt(transfer, error.to_string()))?;
-                    blocks.push((input.index, block));
+                    let stored = input.take((range.end - range.start) as usize).await?;
+                    let checked = layout.check_block(input.index, stripe, stored.freeze());
+                    blocks.push(checked.map_err(|error| input.corrupt(transfer, error.to_string()))?);
                 }
-                Ok(decoder.decode(&blocks)?)
+                Ok(decoder.stripe(&blocks)?)
             }
         }
     }
 
-    /// Returns the blob's footer. Reads each shard to its end, which checks its checksum.
-    pub(super) async fn finish(mut self) -> Result<Bytes, CodingError> {
-        if let Origin::Replica { footer } = &self.origin {
-            return Ok(footer.clone());
-        }
-        let mut tail = BytesMut::new();
+    /// Reads each shard to its end, which checks its checksum.
+    pub(super) async fn finish(mut self) -> Result<(), CodingError> {
         for input in &mut self.inputs {
-            tail = input.take(MAX_FOOTER_LEN as usize + SHARD_TRAILER_LEN).await?;
+            input.take(MAX_FOOTER_LEN as usize + SHARD_TRAILER_LEN).await?;
             if !input.left.is_empty() {
                 return Err(CodingError::Undecodable(format!(
                     "shard {} is too long",
@@ -156,8 +138,7 @@ impl Stripes {
                 )));
             }
         }
-        tail.truncate(tail.len().saturating_sub(SHARD_TRAILER_LEN));
-        Ok(tail.freeze())
+        Ok(())
     }
 }
 
@@ -190,17 +171,6 @@ impl Input {
     }
 }
 
-fn layout(transfer: &Transfer<'_>, coding: Coding) -> Result<ShardLayout, CodingError> {
-    let content = transfer.content;
-    Ok(ShardLayout::new(
-        transfer.blob.0,
-        coding.data,
-        coding.parity,
-        content.stored,
-        content.crc.0,
-    )?)
-}
-
 async fn open_range(
     transfer: &Transfer<'_>,
     address: AttemptAddress,
@@ -218,32 +188,4 @@ async fn open_range(
         return Err(transfer.corrupt(address, format!("found {found} stored bytes, expected {stored}")));
     }
     Ok(download.body)
-}
-
-async fn read_footer(transfer: &Transfer<'_>, address: AttemptAddress) -> Result<Bytes, JobError> {
-    let stored = transfer.content.stored;
-    let range = stored.saturating_sub(MAX_FOOTER_LEN.into())..stored;
-    let tail = open_range(transfer, address, range).await?.collect().await?;
-    let trailer = Trailer::parse(&tail).map_err(|error| transfer.corrupt(address, error.to_string()))?;
-    Ok(tail.slice(tail.len().saturating_sub(trailer.footer_len() as usize)..))
-}
-
-/// Whether two ranges of one file agree where they overlap.
-fn overlap_matches(one: &[u8], one_start: u64, other: &[u8], other_start: u64) -> bool {
-    let one = one.iter().skip(other_start.saturating_sub(one_start) as usize);
-    let other = other.iter().skip(one_start.saturating_sub(other_start) as usize);
-    one.zip(other).all(|(one, other)| one == other)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_overlap_is_compared() {
-        assert!(overlap_matches(b"abcd", 0, b"cdef", 2));
-        assert!(overlap_matches(b"ef", 4, b"cdef", 2));
-        assert!(overlap_matches(b"ab", 0, b"cdef", 2));
-        assert!(!overlap_matches(b"abcX", 0, b"cdef", 2));
-    }
 }
