@@ -21,7 +21,7 @@ impl Shipper {
         let share = self.backends.policy().maintenance.housekeeping_share;
         let now = now_ms();
         let mut longest = 0;
-        for target in self.targets()?.iter().take(self.config.copies) {
+        for target in self.targets()?.iter().take(self.copies()) {
             let account = self.backends.usage().account(target.backend.name());
             let settings = account.settings();
             let month = settings.billing.period(settings.billing.month_at(now));

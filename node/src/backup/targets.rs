@@ -1,5 +1,6 @@
 //! Chooses the backends for backup files, and writes to them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use futures_util::stream::FuturesUnordered;
 use node_backend::meter::cost;
 use node_backend::{Body, Operation, PutMode, PutOptions};
 use raft_machine::{Fault, queries};
-use raft_types::BackendId;
 use raft_types::records::BackendState;
+use raft_types::{BackendId, BackendName};
 
 use super::archive::{self, Kind, Name};
 use super::position::Position;
@@ -57,8 +58,23 @@ impl Shipper {
         }
     }
 
+    /// The largest m of any erasure-coded class.
+    fn parity(&self) -> Option<usize> {
+        let classes = self.backends.policy().class_placements(None);
+        classes
+            .iter()
+            .filter_map(|class| class.coding)
+            .map(|coding| usize::from(coding.parity))
+            .max()
+    }
+
+    /// Backups survive as many losses as erasure-coded data does.
+    pub(super) fn copies(&self) -> usize {
+        self.config.copies.max(self.parity().unwrap_or(0) + 1)
+    }
+
     fn wanted(&self) -> Result<usize, Fault> {
-        Ok(self.config.copies.min(self.candidates()?.len()))
+        Ok(self.copies().min(self.candidates()?.len()))
     }
 
     /// The candidates that are reachable. The reserve of a spent budget is used only if all budgets are spent.
@@ -74,7 +90,16 @@ impl Shipper {
                     .account(target.backend.name())
                     .affords(cost(Operation::Put, 1))
             });
-        Ok(if funded.is_empty() { spent } else { funded })
+        let targets = if funded.is_empty() { spent } else { funded };
+        if self.parity().is_none() {
+            return Ok(targets);
+        }
+        let policy = self.backends.policy();
+        Ok(distinct_domains_first(targets, |target| {
+            let name: &BackendName = target.backend.name();
+            let listed = policy.backends.iter().find(|listed| listed.name == *name)?;
+            listed.domain.as_deref()
+        }))
     }
 
     /// Whether a new snapshot may get more copies than the files have now.
@@ -118,15 +143,13 @@ impl Shipper {
 
     /// Writes all copies at once, so that a backend that hangs does not hold up the others. Fails if none is written.
     pub(super) async fn put_copies(&self, name: Name, bytes: Bytes) -> Result<Vec<BackendId>, Error> {
+        let copies = self.copies();
         let mut targets = self.targets()?.into_iter();
         let mut writing = FuturesUnordered::new();
         let mut holders = Vec::new();
         let mut failure = Error::from(NO_TARGET);
         loop {
-            for target in targets
-                .by_ref()
-                .take(self.config.copies - holders.len() - writing.len())
-            {
+            for target in targets.by_ref().take(copies - holders.len() - writing.len()) {
                 writing.push(self.put_copy(target, name, bytes.clone()));
             }
             match writing.next().await {
@@ -151,5 +174,27 @@ impl Shipper {
         };
         target.backend.put(&key, Body::from_bytes(bytes), options).await?;
         Ok(target.id)
+    }
+}
+
+/// Moves a target to the end if an earlier one is in its failure domain. `None` is a domain of its own.
+fn distinct_domains_first<T, D: Ord>(targets: Vec<T>, domain: impl Fn(&T) -> Option<D>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    let (mut first, rest): (Vec<_>, Vec<_>) = targets
+        .into_iter()
+        .partition(|target| domain(target).is_none_or(|domain| seen.insert(domain)));
+    first.extend(rest);
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_is_repeated_last() {
+        let ordered =
+            distinct_domains_first(vec![11, 12, 1, 21, 2], |id: &u32| (*id > 10).then_some(id / 10));
+        assert_eq!(ordered, [11, 1, 21, 2, 12]);
     }
 }

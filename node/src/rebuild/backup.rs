@@ -6,15 +6,15 @@ use raft::View;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, EpochState, Lookup};
 use raft_machine::{Fault, ReadTables};
-use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica};
+use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica, NewShard};
 use raft_types::keys::Table;
-use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, ReplicaState, Suite};
+use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, Replica, ReplicaState, Suite};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter, Rejection};
 
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;
 use super::write::Slot;
-use super::{RebuildError, Remains, rows};
+use super::{RebuildError, Remains, rows, shards};
 
 /// The state that a rebuild starts from. Empty if there is no backup.
 pub(crate) struct Backup {
@@ -149,12 +149,27 @@ pub(super) fn later_replicas(
     blob: BlobId,
     record: &BlobRecord,
 ) -> Result<Option<NewBlob>, RebuildError> {
-    let known = record
-        .content
-        .as_ref()
-        .map(|content| (content.stored, content.crc, without_wrapping(&content.frame)));
-    catalog.blob(blob, |copy| {
-        known == Some((copy.stored, copy.crc, without_wrapping(&copy.frame)))
+    catalog.blob(blob, |copy| is_same_blob(record, copy))
+}
+
+/// The same for its shards.
+pub(crate) fn later_shards(
+    catalog: &Catalog,
+    blob: BlobId,
+    record: &BlobRecord,
+) -> Result<Vec<NewShard>, RebuildError> {
+    let found = catalog.shards(blob)?.into_iter();
+    Ok(found
+        .filter(|(described, _)| is_same_blob(record, described))
+        .map(|(_, shard)| shard)
+        .collect())
+}
+
+fn is_same_blob(record: &BlobRecord, found: &NewBlob) -> bool {
+    record.content.as_ref().is_some_and(|content| {
+        content.stored == found.stored
+            && content.crc == found.crc
+            && without_wrapping(&content.frame) == without_wrapping(&found.frame)
     })
 }
 
@@ -176,7 +191,7 @@ pub(crate) fn listed_replica(
     }
 }
 
-/// A replica missing from the listing is only marked suspect, unless a later one shows that it was moved.
+/// A replica missing from the listing is only marked suspect, unless later data shows that it was moved or encoded.
 fn update_blob(
     draft: &mut Draft,
     catalog: &Catalog,
@@ -185,6 +200,8 @@ fn update_blob(
     record: &BlobRecord,
 ) -> Result<(), RebuildError> {
     let found = later_replicas(catalog, blob, record)?;
+    let later = later_shards(catalog, blob, record)?;
+    let mut missing = Vec::new();
     for replica in record
         .replicas
         .iter()
@@ -192,13 +209,22 @@ fn update_blob(
     {
         let address = replica.address();
         if remains.reads(address.backend) && !catalog.is_listed(blob, &address)? {
-            let step = match found {
-                Some(_) => RecoveryStep::ForgetReplica(blob, address),
-                None => RecoveryStep::Adopt(Adopt::Suspect(MarkSuspect { blob, address })),
-            };
-            draft.apply(step, format_args!("blob {blob}"))?;
+            missing.push(address);
         }
     }
+    let mut left = shards::recorded(record);
+    left.retain(|shard| !missing.contains(&shard.replica.address()));
+    left.extend_from_slice(&later);
+    let was_moved = found.is_some() || (!later.is_empty() && shards::is_decodable(&left));
+    for address in missing {
+        let step = if was_moved {
+            RecoveryStep::ForgetReplica(blob, address)
+        } else {
+            RecoveryStep::Adopt(Adopt::Suspect(MarkSuspect { blob, address }))
+        };
+        draft.apply(step, format_args!("blob {blob}"))?;
+    }
+    shards::add(draft, blob, later)?;
     let Some(found) = found else { return Ok(()) };
     let stored = found.stored;
     for replica in found.replicas {
@@ -218,7 +244,7 @@ fn update_blob(
     Ok(())
 }
 
-/// Whether each blob of an object has a copy on a backend that `counts`.
+/// Whether each blob of an object is recoverable from the backends that `counts` accepts.
 pub(crate) fn is_readable(
     tables: &impl ReadTables,
     object: &ObjectRecord,
@@ -239,17 +265,15 @@ pub(crate) fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Resul
     Ok(spans.iter().map(|span| span.blob).collect())
 }
 
-/// Whether each of `blobs` has a copy on a backend that `counts`.
+/// Whether each of `blobs` is recoverable from the backends that `counts` accepts.
 pub(crate) fn have_replicas(
     tables: &impl ReadTables,
     blobs: impl IntoIterator<Item = BlobId>,
     counts: impl Fn(BackendId) -> bool,
 ) -> Result<bool, Fault> {
     for blob in blobs {
-        let mut replicas = queries::blob(tables, blob)?
-            .into_iter()
-            .flat_map(|record| record.replicas);
-        if !replicas.any(|replica| replica.state == ReplicaState::Present && counts(replica.backend)) {
+        let is_usable = |replica: &Replica| replica.state == ReplicaState::Present && counts(replica.backend);
+        if !queries::blob(tables, blob)?.is_some_and(|record| record.is_recoverable(is_usable)) {
             return Ok(false);
         }
     }

@@ -7,13 +7,14 @@
 //! | garbage | blob, address | the key of its garbage row | no |
 //! | originals | bucket, transfer, key | the tag at the store | no |
 //! | copies | blob, address | [`NewBlob`] with that one replica | no |
+//! | shards | blob, address | [`ShardRow`] | no |
 //! | footers | bucket, key, upload, part, order, first blob, index | the stored footer | no |
 
 use bytes::Bytes;
 use node_crypto::footer::FooterFacts;
 use prost::Message;
 use raft::Scratch;
-use raft_types::commands::NewBlob;
+use raft_types::commands::{NewBlob, NewShard};
 use raft_types::keys::{GarbageKey, TableKey, TransferKey};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, PhysicalKey, Record, limits};
 
@@ -26,6 +27,17 @@ const COPIES: u8 = 3;
 const FOOTERS: u8 = 4;
 const GARBAGE: u8 = 5;
 const ORIGINALS: u8 = 6;
+const SHARDS: u8 = 7;
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct ShardRow {
+    /// A [`NewBlob`] without replicas.
+    #[prost(bytes = "bytes", tag = "1")]
+    blob: Bytes,
+    /// A [`NewShard`].
+    #[prost(bytes = "bytes", tag = "2")]
+    shard: Bytes,
+}
 
 /// An attempt as a backend lists it.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +69,7 @@ pub(crate) struct Catalog(Scratch);
 impl Catalog {
     /// Keeps from an earlier run only the results that do not depend on its backup or options.
     pub(crate) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
-        for table in [LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS] {
+        for table in [LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS, SHARDS] {
             scratch.clear(table)?;
         }
         Ok(Self(scratch))
@@ -138,6 +150,29 @@ impl Catalog {
             &replica_key(copy.blob, &listed.address()),
             &Record::encode(copy),
         )?)
+    }
+
+    pub(crate) fn add_shard(&self, blob: &NewBlob, shard: &NewShard) -> Result<(), RebuildError> {
+        let row = ShardRow {
+            blob: Record::encode(blob),
+            shard: Record::encode(shard),
+        };
+        let key = replica_key(blob.blob, &shard.replica.address());
+        Ok(self.0.put(SHARDS, &key, &row.encode_to_vec())?)
+    }
+
+    /// The shards that no backup knows, each with its description of the blob.
+    pub(crate) fn shards(&self, blob: BlobId) -> Result<Vec<(NewBlob, NewShard)>, RebuildError> {
+        let decode = |bytes: Bytes| {
+            let row = <ShardRow as Message>::decode(bytes).ok()?;
+            let described = <NewBlob as Record>::decode(row.blob).ok()?;
+            Some((described, <NewShard as Record>::decode(row.shard).ok()?))
+        };
+        let mut shards = Vec::new();
+        for row in self.0.rows(SHARDS, &blob.0) {
+            shards.push(decode(Bytes::from(row?.1)).ok_or(RebuildError::Lost("a shard"))?);
+        }
+        Ok(shards)
     }
 
     /// A blob with its intact copies that `fits` admits and that are alike, one for each backend.

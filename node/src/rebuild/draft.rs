@@ -7,7 +7,7 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding};
 use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
-use raft_types::{BackendId, Incarnation, Outcome, Rejection};
+use raft_types::{BackendId, FeatureV2, Incarnation, Outcome, Rejection};
 
 use super::{RebuildError, Remains, rows};
 
@@ -29,7 +29,7 @@ impl Draft {
         self.try_step(RecoveryStep::Adopt(step))
     }
 
-    fn try_step(&mut self, step: RecoveryStep) -> Result<Result<(), Rejection>, RebuildError> {
+    pub(super) fn try_step(&mut self, step: RecoveryStep) -> Result<Result<(), Rejection>, RebuildError> {
         Ok(match self.0.recover(step)? {
             Outcome::Rejected(rejection) => Err(rejection),
             _ => Ok(()),
@@ -48,18 +48,33 @@ impl Draft {
         })
     }
 
+    /// Raises the feature level, because stored data shows that the cluster finalized an upgrade after the backup.
+    pub(super) fn enable(&mut self, feature: FeatureV2) -> Result<(), RebuildError> {
+        if queries::has_feature_v2(&self.view(), feature)? {
+            return Ok(());
+        }
+        self.apply(RecoveryStep::Enable(feature), "the feature level")
+    }
+
     /// Lists something for the operator.
     pub(crate) fn note(&mut self, kind: FindingKind, record: FindingRecord) -> Result<(), RebuildError> {
         self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
     }
 
-    /// Copies that only the backup knows of, on a backend that is left out, do not count.
+    /// Copies that only the backup knows of, on a backend that is left out, do not count. Shards of a k+m coding
+    /// count as m+1 replicas.
     pub(crate) fn blobs_with_more_replicas(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
         let is_found =
             |replica: &&Replica| replica.state == ReplicaState::Present && remains.reads(replica.backend);
         let mut count = 0;
         for row in rows::live_blobs(&self.view()) {
-            count += u64::from(row?.1.replicas.iter().filter(is_found).count() > than as usize);
+            let (_, record) = row?;
+            let found = || record.replicas.iter().filter(is_found);
+            let whole = found().filter(|replica| replica.shard.is_none()).count();
+            let has_more_parity = found()
+                .filter_map(|replica| replica.shard)
+                .any(|shard| u32::from(shard.coding.parity) >= than);
+            count += u64::from(whole > than as usize || has_more_parity);
         }
         Ok(count)
     }

@@ -95,7 +95,8 @@ pub(crate) enum RebuildError {
     OtherHistory(String),
     #[error(
         "{blobs} blobs have more replicas than replication.factor {factor} in this configuration would keep: set \
-         the cluster's original factor, or pass `--drop-surplus`. Verified replicas are not read again"
+         the cluster's original factor and storage classes (k+m shards count as m+1 replicas), or pass \
+         `--drop-surplus`. Verified replicas are not read again"
     )]
     Surplus { blobs: u64, factor: u32 },
     #[error("{what} contradicts the backup or another backend: {rejection:?}")]

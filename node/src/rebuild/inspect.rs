@@ -1,13 +1,16 @@
-//! Downloads and verifies one replica: its footer and all its bytes.
+//! Downloads and verifies one replica or shard: its footer and all its bytes.
 //!
 //! Every replica is read in full before it is adopted. The blob record needs the checksum of the stored bytes, which is
 //! not in the footer, and repair deletes other replicas on the assumption that a present one is intact.
+//! A shard is compared with the checksum in its trailer. It is not decoded, which would read the blob a second time.
 
 use bytes::Bytes;
-use node_backend::{Backend, BackendKey, ByteRange, Class, GetOptions};
+use node_backend::{Backend, BackendKey, ByteRange, Class, GetOptions, ReadBody};
+use node_crypto::Crc64Nvme;
 use node_crypto::footer::{Footer, FooterError, MAX_FOOTER_LEN, Trailer};
 use node_crypto::frame::{Opener, Verifier, VerifyError};
 use node_crypto::keys::{self, Keyring};
+use node_crypto::shard::{SHARD_TRAILER_LEN, ShardError, ShardTrailer};
 use prost::Message;
 
 use super::RebuildError;
@@ -22,12 +25,15 @@ pub(super) struct Inspected {
     /// The footer as it is stored; empty where it could not be opened.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) footer: Vec<u8>,
-    /// Checksum of all stored bytes.
+    /// Checksum of all stored bytes of the blob.
     #[prost(fixed64, tag = "2")]
     pub(super) crc: u64,
     /// The version id that the provider gave it.
     #[prost(string, optional, tag = "3")]
     pub(super) version: Option<String>,
+    /// The trailer of a shard; empty for a whole replica.
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) shard_trailer: Vec<u8>,
 }
 
 /// Why a copy is of no use.
@@ -41,6 +47,10 @@ pub(super) enum Flaw {
     Key(#[from] keys::Error),
     #[error(transparent)]
     Body(#[from] VerifyError),
+    #[error(transparent)]
+    Shard(#[from] ShardError),
+    #[error("the shard does not have the {0} that its trailer records")]
+    ShardMismatch(&'static str),
 }
 
 /// Reads a replica of `size` bytes. A flawed read is retried once, in case the damage happened in transit.
@@ -88,24 +98,60 @@ async fn read(
     let length = if size <= ONE_REQUEST {
         size
     } else {
-        MAX_FOOTER_LEN.into()
+        u64::from(MAX_FOOTER_LEN) + SHARD_TRAILER_LEN as u64
     };
     let range = ByteRange::new(size - length, length).ok_or(FooterError::NotABlob)?;
     let download = backend.get(key, GetOptions::range(range)).await?;
     learned.version = download.head.version.map(|version| version.as_str().to_owned());
     let tail: Bytes = download.body.collect().await?;
-    let (footer, opener) = open_footer(&tail, keyring)?;
-    let start = tail.len().saturating_sub(footer.trailer().footer_len() as usize);
-    learned.footer = tail[start..].to_vec();
-    let mut verifier = Verifier::new(opener, footer.trailer().layout(), size);
-    if length == size {
-        verifier.push(tail)?;
+    let shard = match ShardTrailer::parse(&tail) {
+        Err(ShardError::NotAShard) => None,
+        parsed => Some(parsed?),
+    };
+    let end = tail.len() - shard.map_or(0, |_| SHARD_TRAILER_LEN);
+    let (footer, opener) = open_footer(&tail[..end], keyring)?;
+    let start = end.saturating_sub(footer.trailer().footer_len() as usize);
+    learned.footer = tail[start..end].to_vec();
+    learned.shard_trailer = tail[end..].to_vec();
+    let mut body = if length == size {
+        ReadBody::from_bytes(tail)
     } else {
-        let mut body = backend.get(key, GetOptions::default()).await?.body;
-        while let Some(piece) = body.next().await {
-            verifier.push(piece?)?;
-        }
+        backend.get(key, GetOptions::default()).await?.body
+    };
+    if let Some(shard) = shard {
+        learned.crc = shard.blob_crc();
+        return verify_shard(&shard, footer.trailer(), size, body).await;
+    }
+    let mut verifier = Verifier::new(opener, footer.trailer().layout(), size);
+    while let Some(piece) = body.next().await {
+        verifier.push(piece?)?;
     }
     learned.crc = verifier.finish()?.crc64_nvme;
+    Ok(())
+}
+
+async fn verify_shard(
+    shard: &ShardTrailer,
+    blob: &Trailer,
+    size: u64,
+    mut body: ReadBody,
+) -> Result<(), Flaw> {
+    let layout = shard.layout();
+    if layout.blob() != blob.header().blob
+        || layout.blob_len() != blob.stored_len()
+        || layout.footer_len() != blob.footer_len()
+    {
+        return Err(Flaw::ShardMismatch("footer"));
+    }
+    if layout.shard_len() != size {
+        return Err(Flaw::ShardMismatch("length"));
+    }
+    let mut crc = Crc64Nvme::new();
+    while let Some(piece) = body.next().await {
+        crc.update(&piece?);
+    }
+    if crc.value() != shard.shard_crc() {
+        return Err(Flaw::ShardMismatch("checksum"));
+    }
     Ok(())
 }

@@ -12,6 +12,7 @@
 pub(crate) mod backup;
 mod buckets;
 pub(crate) mod catalog;
+pub(crate) mod classes;
 pub(crate) mod draft;
 mod error;
 mod inspect;
@@ -20,10 +21,11 @@ mod remains;
 mod rewrites;
 pub(crate) mod rows;
 mod scan;
+pub(crate) mod shards;
 pub(crate) mod source;
 mod survivors;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod undelete;
 mod write;
 mod writes;
@@ -38,6 +40,7 @@ use raft_types::records::{RebuildRecord, SettingsRecord};
 use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 
 use crate::config::EncryptionMode;
+use crate::replicas::StoragePolicy;
 use backup::Backup;
 pub(crate) use buckets::keys_of;
 use catalog::Catalog;
@@ -49,6 +52,9 @@ pub(crate) use source::Source;
 
 /// Obtains the configured master keys for a keyring.
 pub(crate) type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<MasterKey>, ProviderError>;
+
+/// Returns the largest replication factor and the policy of stored settings.
+pub(crate) type OpenSettings<'a> = &'a dyn Fn(&SettingsRecord) -> Result<(u32, StoragePolicy), RebuildError>;
 
 /// Options supplied by the operator.
 #[derive(Debug, Clone, Default)]
@@ -113,8 +119,10 @@ pub(crate) struct Rebuild<'a> {
     pub(crate) encryption: EncryptionMode,
     /// Copies that each blob should have, by the node's file.
     pub(crate) factor: u32,
-    /// The same by the settings of the backup, which are sealed.
-    pub(crate) factor_of: &'a dyn Fn(&SettingsRecord) -> Result<u32, RebuildError>,
+    /// The storage classes, by the node's file.
+    pub(crate) policy: StoragePolicy,
+    /// Both by the settings of the backup, which are sealed.
+    pub(crate) open_settings: OpenSettings<'a>,
     /// The backends that the file names, read or not.
     pub(crate) configured: BTreeSet<BackendName>,
     pub(crate) choices: &'a Choices,
@@ -169,7 +177,10 @@ impl Rebuild<'_> {
         let settings = queries::settings(&draft.view())?;
         let keeps_settings = settings.is_some();
         self.remove_unconfigured(draft)?;
-        let factor = settings.as_ref().map_or(Ok(self.factor), self.factor_of)?;
+        let (factor, policy) = match &settings {
+            Some(row) => (self.open_settings)(row)?,
+            None => (self.factor, self.policy.clone()),
+        };
         if let Some(keyring) = &self.remains.keyring {
             buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
         }
@@ -183,10 +194,12 @@ impl Rebuild<'_> {
             keyring: &keyring,
             catalog: &catalog,
             backup: &backup,
+            policy: &policy,
             earlier: earlier.as_ref(),
         };
         scan.read_backends(draft).await?;
         backup::update_replicas(draft, &catalog, self.remains)?;
+        classes::repeat_transitions(draft, &backup, &policy)?;
         let undeleted = earlier
             .as_ref()
             .map(|earlier| undelete::run(&scan, draft, earlier))

@@ -12,7 +12,7 @@ use crate::lifecycle::chain;
 use crate::rebuild::{Choices, Progress, Rebuild, RebuildError, Rebuilt, Remains, Source};
 use crate::recovery::destination::Members;
 use crate::recovery::incarnation::{self, Restore};
-use crate::settings::agreement as settings;
+use crate::settings::{agreement as settings, storage_policy};
 
 /// Begins a new life of the cluster that the configured backends belong to, in the empty data directory of this
 /// node.  Blocks on the disk.
@@ -38,17 +38,18 @@ pub(crate) async fn rebuild(
     let remains = Remains::read(sources(config, choices).await?, choices.keyring_of, &master).await?;
     let about = backup.as_ref().map(|backup| &backup.about);
     members.check_gone(&store, local, about, remains.cluster).await?;
-    let factor_of = |row: &SettingsRecord| {
+    let open_settings = |row: &SettingsRecord| {
         let secret = &backup.as_ref().ok_or(RebuildError::Lost("its settings"))?.secret;
         let settings = settings::open(row, secret).map_err(|error| RebuildError::Settings(chain(&error)))?;
-        Ok(settings.largest_factor())
+        Ok((settings.largest_factor(), storage_policy(&settings, &local.name)))
     };
     let rebuild = Rebuild {
         remains: &remains,
         master: &master,
         encryption: cluster.encryption.mode,
         factor: cluster.largest_factor(),
-        factor_of: &factor_of,
+        policy: storage_policy(cluster, &local.name),
+        open_settings: &open_settings,
         configured: cluster
             .backends
             .iter()

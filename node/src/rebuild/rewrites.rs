@@ -33,7 +33,10 @@ pub(super) fn merge(scan: &Scan<'_>, draft: &mut Draft, write: &Write) -> Result
         && (is_better || !have_replicas(&view, old, |backend| scan.rebuild.remains.reads(backend))?)
     {
         write.rescue_blobs(scan, draft)?;
-        draft.apply(step, format_args!("the rewrite {}", write.id()))?;
+        draft.apply(
+            write.with_shards(step),
+            format_args!("the rewrite {}", write.id()),
+        )?;
     } else {
         draft.note(
             FindingKind::Superseded,

@@ -5,20 +5,23 @@ use node_backend::BackendKey;
 use node_crypto::footer::Footer;
 use node_crypto::frame::Protection;
 use node_crypto::keys::Keyring;
+use node_crypto::shard::ShardTrailer;
 use raft_machine::queries;
 use raft_types::checksum::Crc64;
-use raft_types::commands::{NewBlob, NewReplica};
+use raft_types::commands::{NewBlob, NewReplica, NewShard};
 use raft_types::records::{FindingKind, FindingRecord};
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, FeatureV2};
 
 use super::backup::{AttemptInBackup, Backup};
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;
 use super::inspect::{Flaw, Inspected, inspect, open_footer};
+use super::shards::shard_of;
 use super::write::{describe, frame_of};
 use super::{Progress, Rebuild, RebuildError, Source, Unencrypted, buckets};
 use crate::config::EncryptionMode;
 use crate::lifecycle::chain;
+use crate::replicas::StoragePolicy;
 
 /// Copies that are read at once: hides the latency of a provider, and holds a few MiB for each at most.
 const READS_AT_ONCE: usize = 32;
@@ -29,6 +32,8 @@ pub(super) struct Scan<'a> {
     pub(super) keyring: &'a Keyring,
     pub(super) catalog: &'a Catalog,
     pub(super) backup: &'a Backup,
+    /// The settings that the rebuilt cluster starts with.
+    pub(super) policy: &'a StoragePolicy,
     /// The state whose deleted objects are brought back.
     pub(super) earlier: Option<&'a Backup>,
 }
@@ -181,6 +186,17 @@ impl Scan<'_> {
         if flaw.is_some() {
             return Ok(());
         }
+        self.add_intact(draft, seen, inspected, &footer)
+    }
+
+    fn add_intact(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        inspected: &Inspected,
+        footer: &Footer,
+    ) -> Result<(), RebuildError> {
+        let key = seen.listed.key;
         let replica = NewReplica {
             backend: seen.listed.backend,
             incarnation: key.incarnation.counter,
@@ -188,15 +204,26 @@ impl Scan<'_> {
             attempt: key.attempt,
             provider_version: inspected.version.clone(),
         };
-        let copy = NewBlob {
+        let mut copy = NewBlob {
             blob: key.blob,
             size: footer.size(),
-            stored: seen.listed.size,
+            stored: footer.trailer().stored_len(),
             crc: Crc64(inspected.crc),
-            frame: frame_of(&footer),
-            replicas: vec![replica],
+            frame: frame_of(footer),
+            replicas: Vec::new(),
         };
-        self.catalog.add_replica(&seen.listed, &copy)
+        if copy.frame.compression.is_some() {
+            draft.enable(FeatureV2::Compression)?;
+        }
+        if inspected.shard_trailer.is_empty() {
+            copy.replicas.push(replica);
+            return self.catalog.add_replica(&seen.listed, &copy);
+        }
+        draft.enable(FeatureV2::ErasureCoding)?;
+        let trailer =
+            ShardTrailer::parse(&inspected.shard_trailer).map_err(|_| RebuildError::Lost("a shard"))?;
+        let shard = shard_of(&trailer);
+        self.catalog.add_shard(&copy, &NewShard { replica, shard })
     }
 
     /// The bucket into which a blob goes; `None` where its footer is not believed.

@@ -7,19 +7,20 @@ use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_machine::{Fault, listed};
-use raft_types::commands::{ControlJob, JobChange, NewReplica, Release};
+use raft_types::commands::{ControlJob, JobChange, NewReplica, NewShard, Release};
 use raft_types::keys::{PartKey, TransferKey};
 use raft_types::records::{
-    BucketRecord, Content, DocumentKind, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
+    BlobContent, BucketRecord, Content, DocumentKind, FindingKind, FindingRecord, ObjectRecord, VersionEntry,
+    VersionName,
 };
 use raft_types::{AttemptAddress, BlobId, BucketId, ObjectKey, TransferId};
 
-use super::backup::{Backup, later_replicas, listed_replica};
+use super::backup::{Backup, later_replicas, later_shards, listed_replica};
 use super::buckets::name_aside;
 use super::catalog::Catalog;
 use super::draft::Draft;
 use super::scan::Scan;
-use super::{RebuildError, keys_of, rows};
+use super::{RebuildError, keys_of, rows, shards};
 use crate::jobs::JobId;
 
 const PAUSE_REASON: &str =
@@ -180,6 +181,21 @@ pub(super) fn rescue(
     Ok(())
 }
 
+/// What a version refers to.
+#[derive(Default)]
+struct ContentRows {
+    blobs: Vec<BlobRow>,
+    rows: Vec<Undelete>,
+}
+
+/// A blob, with the replicas and shards that the newest state lacks.
+struct BlobRow {
+    blob: BlobId,
+    content: BlobContent,
+    replicas: Vec<NewReplica>,
+    shards: Vec<NewShard>,
+}
+
 struct Walk<'a> {
     scan: &'a Scan<'a>,
     draft: &'a mut Draft,
@@ -234,15 +250,11 @@ impl Walk<'_> {
                 self.note(FindingKind::Missing, &key, &entry, "cannot undelete version")?;
                 continue;
             };
-            for row in content {
-                if let Undelete::Blob(blob, _, replicas) = &row {
-                    rescue(
-                        self.draft,
-                        self.scan.catalog,
-                        *blob,
-                        replicas.iter().map(NewReplica::address),
-                    )?;
-                }
+            for blob in content.blobs {
+                self.put_back_blob(blob)?;
+            }
+            // A part passes its storage classes on to its blobs, so these come first.
+            for row in content.rows {
                 put_back(self.draft, row)?;
             }
             self.note(FindingKind::Object, &key, &entry, "undeleted version")?;
@@ -264,14 +276,16 @@ impl Walk<'_> {
         &self,
         key: &ObjectKey,
         object: &ObjectRecord,
-    ) -> Result<Option<Vec<Undelete>>, RebuildError> {
+    ) -> Result<Option<ContentRows>, RebuildError> {
         let mut rows = Vec::new();
         let mut blobs = Vec::new();
         match object.content {
             Content::Blob(blob) => blobs.push(blob),
             Content::Blobs(ref list) => blobs.extend(list.pieces.iter().map(|piece| piece.blob)),
             Content::External(transfer) => {
-                return Ok(self.has_original(key, transfer, object)?.then_some(rows));
+                return Ok(self
+                    .has_original(key, transfer, object)?
+                    .then(ContentRows::default));
             }
             Content::Manifest(upload) => {
                 let manifest =
@@ -293,16 +307,8 @@ impl Walk<'_> {
                 rows.push(Undelete::Manifest(upload, manifest));
             }
         }
-        let referring = std::mem::take(&mut rows);
-        for blob in blobs {
-            let Some(row) = self.blob_row(blob)? else {
-                return Ok(None);
-            };
-            rows.push(row);
-        }
-        // A part passes its storage classes on to its blobs, so these come first.
-        rows.extend(referring);
-        Ok(Some(rows))
+        let blobs: Result<Option<Vec<_>>, _> = blobs.into_iter().map(|blob| self.blob_row(blob)).collect();
+        Ok(blobs?.map(|blobs| ContentRows { blobs, rows }))
     }
 
     fn has_original(
@@ -320,27 +326,63 @@ impl Walk<'_> {
         Ok(is_unchanged && backend.is_none_or(|backend| self.scan.rebuild.remains.reads(backend)))
     }
 
-    fn blob_row(&self, blob: BlobId) -> Result<Option<Undelete>, RebuildError> {
+    fn blob_row(&self, blob: BlobId) -> Result<Option<BlobRow>, RebuildError> {
         let record = queries::blob(&self.earlier.view, blob)?.ok_or(RebuildError::Lost("a blob"))?;
-        let mut replicas = Vec::new();
-        let has_bytes = match queries::blob(&self.draft.view(), blob)? {
-            Some(shared) if shared.is_live() => shared.has_copy(),
-            _ => {
-                replicas.extend(
-                    later_replicas(self.scan.catalog, blob, &record)?
-                        .into_iter()
-                        .flat_map(|found| found.replicas),
-                );
-                replicas.extend(self.scan.catalog.listed(blob)?.into_iter().map(listed_replica));
-                replicas.sort_by_key(|replica| replica.backend);
-                replicas.dedup_by_key(|replica| replica.backend);
-                !replicas.is_empty()
-            }
+        let Some(content) = record.content.clone() else {
+            return Ok(None);
         };
-        Ok(record
-            .content
-            .filter(|_| has_bytes)
-            .map(|content| Undelete::Blob(blob, content, replicas)))
+        let mut row = BlobRow {
+            blob,
+            content,
+            replicas: Vec::new(),
+            shards: Vec::new(),
+        };
+        if let Some(shared) = queries::blob(&self.draft.view(), blob)?
+            && shared.is_live()
+        {
+            return Ok(shared.has_copy().then_some(row));
+        }
+        let catalog = self.scan.catalog;
+        let later = later_replicas(catalog, blob, &record)?;
+        row.replicas
+            .extend(later.into_iter().flat_map(|found| found.replicas));
+        let mut found = later_shards(catalog, blob, &record)?;
+        // A file that was only listed is described by one of the two states.
+        let newest = queries::blob(&self.scan.backup.view, blob)?;
+        for address in catalog.listed(blob)? {
+            let known = record
+                .replica(&address)
+                .or_else(|| newest.as_ref()?.replica(&address));
+            let replica = listed_replica(address);
+            match known.and_then(|known| known.shard) {
+                Some(shard) => found.push(NewShard { replica, shard }),
+                None => row.replicas.push(replica),
+            }
+        }
+        row.replicas.sort_by_key(|replica| replica.backend);
+        row.replicas.dedup_by_key(|replica| replica.backend);
+        row.shards = shards::choose(&[], found);
+        let has_bytes = !row.replicas.is_empty() || shards::is_decodable(&row.shards);
+        Ok(has_bytes.then_some(row))
+    }
+
+    fn put_back_blob(&mut self, row: BlobRow) -> Result<(), RebuildError> {
+        let BlobRow {
+            blob,
+            content,
+            replicas,
+            shards,
+        } = row;
+        let files = replicas.iter().chain(shards.iter().map(|shard| &shard.replica));
+        rescue(
+            self.draft,
+            self.scan.catalog,
+            blob,
+            files.map(NewReplica::address),
+        )?;
+        put_back(self.draft, Undelete::Blob(blob, content, replicas))?;
+        shards::add(self.draft, blob, shards)?;
+        Ok(())
     }
 
     fn note(

@@ -2,16 +2,19 @@
 
 use bytes::Bytes;
 use node_crypto::footer::{ChecksumAlgorithm as FooterAlgorithm, Footer, FooterFacts};
+use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope};
-use raft_types::commands::{
-    Adopt, CommitObject, CommitPart, NewBlob, NewObject, OrderStamp, UploadTarget, Written,
+use raft_types::commands::{Adopt, CommitObject, CommitPart, NewObject, OrderStamp, UploadTarget, Written};
+use raft_types::records::{
+    BucketLock, FindingRecord, Frame, MetadataPair, ObjectAttributes, StorageClass, Versioning,
 };
-use raft_types::records::{BucketLock, FindingRecord, Frame, MetadataPair, ObjectAttributes, StorageClass, Versioning};
 use raft_types::{BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, PartNumber, UploadId};
 
+use super::classes::{Classes, Locations};
 use super::draft::Draft;
 use super::scan::Scan;
+use super::shards::FoundBlob;
 use super::{RebuildError, undelete};
 use crate::objects::{Rewrite, WriteFacts};
 use crate::replicas::frame;
@@ -29,8 +32,8 @@ pub(super) struct Slot {
 pub(super) struct Write {
     pub(super) slot: Slot,
     pub(super) last: Footer,
-    /// Those of its blobs that have an intact copy, in their order.
-    blobs: Vec<NewBlob>,
+    /// Those of its blobs that are recoverable, in their order.
+    blobs: Vec<FoundBlob>,
     pub(super) object: NewObject,
     pub(super) order: OrderStamp,
     /// The bucket's versioning state when the write began.
@@ -41,7 +44,7 @@ pub(super) struct Write {
 
 impl Write {
     /// `None` where `last` ends no body, or says what no node writes.
-    pub(super) fn new(bucket: BucketId, last: Footer, blobs: Vec<NewBlob>) -> Option<Self> {
+    pub(super) fn new(bucket: BucketId, last: Footer, blobs: Vec<FoundBlob>) -> Option<Self> {
         let facts = last.facts();
         let body = last.results().body.as_ref()?;
         let slot = Slot {
@@ -134,7 +137,8 @@ impl Write {
 
     /// Takes its blobs out of the garbage, if it was deleted after the time of `--until`.
     pub(super) fn rescue_blobs(&self, scan: &Scan<'_>, draft: &mut Draft) -> Result<(), RebuildError> {
-        for &NewBlob { blob, .. } in self.blobs.iter().filter(|_| scan.earlier.is_some()) {
+        for found in self.blobs.iter().filter(|_| scan.earlier.is_some()) {
+            let blob = found.blob.blob;
             let replicas = queries::blob(&draft.view(), blob)?
                 .into_iter()
                 .flat_map(|row| row.replicas);
@@ -150,10 +154,37 @@ impl Write {
 
     pub(super) fn written(&self, wanted: u32) -> Written {
         Written {
-            blobs: self.blobs.clone(),
+            blobs: self.blobs.iter().map(|found| found.blob.clone()).collect(),
             given_up: Vec::new(),
             running: Vec::new(),
             wanted,
+        }
+    }
+
+    /// Extends a step that enters its blobs by their shards.
+    pub(super) fn with_shards(&self, step: RecoveryStep) -> RecoveryStep {
+        let shards: Vec<_> = self.blobs.iter().flat_map(FoundBlob::commands).collect();
+        if shards.is_empty() {
+            step
+        } else {
+            RecoveryStep::WithShards(Box::new(step), shards)
+        }
+    }
+
+    pub(super) fn infer_class(&mut self, classes: &Classes) {
+        let locations = |found: &FoundBlob| -> Locations {
+            let whole = found.blob.replicas.iter().map(|replica| (replica.backend, None));
+            let shards = found
+                .shards
+                .iter()
+                .map(|new| (new.replica.backend, Some(new.shard.coding)));
+            whole.chain(shards).collect()
+        };
+        let blobs: Vec<_> = self.blobs.iter().map(locations).collect();
+        let class = classes.infer(self.object.storage_class.as_deref(), &blobs);
+        self.object.placement = class;
+        if class != StorageClass::Standard {
+            self.object.storage_class = class.label();
         }
     }
 
@@ -174,23 +205,18 @@ impl Write {
     }
 
     /// The step that enters it. Where a blob has fewer copies than are `wanted`, repair makes the rest.
-    pub(super) fn into_step(self, wanted: u32) -> Adopt {
+    pub(super) fn step(&self, wanted: u32) -> RecoveryStep {
         let written = self.written(wanted);
-        let Self {
-            slot: Slot { bucket, key, part },
-            object,
-            order,
-            ..
-        } = self;
-
-        match part {
+        let Slot { bucket, key, part } = self.slot.clone();
+        let object = self.object.clone();
+        let step = match part {
             None => Adopt::Object(Box::new(CommitObject {
                 bucket,
                 key,
                 written,
                 object,
                 conditions: None,
-                order,
+                order: self.order,
             })),
             Some((upload, number)) => Adopt::Part(Box::new(CommitPart {
                 target: UploadTarget { bucket, key, upload },
@@ -200,7 +226,8 @@ impl Write {
                 etag: object.etag,
                 checksums: object.checksums,
             })),
-        }
+        };
+        self.with_shards(RecoveryStep::Adopt(step))
     }
 }
 
@@ -221,7 +248,11 @@ pub(super) fn describe(footer: &Footer) -> FindingRecord {
 }
 
 pub(super) fn frame_of(footer: &Footer) -> Frame {
-    frame(footer.trailer().header().chunk, footer.trailer().protection(), footer.frames())
+    frame(
+        footer.trailer().header().chunk,
+        footer.trailer().protection(),
+        footer.frames(),
+    )
 }
 
 fn part_of(facts: &FooterFacts) -> Option<(UploadId, PartNumber)> {

@@ -12,13 +12,15 @@ use node_crypto::footer::Footer;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::ChecksumScope;
-use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewBlob, NewObject, UploadTarget};
+use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewObject, UploadTarget};
 use raft_types::records::{BucketLock, FindingKind, Versioning};
 use raft_types::{BlobId, BucketId, Rejection, limits};
 
+use super::classes::Classes;
 use super::draft::Draft;
 use super::inspect::open_footer;
 use super::scan::Scan;
+use super::shards::{self, FoundBlob};
 use super::write::{Slot, Write, describe, frame_of};
 use super::{RebuildError, rewrites};
 
@@ -26,7 +28,7 @@ use super::{RebuildError, rewrites};
 struct Body {
     bucket: BucketId,
     newest: Footer,
-    blobs: Vec<NewBlob>,
+    blobs: Vec<FoundBlob>,
 }
 
 struct Walk<'a> {
@@ -66,7 +68,7 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
         let mut blobs = body.take().map(|body| body.blobs).unwrap_or_default();
         let blob = BlobId(footer.trailer().header().blob.0);
         let frame = frame_of(&footer);
-        blobs.extend(scan.catalog.blob(blob, |copy| copy.frame == frame)?);
+        blobs.extend(shards::find(scan.catalog, blob, &frame)?);
         blobs.truncate(limits::INLINE_BLOBS);
         body = Some(Body {
             bucket,
@@ -228,12 +230,16 @@ impl Walk<'_> {
         if !write.has_all_blobs() {
             return self.draft.note(
                 FindingKind::Incomplete,
-                write.finding("one of its blobs has no intact copy"),
+                write.finding("one of its blobs has no intact copy, or too few intact shards"),
             );
         }
         let mut finding = write.finding("");
         let has_lost_acl = self.complete_attributes(&mut write)?;
         let Slot { bucket, key, part } = write.slot.clone();
+        let record = queries::bucket(&self.draft.view(), bucket)?;
+        if let Some(record) = record {
+            write.infer_class(&Classes::of(&self.draft.view(), self.scan.policy, &record.name)?);
+        }
         let (kind, mut verdict) = match part {
             Some((upload, _)) => (
                 FindingKind::Part,
@@ -252,7 +258,7 @@ impl Walk<'_> {
         }
         if verdict.is_ok() {
             write.rescue_blobs(self.scan, self.draft)?;
-            verdict = self.draft.offer(write.into_step(self.scan.rebuild.factor))?;
+            verdict = self.draft.try_step(write.step(self.scan.rebuild.factor))?;
         }
         finding.detail = match verdict {
             Ok(()) => return self.draft.note(kind, finding),

@@ -8,7 +8,9 @@ use node_crypto::keys::{KeyState, Keyring};
 use raft::View;
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_types::keys::TransferKey;
-use raft_types::records::{Content, ObjectRecord, ReplicaState, TransferSpec, VersionEntry, VersionName};
+use raft_types::records::{
+    Content, ObjectRecord, Replica, ReplicaState, TransferSpec, VersionEntry, VersionName,
+};
 use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
 
 use super::Report;
@@ -203,16 +205,21 @@ impl Check<'_> {
     fn blobs(&self, blobs: impl IntoIterator<Item = BlobId>) -> Result<Option<Cause>, RebuildError> {
         for blob in blobs {
             let row = queries::blob(self.view, blob)?.ok_or(RebuildError::Lost("a blob"))?;
-            let is_listed = row.replicas.iter().any(|replica| {
-                replica.state == ReplicaState::Present && self.listed.contains(&replica.backend)
-            });
+            let is_present = |replica: &Replica| replica.state == ReplicaState::Present;
+            let is_listed =
+                row.is_recoverable(|replica| is_present(replica) && self.listed.contains(&replica.backend));
             let key = row
                 .content
                 .as_ref()
                 .and_then(|content| Some((content.bucket.0, content.frame.sealing.as_ref()?.key_version.0)));
             if !row.has_copy() {
-                return Ok(Some("its data was not found"));
-            } else if row.present() == 0 {
+                let has_shards = row.replicas.iter().any(is_present);
+                return Ok(Some(if has_shards {
+                    "too few of its shards were found"
+                } else {
+                    "its data was not found"
+                }));
+            } else if !row.is_recoverable(is_present) {
                 return Ok(Some("its replicas are damaged"));
             } else if !is_listed {
                 return Ok(Some("its backend cannot be read"));

@@ -1,19 +1,26 @@
 //! Stages a restore, matches it with what the backends hold now, and lists what it cannot return.
 //!
-//! Backends are only listed and never changed, so this can run beside a cluster. Listings are kept on the disk.
+//! Backends are never changed, so this can run beside a cluster. Listings are kept on the disk.
 
 mod backends;
 mod losses;
 mod replicas;
+mod shards;
+#[cfg(test)]
+mod tests;
 
 use raft::{NewLife, Store, View};
+use raft_machine::queries;
 
 use crate::config::Config;
+use crate::lifecycle::chain;
 use crate::rebuild::RebuildError;
 use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
+use crate::rebuild::classes::repeat_transitions;
 use crate::rebuild::draft::Draft;
 use crate::recovery::incarnation::{Restore, beginning, newest_incarnation};
+use crate::settings::{agreement, storage_policy};
 pub(crate) use losses::{Loss, Totals};
 
 /// Receives findings as they are made.
@@ -50,6 +57,7 @@ impl Staged {
         let sources = backends::enter(config, file, &mut draft, report).await?;
         let listing = replicas::list(&sources, &backup, &catalog, &mut draft, report).await?;
         let moved = replicas::update(&listing.backends, &catalog, &mut draft)?;
+        update_classes(config, file, &backup, &mut draft, report)?;
         let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report).await?;
         Ok(Self {
             draft,
@@ -73,4 +81,25 @@ impl Staged {
     pub(crate) fn commit(self) -> Result<NewLife, RebuildError> {
         self.draft.commit()
     }
+}
+
+fn update_classes(
+    config: &Config,
+    file: &Restore,
+    backup: &Backup,
+    draft: &mut Draft,
+    report: &Report<'_>,
+) -> Result<(), RebuildError> {
+    let stored = queries::settings(&draft.view())?.map(|row| agreement::open(&row, &file.secret));
+    let stored = stored
+        .transpose()
+        .map_err(|error| RebuildError::Settings(chain(&error)))?;
+    let policy = storage_policy(stored.as_ref().unwrap_or(&config.cluster), &config.node.name);
+    let changed = repeat_transitions(draft, backup, &policy)?;
+    if changed > 0 {
+        (report.warn)(format!(
+            "{changed} versions get a colder storage class, because their data moved there after the backup"
+        ));
+    }
+    Ok(())
 }

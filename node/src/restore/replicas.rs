@@ -7,10 +7,11 @@ use raft_types::commands::{AddReplica, Adopt};
 use raft_types::records::ReplicaState;
 
 use super::Report;
-use crate::rebuild::backup::{AttemptInBackup, Backup, listed_replica};
+use super::shards::{has_shard_length, identify};
+use crate::rebuild::backup::{AttemptInBackup, Backup, later_shards, listed_replica};
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::draft::Draft;
-use crate::rebuild::{RebuildError, Source, rows};
+use crate::rebuild::{RebuildError, Source, rows, shards};
 
 #[derive(Default)]
 pub(super) struct Listing {
@@ -29,7 +30,7 @@ pub(super) async fn list(
 ) -> Result<Listing, RebuildError> {
     let mut listing = Listing::default();
     for source in sources {
-        match list_backend(source, backup, catalog, draft).await {
+        match list_backend(source, backup, catalog, draft, report).await {
             Ok(later) => {
                 listing.backends.push(source.identity.backend);
                 listing.later += later;
@@ -48,27 +49,39 @@ async fn list_backend(
     backup: &Backup,
     catalog: &Catalog,
     draft: &mut Draft,
+    report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
     let mut later = 0;
     let mut pages = source.list(source.prefix.home());
     while let Some(page) = pages.next().await? {
+        let mut unidentified = Vec::new();
         for listed in page.iter().filter_map(|entry| source.attempt(entry)) {
-            match queries::blob(&backup.view, listed.key.blob)?.and_then(|row| row.content) {
-                Some(content)
-                    if content.stored == listed.size
-                        && draft.adopt_incarnation(listed.key.incarnation)? =>
-                {
-                    catalog.add_listed(&listed)?;
-                }
-                Some(_) => {}
-                None => later += u64::from(backup.standing(&listed)? == AttemptInBackup::Unknown),
+            let record = queries::blob(&backup.view, listed.key.blob)?;
+            let Some(content) = record.as_ref().and_then(|record| record.content.as_ref()) else {
+                later += u64::from(backup.standing(&listed)? == AttemptInBackup::Unknown);
+                continue;
+            };
+            let known = record
+                .as_ref()
+                .and_then(|record| record.replica(&listed.address()));
+            let expected = known.map_or(content.stored, |replica| replica.stored(content));
+            let may_be_new_shard = known.is_none() && has_shard_length(&listed, content);
+            let is_plausible = may_be_new_shard || listed.size == expected;
+            if !is_plausible || !draft.adopt_incarnation(listed.key.incarnation)? {
+                continue;
+            }
+            if may_be_new_shard {
+                unidentified.push((listed, content.clone()));
+            } else {
+                catalog.add_listed(&listed)?;
             }
         }
+        identify(source, &unidentified, catalog, report).await?;
     }
     Ok(later)
 }
 
-/// Makes the rows match the listings. Returns how many replicas it has added.
+/// Makes the rows match the listings. Returns how many replicas and shards it has added.
 ///
 /// A replica that is gone is dropped and not marked suspect: it was most likely deleted on purpose, and many suspects
 /// would stop repair.
@@ -90,6 +103,7 @@ pub(super) fn update(
                 draft.apply(RecoveryStep::ForgetReplica(blob, replica.address()), blob)?;
             }
         }
+        added += shards::add(draft, blob, later_shards(catalog, blob, &record)?)?;
         found.retain(|address| record.replica(address).is_none());
         // A backend holds one replica, and a later attempt may have replaced a damaged one.
         found.sort_by_key(|address| (address.incarnation, address.epoch, address.attempt));

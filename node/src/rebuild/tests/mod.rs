@@ -3,6 +3,7 @@
 mod faults;
 mod keyrings;
 mod removal;
+pub(crate) mod shards;
 mod versions;
 mod with_backup;
 mod without_backup;
@@ -25,6 +26,7 @@ use tempfile::TempDir;
 
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};
 use crate::config::EncryptionMode;
+use crate::replicas::StoragePolicy;
 use crate::testing::{Options, TestBody, World, bytes, open_store};
 
 /// A cluster that is about to be lost, and what the operator has.
@@ -112,7 +114,8 @@ impl Site {
                 EncryptionMode::Off
             },
             factor: self.options.copies as u32,
-            factor_of: &|_| panic!("a world has no settings"),
+            policy: StoragePolicy::clone(&self.old.attached.policy()),
+            open_settings: &|_| panic!("a world has no settings"),
             configured: self.configured.clone(),
             choices: &self.choices,
             earlier: None,

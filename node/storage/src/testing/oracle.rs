@@ -90,7 +90,7 @@ impl World {
             for replica in &record.replicas {
                 assert_ne!(replica.state, ReplicaState::Removing, "{key:?}");
                 let place = (replica.backend.0, self.key_of_replica(key.blob, replica));
-                expected.insert(place, (content.stored, content.crc.0));
+                expected.insert(place, (replica.stored(content), replica.crc(content).0));
             }
         }
         let mut found = BTreeMap::new();

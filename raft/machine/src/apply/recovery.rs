@@ -1,16 +1,17 @@
 //! Steps by which a restore or a rebuild changes a staged state. They are never logged, so they have no encoding and
 //! need no feature level.
 
-use raft_types::commands::{Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, Written};
-use raft_types::keys::{BucketKey, GarbageKey, PartKey, Table};
+use raft_types::commands::{AddShards, Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, SetClass, Written};
+use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table};
 use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
-use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, Outcome};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, FeatureV2, Outcome, Rejection};
 
 use super::context::Context;
+use super::numbered::required;
 use super::stop::Stop;
 use super::undelete::{self, Undelete};
 use super::{
-    EntryContext, adopt, backend, blob, bucket, convert, drain, job, lock, moment, release, take_over,
+    EntryContext, adopt, backend, blob, bucket, class, convert, drain, job, lock, moment, release, shard, take_over,
     unnumbered,
 };
 use crate::fault::Fault;
@@ -43,6 +44,14 @@ pub enum RecoveryStep {
     Undelete(Box<Undelete>),
     /// Adopts the copy of an external version, with the tags and the lock of its original.
     FillExternal(Box<ReplaceBlobs>, ObjectAttributes),
+    /// Raises the feature level to that of a feature whose data was found.
+    Enable(FeatureV2),
+    /// Repeats a storage class transition.
+    SetClass(SetClass),
+    /// Adopts shards of a live blob. The state's feature level must allow shards.
+    AddShards(AddShards),
+    /// Applies a step and adopts shards, atomically. The blobs of these shards need no whole replica.
+    WithShards(Box<RecoveryStep>, Vec<AddShards>),
 }
 
 /// Applies one step.
@@ -80,6 +89,15 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             }];
             blob::confirm_deleted(context, &ConfirmDeleted { backend, rows })
         }
+        RecoveryStep::AddShards(command) => shard::add(context, &command),
+        RecoveryStep::WithShards(step, commands) => {
+            context.sharded.extend(commands.iter().map(|command| command.blob));
+            let outcome = apply(context, *step)?;
+            for command in &commands {
+                shard::add(context, command)?;
+            }
+            Ok(outcome)
+        }
         RecoveryStep::RemoveBackend(id) => backend::remove_empty(context, id),
         RecoveryStep::ReplaceBlobs(command) => convert::replace_blobs(context, *command),
         RecoveryStep::FillExternal(command, copied) => take_over::recover(context, &command, copied),
@@ -96,6 +114,13 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             context.changed(Table::Buckets);
             Ok(Outcome::Done)
         }
+        RecoveryStep::Enable(feature) => {
+            let mut identity = required(context.get(&IdentityKey)?, Rejection::NotBound)?;
+            identity.feature_level = identity.feature_level.max(feature.since());
+            context.put(&IdentityKey, &identity);
+            Ok(Outcome::Done)
+        }
+        RecoveryStep::SetClass(command) => class::set_class(context, &command),
         RecoveryStep::Release(command) => release::release(context, &command),
         RecoveryStep::ControlJob(command) => job::control(context, command),
         RecoveryStep::Undelete(row) => undelete::apply(context, *row).map(|()| Outcome::Done),

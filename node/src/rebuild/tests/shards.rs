@@ -1,0 +1,196 @@
+//! Rebuilds of erasure-coded blobs. The tests write the shards themselves, to choose where each one is stored.
+
+use bytes::Bytes;
+use node_crypto::shard::ShardEncoder;
+use raft_types::records::{Coding, ReplicaState};
+use raft_types::{Attempt, PhysicalKey};
+
+use super::*;
+use crate::replicas::shard_layout;
+
+/// The 2+1 shards of an object.
+pub(crate) struct Encoded {
+    key: PhysicalKey,
+    whole: Bytes,
+    pub(crate) shards: Vec<Bytes>,
+}
+
+impl Encoded {
+    /// Encodes an object of one blob, and deletes its replicas from the backends.
+    pub(crate) fn take(world: &World, object: &str) -> Self {
+        let blob = world.blobs_of(object)[0];
+        let record = world.blob(blob);
+        let content = record.content.as_ref().unwrap();
+        let key = world.key_of_replica(blob, &record.replicas[0]);
+        let whole = world
+            .backend(record.replicas[0].backend)
+            .memory
+            .bytes(&key)
+            .unwrap();
+        for replica in &record.replicas {
+            assert!(
+                world
+                    .backend(replica.backend)
+                    .memory
+                    .lose(&world.key_of_replica(blob, replica))
+            );
+        }
+        let layout = shard_layout(blob, content, Coding { data: 2, parity: 1 }).unwrap();
+        let mut encoder = ShardEncoder::new(layout, content.crc.0).unwrap();
+        let mut shards = vec![Vec::<u8>::new(); 3];
+        for block in 0..layout.blocks() {
+            let ranges = [0, 1].map(|index| layout.block_in_blob(index, block));
+            let stripe = ranges.map(|range| whole.slice(range.start as usize..range.end as usize));
+            for (shard, stored) in shards.iter_mut().zip(encoder.push(&stripe).unwrap()) {
+                shard.extend_from_slice(&stored);
+            }
+        }
+        for (shard, end) in shards.iter_mut().zip(encoder.finish().unwrap()) {
+            shard.extend_from_slice(&end.tail);
+        }
+        let key = PhysicalKey {
+            attempt: Attempt(20),
+            ..key.parse::<PhysicalKey>().unwrap()
+        };
+        Self {
+            key,
+            whole,
+            shards: shards.into_iter().map(Bytes::from).collect(),
+        }
+    }
+
+    /// Stores shards, given as backend and index, oldest first.
+    pub(crate) fn store(&mut self, world: &World, places: &[(usize, usize)]) {
+        for (backend, index) in places {
+            self.store_file(world, *backend, self.shards[*index].clone());
+        }
+    }
+
+    fn store_file(&mut self, world: &World, backend: usize, file: Bytes) {
+        self.key.attempt.0 += 1;
+        world.backends[backend].memory.plant(&self.key.to_string(), file);
+    }
+}
+
+pub(crate) const ALL: &[(usize, usize)] = &[(0, 0), (1, 1), (2, 2)];
+
+pub(crate) fn options() -> Options {
+    Options {
+        backends: 3,
+        ..Options::two_copies()
+    }
+}
+
+async fn encoded_site() -> (Site, Encoded) {
+    let site = Site::new(options()).await;
+    site.put("key", 1).await;
+    let encoded = Encoded::take(&site.old, "key");
+    (site, encoded)
+}
+
+/// The shard indexes in the object's row, with `None` for a whole replica.
+fn indexes(world: &World) -> Vec<Option<u8>> {
+    let replicas = world.blob(world.blobs_of("key")[0]).replicas;
+    assert!(
+        replicas
+            .iter()
+            .all(|replica| replica.state == ReplicaState::Present)
+    );
+    let mut indexes: Vec<_> = replicas
+        .iter()
+        .map(|replica| replica.shard.map(|shard| shard.index))
+        .collect();
+    indexes.sort_unstable();
+    indexes
+}
+
+#[tokio::test]
+async fn k_intact_shards_are_enough() {
+    for length in [LENGTH, 3 << 20] {
+        let site = Site::new(options()).await;
+        site.old.put("key", &bytes(1, length)).await.unwrap();
+        let mut encoded = Encoded::take(&site.old, "key");
+        let mut damaged = encoded.shards[0].to_vec();
+        damaged[100] ^= 1;
+        encoded.shards[0] = damaged.into();
+        encoded.store(&site.old, ALL);
+        let world = site.rebuild().await;
+        assert!(world.get("key").await.unwrap() == bytes(1, length));
+        assert_eq!(indexes(&world), [Some(1), Some(2)]);
+        assert_eq!(found(&world, FindingKind::Unreadable), ["key"]);
+        finish(world).await;
+    }
+}
+
+#[tokio::test]
+async fn too_few_shards_are_reported_and_kept() {
+    let (site, mut encoded) = encoded_site().await;
+    encoded.store(&site.old, &[(0, 1), (1, 1)]);
+    let world = site.rebuild().await;
+    assert_absent(&world, "key").await;
+    assert_eq!(found(&world, FindingKind::Incomplete), ["key"]);
+    accept(&world).await;
+    world.jobs.collect().await;
+    world.jobs.sweep().await;
+    assert_eq!([0, 1].map(|backend| world.attempts_on(backend).len()), [1, 1]);
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn a_newer_duplicate_does_not_hide_a_needed_shard() {
+    let (site, mut encoded) = encoded_site().await;
+    encoded.store(&site.old, &[(0, 2), (1, 0), (0, 0)]);
+    let world = site.rebuild().await;
+    assert_eq!(indexes(&world), [Some(0), Some(2)]);
+    assert_holds(&world, "key", 1).await;
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn follows_encoding_and_decoding_after_a_backup() {
+    let (mut site, mut encoded) = encoded_site().await;
+    site.back_up().await;
+    encoded.store(&site.old, ALL);
+    let world = site.rebuild().await;
+    assert_eq!(indexes(&world), [Some(0), Some(1), Some(2)]);
+    assert_eq!(found(&world, FindingKind::Restored), ["key"]);
+    assert_holds(&world, "key", 1).await;
+    accept(&world).await;
+
+    let mut site = Site::of(world, options());
+    site.back_up().await;
+    for backend in 0..3 {
+        assert!(
+            site.old.backends[backend]
+                .memory
+                .lose(&site.attempt("key", backend))
+        );
+    }
+    encoded.store_file(&site.old, 0, encoded.whole.clone());
+    let world = site.rebuild().await;
+    assert_eq!(indexes(&world), [None]);
+    assert_holds(&world, "key", 1).await;
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn one_shard_does_not_restore_an_object() {
+    let (mut site, mut encoded) = encoded_site().await;
+    site.back_up().await;
+    encoded.store(&site.old, &[(2, 2)]);
+    let world = site.rebuild().await;
+    assert_eq!(found(&world, FindingKind::Missing), ["key"]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn refuses_settings_that_would_drop_the_parity() {
+    let (mut site, mut encoded) = encoded_site().await;
+    encoded.store(&site.old, ALL);
+    site.options.copies = 1;
+    assert!(matches!(
+        site.run().await,
+        Err(RebuildError::Surplus { blobs: 1, factor: 1 })
+    ));
+    site.old.shutdown().await;
+}
