@@ -215,6 +215,7 @@ fn new_blob(place: Place, number: u64, copies: u32) -> NewBlob {
                 wrapped: Bytes::copy_from_slice(&noise::<WRAPPED_BYTES>(number ^ 2 << 40)),
                 commitment: Bytes::copy_from_slice(&noise::<COMMITMENT_BYTES>(number ^ 3 << 40)),
             }),
+            compression: None,
         },
         replicas: (0..copies).map(replica).collect(),
     }

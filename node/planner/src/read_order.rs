@@ -46,6 +46,7 @@ mod tests {
             attempt: Attempt(0),
             state,
             provider_version: None,
+            shard: None,
         }
     }
 

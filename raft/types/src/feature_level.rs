@@ -12,7 +12,7 @@
 //! | 3 | [`Feature::WholeLifeSweeps`] |
 //! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
 //! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`], [`FeatureV2::EncryptionRules`], [`FeatureV2::Declarations`] |
+//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`], [`FeatureV2::EncryptionRules`], [`FeatureV2::Declarations`], [`FeatureV2::SingleSignOn`], [`FeatureV2::StorageClasses`], [`FeatureV2::ErasureCoding`], [`FeatureV2::Compression`] |
 //!
 //! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
 //! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
@@ -79,6 +79,12 @@ pub enum FeatureV2 {
     Declarations,
     /// The settings may name OpenID Connect issuers and roles.
     SingleSignOn,
+    /// Versions and uploads are placed by storage class.
+    StorageClasses,
+    /// Blobs can be stored as Reed-Solomon shards.
+    ErasureCoding,
+    /// Blobs can be compressed.
+    Compression,
 }
 
 impl FeatureV2 {
@@ -91,6 +97,9 @@ impl FeatureV2 {
         Self::EncryptionRules,
         Self::Declarations,
         Self::SingleSignOn,
+        Self::StorageClasses,
+        Self::ErasureCoding,
+        Self::Compression,
     ];
 
     /// The first level that enables the feature.
@@ -103,7 +112,10 @@ impl FeatureV2 {
             | Self::StableEventCursors
             | Self::EncryptionRules
             | Self::Declarations
-            | Self::SingleSignOn => FeatureLevel(6),
+            | Self::SingleSignOn
+            | Self::StorageClasses
+            | Self::ErasureCoding
+            | Self::Compression => FeatureLevel(6),
         }
     }
 
@@ -124,6 +136,9 @@ impl FeatureV2 {
                 "scoped keys, and bucket versioning, policies, CORS and lifecycle rules in the settings"
             }
             Self::SingleSignOn => "single sign-on and temporary credentials",
+            Self::StorageClasses => "storage classes and lifecycle transitions",
+            Self::ErasureCoding => "erasure coding",
+            Self::Compression => "compression",
         }
     }
 }

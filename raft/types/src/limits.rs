@@ -29,6 +29,15 @@ pub const INLINE_REPLICAS: usize = 3;
 /// Replicas of one blob, dying ones included.
 pub const REPLICAS: usize = 32;
 
+/// Data and parity shards of one coding. Two such sets and some whole replicas fit into [`REPLICAS`].
+pub const SHARDS: usize = 12;
+
+/// Client bytes in one compressed frame. The last frame of a blob may hold fewer.
+pub const COMPRESSED_FRAME: u64 = 256 * 1024;
+
+/// Compressed frames of one blob.
+pub const COMPRESSED_FRAMES: usize = 64;
+
 /// Blobs of a part that are released together with it; a part of more leaves a release of its own.
 pub const INLINE_PIECES: usize = 8;
 

@@ -23,6 +23,7 @@ impl Case {
             suite: Suite::Clear,
             chunk_log2: 12,
             sealing: None,
+            compression: None,
         };
         let content = BlobContent {
             bucket: BucketId(1),
@@ -64,6 +65,7 @@ impl Case {
             attempt: Attempt(self.record.replicas.len() as u32),
             state,
             provider_version: None,
+            shard: None,
         };
         let address = replica.address();
         self.record.replicas.push(replica);

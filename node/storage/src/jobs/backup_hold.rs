@@ -153,7 +153,8 @@ impl Shared {
             .buckets
             .values()
             .any(|own| own.factor.is_some() || own.backends.is_some());
-        let is_needed = with_space < policy.replication.factor || has_own_placement;
+        let has_classes = !policy.classes.defined.is_empty();
+        let is_needed = with_space < policy.replication.factor || has_own_placement || has_classes;
         Ok((is_at_quota && is_needed).then_some(RestoreFloor::LACK_OF_SPACE))
     }
 

@@ -63,6 +63,7 @@ pub(super) fn discard<T: ReadTables>(
         attempt: number,
         state: ReplicaState::Removing,
         provider_version: attempt.provider_version.clone(),
+        shard: None,
     };
     put_garbage(context, blob, &replica, attempt.stored, cause, context.index);
     context.deltas.spend(&replica, attempt.stored);
@@ -175,9 +176,9 @@ pub(super) fn remove_all<T: ReadTables>(
     record: &mut BlobRecord,
     died: u64,
 ) {
-    let stored = record.content.as_ref().map_or(0, |content| content.stored);
     for replica in &mut record.replicas {
         if replica.state != ReplicaState::Removing {
+            let stored = record.content.as_ref().map_or(0, |content| replica.stored(content));
             remove(context, blob, replica, stored, DeathCause::Unreferenced, died);
         }
     }
@@ -224,7 +225,30 @@ pub(super) fn end_work<T: ReadTables>(
     }
 }
 
-/// Clears the lost mark of a live blob that is about to gain a replica or become unreferenced.
+/// Marks a live blob as lost, which leaves nothing to repair it from. Its remaining shards stay, in case others are
+/// found. The caller writes the blob's row.
+pub(super) fn mark_lost<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    blob: BlobId,
+    record: &mut BlobRecord,
+) -> Result<(), Fault> {
+    let key = |kind| WorkKey { kind, blob };
+    if record.short {
+        record.short = false;
+        context.delete(&key(WorkKind::Missing));
+    }
+    if context.get(&key(WorkKind::Lost))?.is_none() {
+        let lost = WorkRecord {
+            wanted: 1,
+            since: context.now,
+            pending: Vec::new(),
+        };
+        context.put(&key(WorkKind::Lost), &lost);
+    }
+    Ok(())
+}
+
+/// Clears the lost mark of a live blob that is about to become recoverable or unreferenced.
 pub(super) fn end_loss<T: ReadTables>(context: &mut Context<'_, '_, T>, blob: BlobId, record: &BlobRecord) {
     if !record.has_copy() {
         context.delete(&WorkKey {
@@ -273,7 +297,7 @@ pub(super) fn end_shortage<T: ReadTables>(
         let detail = format!("blob {blob} is short and has no work row");
         return Err(Stop::broken(IncidentKind::DanglingReference, detail));
     };
-    if record.present() >= wanted as usize {
+    if record.redundancy() >= wanted as usize {
         record.short = false;
         context.delete(&key);
     }

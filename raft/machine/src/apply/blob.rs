@@ -6,7 +6,7 @@ use raft_types::commands::{
 };
 use raft_types::keys::{BlobKey, EpochKey, GarbageKey, WorkKey};
 use raft_types::records::{
-    BlobRecord, DeathCause, GarbageRecord, IncidentKind, ReplicaState, WorkKind, WorkRecord,
+    BlobRecord, DeathCause, GarbageRecord, IncidentKind, Replica, ReplicaState, WorkKind, WorkRecord,
 };
 use raft_types::{AttemptAddress, BackendId, BlobId, Feature, Outcome, Rejection, limits};
 
@@ -20,11 +20,29 @@ use super::written;
 use crate::effect::Effect;
 use crate::port::ReadTables;
 
-fn live<T: ReadTables>(context: &Context<'_, '_, T>, blob: BlobId) -> Result<BlobRecord, Stop> {
+pub(super) fn live<T: ReadTables>(context: &Context<'_, '_, T>, blob: BlobId) -> Result<BlobRecord, Stop> {
     required(
         context.get(&BlobKey { blob })?.filter(BlobRecord::is_live),
         Rejection::NoSuchBlob,
     )
+}
+
+/// Whether the replica's backend has a present one of the same kind: whole, or a shard of the same coding.
+fn is_occupied(record: &BlobRecord, replica: &Replica) -> bool {
+    record.replicas.iter().any(|other| {
+        other.backend == replica.backend
+            && other.state == ReplicaState::Present
+            && other.coding() == replica.coding()
+    })
+}
+
+/// Refuses a replica whose address or backend is taken, or whose row is full.
+pub(super) fn check_addition(record: &BlobRecord, added: &Replica) -> Result<(), Stop> {
+    let is_there = record.replica(&added.address()).is_some();
+    if is_there || is_occupied(record, added) || record.replicas.len() >= limits::REPLICAS {
+        return Err(Rejection::ReplicaExists.into());
+    }
+    Ok(())
 }
 
 /// Adds a verified copy to a live blob, one per backend.
@@ -43,15 +61,8 @@ pub(super) fn add_replica<T: ReadTables>(
         return Err(Stop::malformed("the copy is not as long as the blob"));
     }
     written::check_replica(context, &replica)?;
-    let is_there = record.replica(&replica.address()).is_some();
-    let is_doubled = record
-        .replicas
-        .iter()
-        .any(|other| other.backend == replica.backend && other.state == ReplicaState::Present);
-    if is_there || is_doubled || record.replicas.len() >= limits::REPLICAS {
-        return Err(Rejection::ReplicaExists.into());
-    }
     let added = written::present(&replica);
+    check_addition(&record, &added)?;
     attempts::count_added(context, &added, stored);
     attempts::end_loss(context, blob, &record);
     record.replicas.push(added);
@@ -111,6 +122,8 @@ pub(super) fn mark_suspect<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     let blob = command.blob;
     let mut record = live(context, blob)?;
+    // As many copies are wanted as were there before one of them became suspect.
+    let wanted = u32::try_from(record.redundancy()).unwrap_or(u32::MAX);
     if turn(
         &mut record,
         &command.address,
@@ -127,8 +140,6 @@ pub(super) fn mark_suspect<T: ReadTables>(
         blob,
     };
     if context.get(&key)?.is_none() {
-        // As many copies are wanted as were there before one of them became suspect.
-        let wanted = u32::try_from(record.present() + 1).unwrap_or(u32::MAX);
         context.put(
             &key,
             &WorkRecord {
@@ -149,11 +160,9 @@ pub(super) fn clear_suspect<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     let blob = command.blob;
     let mut record = live(context, blob)?;
-    let backend = command.address.backend;
     let is_doubled = record
-        .replicas
-        .iter()
-        .any(|other| other.backend == backend && other.state == ReplicaState::Present);
+        .replica(&command.address)
+        .is_some_and(|replica| is_occupied(&record, replica));
     if turn(
         &mut record,
         &command.address,
@@ -187,31 +196,40 @@ pub(super) fn end_suspicion<T: ReadTables>(
     }
 }
 
-/// Removes a copy if enough others are present. So a suspect goes only after its replacement came.
+/// Removes a copy if enough other whole replicas are present. So a suspect goes only after its replacement came.
 pub(super) fn remove_replica<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &RemoveReplica,
 ) -> Result<Outcome, Stop> {
-    let blob = command.blob;
+    let keep = command.keep.max(1) as usize;
+    remove_if(context, command.blob, &command.address, |rest| {
+        rest.present() >= keep
+    })
+}
+
+/// Removes a replica of a live blob if `suffices` accepts the row without it.
+pub(super) fn remove_if<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    blob: BlobId,
+    address: &AttemptAddress,
+    suffices: impl FnOnce(&BlobRecord) -> bool,
+) -> Result<Outcome, Stop> {
     let mut record = live(context, blob)?;
-    let stored = record.content.as_ref().map_or(0, |content| content.stored);
-    let mut others = 0_u32;
-    let mut found = None;
-    for replica in &mut record.replicas {
-        if replica.address() == command.address {
-            found = Some(replica);
-        } else if replica.state == ReplicaState::Present {
-            others += 1;
-        }
-    }
-    let found = found.filter(|replica| replica.state != ReplicaState::Removing);
+    let found = record
+        .replicas
+        .iter_mut()
+        .find(|replica| replica.address() == *address && replica.state != ReplicaState::Removing);
     let replica = required(found, Rejection::NoSuchReplica)?;
-    // Whatever the proposer says, the last good copy stays.
-    if others < command.keep.max(1) {
-        return Err(Rejection::TooFewReplicas.into());
-    }
+    let stored = record
+        .content
+        .as_ref()
+        .map_or(0, |content| replica.stored(content));
     let was_suspect = replica.state == ReplicaState::Suspect;
     attempts::remove(context, blob, replica, stored, DeathCause::Removed, context.index);
+    // The blob stays recoverable whatever the proposer asks for. A rejection undoes the removal.
+    if !record.is_recoverable(|other| other.state == ReplicaState::Present) || !suffices(&record) {
+        return Err(Rejection::TooFewReplicas.into());
+    }
     if was_suspect {
         end_suspicion(context, blob, &record);
     }
@@ -227,7 +245,7 @@ pub(super) fn end_shortage<T: ReadTables>(
     context.require(Feature::Copies)?;
     let EndShortage { blob, wanted } = *command;
     let mut record = live(context, blob)?;
-    if record.present() < wanted.max(1) as usize {
+    if record.redundancy() < wanted.max(1) as usize {
         return Err(Rejection::TooFewReplicas.into());
     }
     if record.short {

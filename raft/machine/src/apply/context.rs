@@ -2,7 +2,7 @@ use raft_types::keys::{CountersKey, IncidentKey, RevisionKey, RowKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{CountersRecord, IncidentRecord, RevisionRecord};
 use raft_types::{
-    Feature, IncarnationCounter, MillisUtc, Record, Rejection, RowId, SessionId, VersionId, limits,
+    BlobId, Feature, IncarnationCounter, MillisUtc, Record, Rejection, RowId, SessionId, VersionId, limits,
 };
 
 use super::counters::Deltas;
@@ -35,6 +35,8 @@ pub(super) struct Context<'c, 't, T> {
     /// Changes of reference counts.
     pub(super) references: References,
     pub(super) effects: Vec<Effect>,
+    /// Blobs that need no whole replica, because the same recovery step adds their shards.
+    pub(super) sharded: Vec<BlobId>,
     /// What was found so far.
     incidents: Vec<(RowId, Broken)>,
     position: u32,
@@ -65,6 +67,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
             deltas: Deltas::default(),
             references: References::default(),
             effects: Vec::new(),
+            sharded: Vec::new(),
             incidents: Vec::new(),
             position: at.position,
             row_ordinal: 0,

@@ -1,8 +1,8 @@
 //! Draining a backend, and abandoning a backend with its replicas.
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
-use raft_types::keys::{BackendKey, BlobKey, Table, WorkKey};
-use raft_types::records::{BackendState, Drain, DrainGoal, Replica, ReplicaState, WorkKind, WorkRecord};
+use raft_types::keys::{BackendKey, BlobKey, Table};
+use raft_types::records::{BackendState, Drain, DrainGoal, Replica, ReplicaState};
 use raft_types::{BlobId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
@@ -93,28 +93,15 @@ pub(super) fn forget_replicas<T: ReadTables>(
     else {
         return Ok(());
     };
-    let stored = record.content.as_ref().map_or(0, |content| content.stored);
     for replica in record.replicas.extract_if(.., |replica| goes(replica)) {
+        let stored = record.content.as_ref().map_or(0, |content| replica.stored(content));
         let delta = context.deltas.backend(replica.backend);
         delta.replicas -= 1;
         delta.stored_bytes = delta.stored_bytes.saturating_sub(signed(stored));
     }
     blob::end_suspicion(context, blob, &record);
     if !record.has_copy() {
-        // There is nothing to repair it from.
-        attempts::end_work(context, blob, &mut record);
-        let lost = WorkRecord {
-            wanted: 1,
-            since: context.now,
-            pending: Vec::new(),
-        };
-        context.put(
-            &WorkKey {
-                kind: WorkKind::Lost,
-                blob,
-            },
-            &lost,
-        );
+        attempts::mark_lost(context, blob, &mut record)?;
     }
     context.put(&key, &record);
     Ok(())

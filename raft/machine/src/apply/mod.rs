@@ -40,6 +40,7 @@ mod reservation;
 mod role;
 mod rotation;
 mod session;
+mod shard;
 mod stop;
 mod take_over;
 mod transfer;

@@ -11,7 +11,7 @@ use super::stop::Stop;
 use super::{
     Verdict, attempt, backend, backup, blob, bucket, class, cluster, commit, complete, conclude, configuration,
     convert, copy, declaration, delete, drain, events, job, keep_time, key, life, lock, member, rebuild,
-    release, reservation, role, rotation, session, transfer, upload, usage, user,
+    release, reservation, role, rotation, session, shard, transfer, upload, usage, user,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;
@@ -211,6 +211,8 @@ fn dispatch<T: ReadTables>(
         Command::EndShortage(command) => blob::end_shortage(context, &command),
         Command::ClearSuspect(command) => blob::clear_suspect(context, &command),
         Command::RemoveReplica(command) => blob::remove_replica(context, &command),
+        Command::AddShards(command) => shard::add(context, &command),
+        Command::RetireReplica(command) => shard::retire(context, &command),
         Command::ConfirmDeleted(command) => blob::confirm_deleted(context, &command),
         Command::Release(command) => release::release(context, &command),
         Command::AttachBackend(command) => backend::attach(context, command),

@@ -93,6 +93,7 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::DeleteBucket(_)
             | Command::SetVersioning(_)
             | Command::RemoveReplica(_)
+            | Command::RetireReplica(_)
             | Command::SetBackendState(_)
             | Command::DrainBackend(_)
             | Command::AbandonReplicas(_)

@@ -209,7 +209,8 @@ fn is_small(record: &BlobRecord) -> bool {
         .iter()
         .filter(|replica| replica.state != ReplicaState::Removing);
     let has_work = record.short || has_suspect(record);
-    dying.count() <= limits::INLINE_REPLICAS && !has_work
+    let lost_mark = usize::from(!record.has_copy());
+    dying.count() + lost_mark <= limits::INLINE_REPLICAS && !has_work
 }
 
 pub(super) fn has_suspect(record: &BlobRecord) -> bool {

@@ -6,7 +6,7 @@ use raft_types::keys::{
     Table, TransferKey,
 };
 use raft_types::records::{BlobContent, BlobRecord, BucketDocument, BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClassSet, Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry, VersionName};
-use raft_types::{BlobId, BucketId, ObjectKey, Rejection, UploadId};
+use raft_types::{BlobId, BucketId, FeatureV2, ObjectKey, Rejection, UploadId};
 
 use super::context::Context;
 use super::counters::signed;
@@ -132,6 +132,9 @@ fn put_blob<T: ReadTables>(
     content: BlobContent,
     replicas: &[NewReplica],
 ) -> Result<(), Stop> {
+    if content.frame.compression.is_some() {
+        context.require_v2(FeatureV2::Compression)?;
+    }
     let key = BlobKey { blob };
     let mut record = context.get(&key)?.unwrap_or(BlobRecord {
         content: None,

@@ -6,7 +6,7 @@ use raft_types::records::{
     BackendState, BlobContent, BlobRecord, BucketRecord, Content, DeathCause, Frame, KeyState,
     PendingAttempt, Piece, Pieces, Replica, ReplicaState, Suite, WorkKind, WorkRecord,
 };
-use raft_types::{BlobAttempt, BlobId, BucketId, Rejection, limits};
+use raft_types::{BlobAttempt, BlobId, BucketId, FeatureV2, Rejection, limits};
 
 use super::adopt;
 use super::attempts::{self, Discarded};
@@ -29,7 +29,7 @@ pub(super) fn commit<T: ReadTables>(
     written: &Written,
     size: u64,
 ) -> Result<Vec<Piece>, Stop> {
-    check_shape(written, size)?;
+    check_shape(written, size, &context.sharded)?;
     for attempt in written.running.iter().chain(&written.given_up) {
         if !attempts::is_own(context, context.session, &attempt.address)? {
             return Err(Rejection::EpochNotOpen(attempt.address.epoch).into());
@@ -72,7 +72,7 @@ pub(super) fn give_up<T: ReadTables>(
 }
 
 /// What can be said of the command without the tables.
-fn check_shape(written: &Written, size: u64) -> Result<(), Stop> {
+fn check_shape(written: &Written, size: u64, sharded: &[BlobId]) -> Result<(), Stop> {
     let Written {
         blobs,
         given_up,
@@ -93,7 +93,7 @@ fn check_shape(written: &Written, size: u64) -> Result<(), Stop> {
         return Err(Stop::malformed("the blobs do not add up to the length"));
     }
     for (place, blob) in blobs.iter().enumerate() {
-        check_blob(blob)?;
+        check_blob(blob, sharded)?;
         if blobs.iter().take(place).any(|other| other.blob == blob.blob) {
             return Err(Stop::malformed("a blob stands twice"));
         }
@@ -109,11 +109,17 @@ fn check_shape(written: &Written, size: u64) -> Result<(), Stop> {
     Ok(())
 }
 
-fn check_blob(blob: &NewBlob) -> Result<(), Stop> {
+fn check_blob(blob: &NewBlob, sharded: &[BlobId]) -> Result<(), Stop> {
     if blob.size > limits::BLOB_SIZE {
         return Err(Stop::malformed("a blob holds 1 GiB at most"));
     }
-    if blob.replicas.is_empty() || blob.replicas.len() > limits::REPLICAS {
+    if let Some(compression) = &blob.frame.compression
+        && !compression.fits(blob.size)
+    {
+        return Err(Stop::malformed("the compressed frames do not match the length of the blob"));
+    }
+    let is_unstored = blob.replicas.is_empty() && !sharded.contains(&blob.blob);
+    if is_unstored || blob.replicas.len() > limits::REPLICAS {
         return Err(Stop::malformed("a blob has 1 to 32 verified copies"));
     }
     for (place, replica) in blob.replicas.iter().enumerate() {
@@ -139,6 +145,9 @@ fn check_frame<T: ReadTables>(
 ) -> Result<(), Stop> {
     if !CHUNK_LOG2.contains(&frame.chunk_log2) {
         return Err(Stop::malformed("a chunk has 2^12 to 2^20 bytes"));
+    }
+    if frame.compression.is_some() {
+        context.require_v2(FeatureV2::Compression)?;
     }
     match (frame.suite, &frame.sealing) {
         (Suite::Clear, None) if settings.key_version.is_none() => Ok(()),
@@ -206,6 +215,7 @@ pub(super) fn present(replica: &NewReplica) -> Replica {
         attempt: replica.attempt,
         state: ReplicaState::Present,
         provider_version: replica.provider_version.clone(),
+        shard: None,
     }
 }
 

@@ -228,7 +228,7 @@ fn count_backends(world: &World) -> BTreeMap<BackendCountersKey, BackendCounters
     for record in world.blobs.values() {
         for replica in &record.replicas {
             if replica.state != ReplicaState::Removing {
-                let stored = record.content.as_ref().map_or(0, |content| content.stored);
+                let stored = record.content.as_ref().map_or(0, |content| replica.stored(content));
                 let count = counts
                     .entry(BackendCountersKey {
                         backend: replica.backend,
@@ -305,7 +305,7 @@ pub(super) fn i10_work_rows(world: &World) -> Vec<String> {
         if let Some(work) = world.work.get(&WorkKey {
             kind: WorkKind::Missing,
             blob,
-        }) && record.present() >= work.wanted as usize
+        }) && record.redundancy() >= work.wanted as usize
         {
             found.push(format!("blob {blob} is fully replicated but has a work row"));
         }
@@ -327,11 +327,14 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
         let mut live = 0;
         for replica in &record.replicas {
             live += usize::from(replica.state != ReplicaState::Removing);
-            if replica.state == ReplicaState::Present && !present.insert(replica.backend) {
+            if replica.state == ReplicaState::Present && !present.insert((replica.backend, replica.coding())) {
                 found.push(format!(
                     "blob {blob}: two present replicas on backend {}",
                     replica.backend
                 ));
+            }
+            if replica.shard.is_some_and(|shard| !shard.is_valid()) {
+                found.push(format!("blob {blob}: {} is an invalid shard", replica.address()));
             }
             if !addresses.insert(replica.address()) {
                 found.push(format!("blob {blob}: {} is listed twice", replica.address()));
@@ -341,13 +344,13 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
             kind: WorkKind::Lost,
             blob,
         });
-        if is_lost && (live > 0 || !record.is_live()) {
+        if is_lost && (record.has_copy() || !record.is_live()) {
             found.push(format!(
-                "blob {blob} is marked lost, but is unreferenced or has a replica"
+                "blob {blob} is marked lost, but is unreferenced or recoverable"
             ));
         }
-        if record.is_live() && live == 0 && !is_lost {
-            found.push(format!("blob {blob} is live and has no replica"));
+        if record.is_live() && !record.has_copy() && !is_lost {
+            found.push(format!("blob {blob} is live and has no replica, or too few shards"));
         }
         if !record.is_live() && (live > 0 || record.replicas.is_empty()) {
             found.push(format!(

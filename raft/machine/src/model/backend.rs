@@ -161,7 +161,7 @@ impl Model {
                 match replica.fate {
                     Fate::Present | Fate::Suspect => {
                         counters.replicas += 1;
-                        counters.stored_bytes += blob.stored();
+                        counters.stored_bytes += replica.shard.map_or(blob.stored(), |shard| shard.stored);
                     }
                     Fate::Removing(death) => {
                         counters.garbage += 1;

@@ -2,8 +2,8 @@
 
 use raft_types::commands::NewReplica;
 use raft_types::records::{
-    BlobContent, BlobRecord, Content, DeathCause, Piece, Pieces, Replica as ReplicaRecord, ReplicaState,
-    WorkRecord,
+    BlobContent, BlobRecord, Coding, Content, DeathCause, Piece, Pieces, Replica as ReplicaRecord, ReplicaState,
+    Shard, WorkRecord,
 };
 use raft_types::{AttemptAddress, BackendId, MillisUtc};
 
@@ -25,6 +25,19 @@ pub(super) struct Replica {
     pub(super) address: AttemptAddress,
     pub(super) provider_version: Option<String>,
     pub(super) fate: Fate,
+    pub(super) shard: Option<Shard>,
+}
+
+impl Replica {
+    pub(super) fn coding(&self) -> Option<Coding> {
+        self.shard.map(|shard| shard.coding)
+    }
+
+    /// `death` has the length of a whole replica.
+    pub(super) fn remove(&mut self, death: Death) {
+        let stored = self.shard.map_or(death.stored, |shard| shard.stored);
+        self.fate = Fate::Removing(Death { stored, ..death });
+    }
 }
 
 /// What is known of an attempt. Garbage is what is being removed.
@@ -59,14 +72,14 @@ impl Blob {
     pub(super) fn present(&self) -> usize {
         self.replicas
             .iter()
-            .filter(|replica| replica.fate == Fate::Present)
+            .filter(|replica| replica.fate == Fate::Present && replica.shard.is_none())
             .count()
     }
 
-    pub(super) fn is_present_on(&self, backend: BackendId) -> bool {
+    pub(super) fn is_present_on(&self, backend: BackendId, coding: Option<Coding>) -> bool {
         self.replicas
             .iter()
-            .any(|other| other.address.backend == backend && other.fate == Fate::Present)
+            .any(|other| other.address.backend == backend && other.fate == Fate::Present && other.coding() == coding)
     }
 
     pub(super) fn not_removing(&self) -> usize {
@@ -78,11 +91,11 @@ impl Blob {
 
     /// Work ends when there is nothing more to do.
     pub(super) fn end_work(&mut self) {
-        let present = self.present();
+        let redundancy = self.redundancy();
         if self
             .missing
             .as_ref()
-            .is_some_and(|work| present >= work.wanted as usize)
+            .is_some_and(|work| redundancy >= work.wanted as usize)
         {
             self.missing = None;
         }
@@ -114,6 +127,7 @@ impl Blob {
                 Fate::Removing(_) => ReplicaState::Removing,
             },
             provider_version: replica.provider_version.clone(),
+            shard: replica.shard,
         });
         BlobRecord {
             content: self.content.clone(),
@@ -150,5 +164,6 @@ pub(super) fn replica_of(new: &NewReplica, fate: Fate) -> Replica {
         address: new.address(),
         provider_version: new.provider_version.clone(),
         fate,
+        shard: None,
     }
 }

@@ -99,7 +99,7 @@ impl Model {
             return;
         }
         let has_work = blob.missing.is_some() || blob.suspected.is_some();
-        if blob.not_removing() <= limits::INLINE_REPLICAS && !has_work {
+        if blob.not_removing() + usize::from(blob.lost.is_some()) <= limits::INLINE_REPLICAS && !has_work {
             self.bury(id, self.moment.index);
         } else {
             self.release_blobs(&[Piece { blob: id, length: 0 }], classes);

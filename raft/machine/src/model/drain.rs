@@ -54,7 +54,7 @@ impl Model {
         Ok(Outcome::Done)
     }
 
-    /// A blob whose last copy goes is lost, and needs no other work.
+    /// A blob that cannot be recovered any more is lost, and no longer under-replicated.
     pub(super) fn abandon_replicas(&mut self, command: &AbandonReplicas) -> Result<Outcome, No> {
         if command.blobs.len() > limits::ABANDONED_BLOBS {
             return malformed("too many blobs");
@@ -74,7 +74,7 @@ impl Model {
                 replica.address.backend != command.backend || matches!(replica.fate, Fate::Removing(_))
             });
             blob.end_suspicion();
-            if blob.not_removing() == 0 {
+            if !blob.is_recoverable() && blob.lost.is_none() {
                 blob.missing = None;
                 blob.lost = Some(WorkRecord {
                     wanted: 1,

@@ -47,6 +47,7 @@ mod rewrite;
 mod role;
 mod rotation;
 mod session;
+mod shard;
 mod take_over;
 mod transfer;
 mod upload;
@@ -454,6 +455,8 @@ impl Model {
             Command::EndShortage(command) => self.end_shortage(command),
             Command::ClearSuspect(command) => self.clear_suspect(command),
             Command::RemoveReplica(command) => self.remove_replica(command),
+            Command::AddShards(command) => self.add_shards(command),
+            Command::RetireReplica(command) => self.retire_replica(command),
             Command::ConfirmDeleted(command) => self.confirm_deleted(command),
             Command::Release(command) => self.release_step(command),
             Command::AttachBackend(command) => self.attach_backend(command),

@@ -31,6 +31,7 @@ const WAITING: &[&str] = &[
     "ForgetRebuild",
     "RemoveReplica",
     "ReplaceBlobs",
+    "RetireReplica",
     "SetBackendState",
     "SetClass",
     "SetVersioning",

@@ -48,6 +48,7 @@ impl Model {
             address,
             provider_version,
             fate: Fate::Removing(death),
+            shard: None,
         });
         blob.forget_pending(&address);
         self.spend(&address, attempt.stored);
@@ -78,7 +79,7 @@ impl Model {
     }
 
     /// A blob that something refers to.
-    fn live_blob(&self, id: BlobId) -> Result<Blob, No> {
+    pub(super) fn live_blob(&self, id: BlobId) -> Result<Blob, No> {
         let blob = self.blobs.get(&id).filter(|_| self.references_of(id) > 0);
         Ok(blob.cloned().ok_or(Rejection::NoSuchBlob)?)
     }
@@ -96,7 +97,7 @@ impl Model {
         self.check_replica(replica)?;
         let address = replica.address();
         let is_full = blob.replicas.len() >= limits::REPLICAS;
-        if blob.find(&address).is_some() || blob.is_present_on(replica.backend) || is_full {
+        if blob.find(&address).is_some() || blob.is_present_on(replica.backend, None) || is_full {
             return Err(Rejection::ReplicaExists.into());
         }
         blob.replicas.push(replica_of(replica, Fate::Present));
@@ -111,7 +112,7 @@ impl Model {
     pub(super) fn mark_suspect(&mut self, command: &MarkSuspect) -> Result<Outcome, No> {
         let mut blob = self.live_blob(command.blob)?;
         // As many copies are wanted again as there are now.
-        let wanted = blob.present() as u32;
+        let wanted = blob.redundancy() as u32;
         let replica = blob.find(&command.address).ok_or(Rejection::NoSuchReplica)?;
         match replica.fate {
             Fate::Removing(_) => return Err(Rejection::NoSuchReplica.into()),
@@ -131,7 +132,8 @@ impl Model {
     /// A suspect that was replaced on its backend is surplus, however good it is.
     pub(super) fn clear_suspect(&mut self, command: &ClearSuspect) -> Result<Outcome, No> {
         let mut blob = self.live_blob(command.blob)?;
-        let is_replaced = blob.is_present_on(command.address.backend);
+        let coding = blob.find(&command.address).ok_or(Rejection::NoSuchReplica)?.coding();
+        let is_replaced = blob.is_present_on(command.address.backend, coding);
         let replica = blob.find(&command.address).ok_or(Rejection::NoSuchReplica)?;
         match replica.fate {
             Fate::Removing(_) => return Err(Rejection::NoSuchReplica.into()),
@@ -157,13 +159,13 @@ impl Model {
         let replica = blob.find(&address).ok_or(Rejection::NoSuchReplica)?;
         let others = match replica.fate {
             Fate::Removing(_) => return Err(Rejection::NoSuchReplica.into()),
-            Fate::Present => present - 1,
-            Fate::Suspect => present,
+            Fate::Present if replica.shard.is_none() => present - 1,
+            Fate::Present | Fate::Suspect => present,
         };
         if others == 0 || others < keep as usize {
             return Err(Rejection::TooFewReplicas.into());
         }
-        replica.fate = Fate::Removing(death);
+        replica.remove(death);
         blob.end_suspicion();
         self.blobs.insert(id, blob);
         Ok(Outcome::Done)
@@ -175,7 +177,7 @@ impl Model {
             return malformed("the command needs feature level 4");
         }
         let mut blob = self.live_blob(command.blob)?;
-        if blob.present() == 0 || blob.present() < command.wanted as usize {
+        if blob.redundancy() == 0 || blob.redundancy() < command.wanted as usize {
             return Err(Rejection::TooFewReplicas.into());
         }
         blob.missing = None;
@@ -183,7 +185,7 @@ impl Model {
         Ok(Outcome::Done)
     }
 
-    fn death_now(&self, blob: &Blob, cause: DeathCause) -> Death {
+    pub(super) fn death_now(&self, blob: &Blob, cause: DeathCause) -> Death {
         Death {
             index: self.moment.index,
             cause,
@@ -204,7 +206,7 @@ impl Model {
         };
         for replica in &mut blob.replicas {
             if !matches!(replica.fate, Fate::Removing(_)) {
-                replica.fate = Fate::Removing(death);
+                replica.remove(death);
             }
         }
         blob.missing = None;

@@ -7,12 +7,23 @@ use raft_types::records::{
     BackendState, BlobContent, BucketRecord, Content, DeathCause, Frame, KeyState, PendingAttempt, Piece,
     Suite, WorkRecord,
 };
-use raft_types::{AttemptAddress, BlobAttempt, BucketId, Rejection, limits};
+use raft_types::{AttemptAddress, BlobAttempt, BucketId, FeatureV2, Rejection, limits};
 
 use super::blob::{Fate, content_of, replica_of};
 use super::replica::GivenUp;
 use super::{Model, No, malformed};
 use crate::queries::EpochState;
+
+fn has_valid_frames(blob: &NewBlob) -> bool {
+    let Some(compression) = &blob.frame.compression else {
+        return true;
+    };
+    let full = limits::COMPRESSED_FRAME;
+    let mut frames = compression.frames.iter().zip(0_u64..);
+    (1..=limits::COMPRESSED_FRAMES).contains(&compression.frames.len())
+        && compression.frames.len() as u64 == blob.size.div_ceil(full)
+        && frames.all(|(&length, index)| length > 0 && u64::from(length) <= full.min(blob.size - index * full))
+}
 
 fn is_well_formed(written: &Written, size: u64) -> bool {
     let Written {
@@ -25,6 +36,7 @@ fn is_well_formed(written: &Written, size: u64) -> bool {
     let is_fine = |blob: &NewBlob| {
         let backends: BTreeSet<_> = blob.replicas.iter().map(|replica| replica.backend).collect();
         blob.size <= limits::BLOB_SIZE
+            && has_valid_frames(blob)
             && (1..=limits::REPLICAS).contains(&blob.replicas.len())
             && backends.len() == blob.replicas.len()
     };
@@ -68,6 +80,9 @@ impl Model {
     fn check_frame(&self, id: BucketId, bucket: &BucketRecord, frame: &Frame) -> Result<(), No> {
         if !(12..=20).contains(&frame.chunk_log2) {
             return malformed("a chunk has 4 KiB to 1 MiB");
+        }
+        if frame.compression.is_some() {
+            self.require_level_of(FeatureV2::Compression)?;
         }
         match (frame.suite, &frame.sealing) {
             (Suite::Clear, None) if bucket.key_version.is_some() && !self.adopts() => {

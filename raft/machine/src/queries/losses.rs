@@ -44,7 +44,7 @@ pub struct LossPage {
     pub next: Option<Bytes>,
 }
 
-/// What has a blob without a present copy, or with none but on the backends that are `gone`.
+/// What has a blob that its present replicas cannot recover without the backends that are `gone`.
 ///
 /// Pages are separate snapshots: like a listing, the walk misses an object that is renamed to a key it has passed.
 ///
@@ -199,10 +199,6 @@ impl<T: ReadTables> Walk<'_, T> {
         let Some(record) = blob(self.tables, id)? else {
             return Ok(true);
         };
-        let mut staying = record
-            .replicas
-            .iter()
-            .filter(|replica| !self.gone.contains(&replica.backend));
-        Ok(!staying.any(|replica| replica.state == ReplicaState::Present))
+        Ok(!record.is_recoverable(|replica| replica.state == ReplicaState::Present && !self.gone.contains(&replica.backend)))
     }
 }

@@ -163,6 +163,29 @@ impl Value for u32 {
     }
 }
 
+impl Value for u8 {
+    fn put(&self, tag: u32, out: &mut Vec<u8>) {
+        put_varint(tag, u64::from(*self), out);
+    }
+
+    fn size(&self, tag: u32) -> usize {
+        varint_len(tag, u64::from(*self))
+    }
+
+    fn take(raw: Raw) -> Result<Self, Problem> {
+        let value = raw.varint()?;
+        u8::try_from(value).map_err(|_| Problem::Range(value))
+    }
+
+    fn is_omitted(&self) -> bool {
+        *self == 0
+    }
+
+    fn omitted() -> Option<Self> {
+        Some(0)
+    }
+}
+
 impl Value for bool {
     fn put(&self, tag: u32, out: &mut Vec<u8>) {
         put_varint(tag, u64::from(*self), out);

@@ -143,7 +143,7 @@ record! {
         1 => blob: BlobId,
         /// The replica, present or suspect.
         2 => address: AttemptAddress,
-        /// Rejected unless this many other replicas are present; at least one.
+        /// Rejected unless this many other whole replicas are present; at least one.
         3 => keep: u32,
     }
 }
@@ -153,7 +153,7 @@ record! {
     pub struct EndShortage {
         /// The blob.
         1 => blob: BlobId,
-        /// Rejected unless this many replicas are present; at least one.
+        /// Rejected unless the [redundancy](crate::records::BlobRecord::redundancy) reaches this; at least one.
         2 => wanted: u32,
     }
 }

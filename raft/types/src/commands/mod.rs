@@ -22,6 +22,7 @@ mod rebuild;
 mod reservation;
 mod role;
 mod session;
+mod shard;
 mod transfer;
 mod upload;
 mod usage;
@@ -64,6 +65,7 @@ pub use role::RevokeRoleSessions;
 pub use session::{
     CloseEpoch, CloseSession, OpenEpoch, OpenSession, RecordSweep, SealEpoch, SealSession, Settle, SweepMark,
 };
+pub use shard::{AddShards, NewShard, RetireReplica};
 pub use transfer::{
     ChangeTransfer, CopiedContent, CopiedOriginal, CopiedParts, FoundOriginal, FoundOriginals, ObjectKeys,
     SaveTransfer, TakeOver, TransferChange,
@@ -251,6 +253,11 @@ choice! {
         210 => SetClass(SetClass),
         /// Passes the changed classes of a manifest on to a batch of its parts.
         211 => RelabelParts(RelabelParts),
+
+        /// Adds verified shards to a live blob.
+        220 => AddShards(AddShards),
+        /// Removes a whole replica or a shard if the blob stays recoverable.
+        221 => RetireReplica(RetireReplica),
     }
 }
 
@@ -269,6 +276,7 @@ impl Command {
             Command::ReplaceBlobs(replace) => replace.written.attempts(),
             Command::ChangeTransfer(change) => change.written().map(Written::attempts).unwrap_or_default(),
             Command::AddReplica(add) => vec![add.replica.attempt(add.blob, add.stored)],
+            Command::AddShards(add) => add.attempts(),
             Command::GiveUpAttempts(give_up) => give_up.attempts.clone(),
             _ => Vec::new(),
         }

@@ -63,6 +63,7 @@ fn frame() -> Frame {
         suite: Suite::Aes256Gcm,
         chunk_log2: 16,
         sealing: Some(sealing),
+        compression: None,
     }
 }
 
@@ -626,6 +627,7 @@ fn an_object_of_two_copies_costs_less_than_400_bytes_of_rows() {
         attempt: Attempt(50_000),
         state: ReplicaState::Present,
         provider_version: None,
+        shard: None,
     };
     let content = BlobContent {
         bucket: BucketId(1000),

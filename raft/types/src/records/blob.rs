@@ -1,10 +1,11 @@
 use bytes::Bytes;
 
-use super::ClassCount;
+use super::{ClassCount, Coding, Shard};
 use crate::address::AttemptAddress;
 use crate::checksum::Crc64;
 use crate::codec::{numbered, record};
 use crate::ids::{Attempt, BackendId, BucketId, EpochId, IncarnationCounter, KeyVersion};
+use crate::limits;
 
 record! {
     /// A blob, or what is left of one: the only truth about its replicas.
@@ -31,19 +32,17 @@ impl BlobRecord {
         self.replicas.iter().find(|replica| replica.address() == *address)
     }
 
-    /// How many replicas are present.
+    /// How many whole replicas are present.
     pub fn present(&self) -> usize {
         self.replicas
             .iter()
-            .filter(|replica| replica.state == ReplicaState::Present)
+            .filter(|replica| replica.state == ReplicaState::Present && replica.shard.is_none())
             .count()
     }
 
-    /// Whether a replica is present or suspect. A live blob without one is lost.
+    /// Whether the present and suspect replicas can recover the blob. Otherwise a live blob is lost.
     pub fn has_copy(&self) -> bool {
-        self.replicas
-            .iter()
-            .any(|replica| replica.state != ReplicaState::Removing)
+        self.is_recoverable(|_| true)
     }
 
     /// Whether a content refers to the blob.
@@ -57,7 +56,7 @@ record! {
     pub struct BlobContent {
         /// The bucket that it belongs to, for ever.
         1 => bucket: BucketId,
-        /// Length of the plaintext in bytes.
+        /// Length of the plaintext in bytes, before any compression.
         2 => size: u64,
         /// Length as stored in bytes: header, chunks, padding and footer.
         3 => stored: u64,
@@ -87,6 +86,31 @@ record! {
         2 => chunk_log2: u32,
         /// What is needed to unseal; present exactly where the suite seals.
         3 => sealing: Option<Sealing>,
+        /// Set if the plaintext was compressed before it was cut into chunks.
+        4 => compression: Option<Compression>,
+    }
+}
+
+record! {
+    /// The index of a blob that is stored as independent zstd frames.
+    pub struct Compression {
+        /// The compressed length of each [`limits::COMPRESSED_FRAME`] bytes of plaintext.
+        1 => frames: Vec<u32>,
+    }
+}
+
+impl Compression {
+    /// Whether the frames cover `size` bytes of plaintext, and none is empty or longer than its plaintext.
+    pub fn fits(&self, size: u64) -> bool {
+        let mut left = size;
+        for &length in &self.frames {
+            let plain = left.min(limits::COMPRESSED_FRAME);
+            if !(1..=plain).contains(&u64::from(length)) {
+                return false;
+            }
+            left -= plain;
+        }
+        left == 0 && (1..=limits::COMPRESSED_FRAMES).contains(&self.frames.len())
     }
 }
 
@@ -115,7 +139,7 @@ numbered! {
 }
 
 record! {
-    /// One copy of a blob on one backend.
+    /// A whole blob, or one shard of it, on one backend.
     pub struct Replica {
         /// The backend.
         1 => backend: BackendId,
@@ -129,10 +153,27 @@ record! {
         5 => state: ReplicaState,
         /// The version id that the provider gave it, where its bucket keeps versions.
         6 => provider_version: Option<String>,
+        /// Set if it holds one shard instead of the whole blob.
+        7 => shard: Option<Shard>,
     }
 }
 
 impl Replica {
+    /// The length of its file in bytes.
+    pub fn stored(&self, content: &BlobContent) -> u64 {
+        self.shard.map_or(content.stored, |shard| shard.stored)
+    }
+
+    /// The checksum of its file.
+    pub fn crc(&self, content: &BlobContent) -> Crc64 {
+        self.shard.map_or(content.crc, |shard| shard.crc)
+    }
+
+    /// The coding of a shard; `None` for a whole replica.
+    pub fn coding(&self) -> Option<Coding> {
+        self.shard.map(|shard| shard.coding)
+    }
+
     /// Where the replica lies.
     pub fn address(&self) -> AttemptAddress {
         AttemptAddress {
@@ -172,5 +213,37 @@ record! {
     pub struct WrapRecord {
         /// Blobs whose rows name it.
         1 => blobs: u64,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::Record;
+
+    #[test]
+    fn compressed_frames_cover_the_plaintext() {
+        let full = limits::COMPRESSED_FRAME;
+        let fits = |frames: &[u32], size| Compression { frames: frames.to_vec() }.fits(size);
+        assert!(fits(&[9, 1], full + 1));
+        assert!(fits(&[9; 64], 64 * full));
+        assert!(!fits(&[9; 65], 65 * full));
+        assert!(!fits(&[9], full + 1));
+        assert!(!fits(&[9, 2], full + 1));
+        assert!(!fits(&[9, 1], full));
+        assert!(!fits(&[0], 1));
+        assert!(!fits(&[], 0));
+    }
+
+    #[test]
+    fn compressed_frame_encoding_is_stable() {
+        let frame = Frame {
+            suite: Suite::Clear,
+            chunk_log2: 16,
+            sealing: None,
+            compression: Some(Compression { frames: vec![300, 5] }),
+        };
+        assert_eq!(hex::encode(frame.encode()), "1010220508ac020805");
+        assert_eq!(Frame::decode(frame.encode()).unwrap(), frame);
     }
 }

@@ -17,6 +17,7 @@ mod rebuild;
 mod reservation;
 mod role;
 mod session;
+mod shard;
 mod transfer;
 mod upload;
 mod usage;
@@ -28,7 +29,7 @@ pub use attributes::{
 };
 pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
-    BlobContent, BlobRecord, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
+    BlobContent, BlobRecord, Compression, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
 };
 pub use bucket::{BucketCounters, BucketNameRecord, BucketRecord, Declaration, Versioning};
 pub use class::{ClassCount, ClassSet, RelabelRecord, StorageClass};
@@ -52,6 +53,7 @@ pub use rebuild::{FindingKind, FindingRecord, RebuildRecord};
 pub use reservation::ReservationRecord;
 pub use role::RoleStamp;
 pub use session::{Closing, EpochRecord, Seal, SealCause, SessionRecord, Sweep, SweepPass};
+pub use shard::{Coding, Shard};
 pub use transfer::{
     OriginRecord, Original, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord,
     TransferSpec,

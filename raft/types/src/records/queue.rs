@@ -12,7 +12,7 @@ numbered! {
         1 => Missing,
         /// A copy is suspect.
         2 => Suspect,
-        /// No copy is left: the last one lay on a backend that was abandoned.
+        /// Neither a whole replica nor enough shards are left, because a backend was abandoned.
         3 => Lost,
     }
 }

@@ -257,6 +257,7 @@ impl Machine {
                 suite: Suite::Clear,
                 chunk_log2: 16,
                 sealing: None,
+                compression: None,
             },
             replicas: backends.iter().map(|&backend| here(backend)).collect(),
         }

@@ -21,6 +21,7 @@ mod numbers;
 mod objects;
 mod reservations;
 mod roles;
+mod shards;
 mod take_overs;
 mod transfers;
 mod uploads;

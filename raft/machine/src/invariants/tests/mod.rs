@@ -3,13 +3,13 @@
 mod sound;
 
 use bytes::Bytes;
-use raft_types::checksum::ChecksumScope;
+use raft_types::checksum::{ChecksumScope, Crc64};
 use raft_types::keys::{
     BackendCountersKey, BackendKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey, CompletionDueKey,
     CurrentKey, EpochKey, GarbageKey, KeyVersionKey, NullVersionKey, OutcomeKey, PartKey, ReservationKey,
     UploadKey, VersionKey, WorkKey,
 };
-use raft_types::records::{BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, ClassSet, CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord, NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord};
+use raft_types::records::{BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, ClassSet, Coding, CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord, NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, Shard, StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord};
 use raft_types::{
     Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc, Outcome,
     PartNumber, SessionId, UploadId,
@@ -380,6 +380,23 @@ fn i14_finds_live_blobs_without_copies_and_backends_with_two() {
 }
 
 #[test]
+fn i14_finds_too_few_shards() {
+    breaks("I14", |state| {
+        let shard = Some(Shard {
+            coding: Coding { data: 2, parity: 1 },
+            index: 0,
+            stored: 60,
+            crc: Crc64(0),
+        });
+        let replicas = vec![Replica {
+            shard,
+            ..replica(1, ReplicaState::Present)
+        }];
+        state.put(&BlobKey { blob: BLOB }, &BlobRecord { replicas, ..blob() });
+    });
+}
+
+#[test]
 fn i15_finds_a_blob_sealed_by_a_key_that_its_bucket_does_not_have() {
     breaks("I15", |state| {
         let mut record = blob();
@@ -392,6 +409,7 @@ fn i15_finds_a_blob_sealed_by_a_key_that_its_bucket_does_not_have() {
             suite: Suite::Aes256Gcm,
             chunk_log2: 16,
             sealing: Some(sealing),
+            compression: None,
         };
         state.put(&BlobKey { blob: BLOB }, &record);
         let missing = KeyVersionKey {

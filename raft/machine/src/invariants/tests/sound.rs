@@ -76,6 +76,7 @@ pub(super) fn replica(backend: u32, state: ReplicaState) -> Replica {
         attempt: Attempt(0),
         state,
         provider_version: None,
+        shard: None,
     }
 }
 
@@ -84,6 +85,7 @@ pub(super) fn blob() -> BlobRecord {
         suite: Suite::Clear,
         chunk_log2: 16,
         sealing: None,
+        compression: None,
     };
     BlobRecord {
         content: Some(BlobContent {

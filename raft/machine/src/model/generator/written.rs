@@ -160,6 +160,7 @@ impl History {
             suite,
             chunk_log2: if dice.once_in(60) { 21 } else { 16 },
             sealing,
+            compression: None,
         }
     }
 

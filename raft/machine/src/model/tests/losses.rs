@@ -11,7 +11,7 @@ use crate::model::generator::action::Action;
 use crate::model::generator::dice::{Dice, WORDS};
 use crate::model::generator::history::History;
 
-fn give_up(history: &mut History, backend: BackendId) {
+pub(super) fn give_up(history: &mut History, backend: BackendId) {
     for goal in [DrainGoal::Fence, DrainGoal::Abandon] {
         let drain = Command::DrainBackend(DrainBackend {
             backend,

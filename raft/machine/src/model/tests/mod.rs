@@ -7,6 +7,7 @@ mod features;
 mod losses;
 mod rebuilds;
 mod reservations;
+mod shards;
 
 use proptest::prelude::*;
 use raft_types::commands::{Command, RaiseFeatureLevel};

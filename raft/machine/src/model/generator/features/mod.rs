@@ -5,6 +5,7 @@ mod buckets;
 mod classes;
 mod declarations;
 mod keys;
+mod shards;
 mod transfers;
 mod versions;
 
