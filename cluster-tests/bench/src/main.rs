@@ -69,7 +69,8 @@ struct SuiteArguments {
     /// Number of objects in the large bucket.
     #[arg(long, default_value_t = 1_000_000)]
     objects: usize,
-    /// Size in MiB of a large body sent to a provider, and of the total data moved by repair, drain and migration.
+    /// Size in MiB of a large body sent to a provider or erasure-coded, and of the total data moved by repair, drain
+    /// and migration.
     #[arg(long, default_value_t = 1_024)]
     mebibytes: usize,
     /// Run only these benchmarks (comma-separated).
@@ -146,6 +147,12 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
         ("init/node-3", "init-node-3.log"),
     ] {
         let _ = std::fs::copy(plan.disk.join(folder).join("holdfast.log"), out.join(name));
+    }
+    if let Ok(nodes) = std::fs::read_dir(plan.disk.join("savings")) {
+        for node in nodes.flatten() {
+            let target = out.join(node.file_name()).with_extension("log");
+            let _ = std::fs::copy(node.path().join("holdfast.log"), target);
+        }
     }
 }
 

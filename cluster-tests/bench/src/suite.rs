@@ -61,6 +61,10 @@ pub(crate) enum Part {
     Scale,
     /// Memory, time and backend requests of `restore --dry-run` with a large bucket.
     RestoreDrill,
+    /// Erasure coding at 3+2: stored bytes, healthy and degraded reads, and memory for encoding.
+    Erasure,
+    /// Compression: JSON logs compared with zstd, and CPU for data that does not compress.
+    Compression,
     /// Three nodes: commits per sync on a slow disk.
     SlowDisk,
     /// Three nodes: 4 KiB GETs, compared with nginx.
@@ -178,6 +182,9 @@ pub(crate) enum SuiteError {
     /// The restore drill gave no valid measurement.
     #[error("the restore drill failed: {0}")]
     RestoreDrill(String),
+    /// The feature being measured did not take effect, or returned wrong data.
+    #[error("the measurement is invalid: {0}; see the node logs beside the report")]
+    Invalid(String),
     /// Requests that must succeed did not.
     #[error("{step}: {failed} requests failed, the first with {first}")]
     Failed {

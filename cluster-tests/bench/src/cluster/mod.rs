@@ -10,6 +10,7 @@ mod minio_cluster;
 mod nodes;
 mod providers;
 mod restore_drill;
+mod savings;
 mod scale;
 mod slow_disk;
 mod workloads;
@@ -64,6 +65,7 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if wanted(Part::RestoreDrill) {
         restore_drill::measure(plan, report)?;
     }
+    savings::run(plan, report)?;
     providers::run(plan, report)?;
     if wanted(Part::SlowDisk) {
         slow_disk::measure(plan, report)?;
