@@ -1,17 +1,18 @@
 //! Lifecycle rules. Times are in milliseconds since 1970, and `day` is the length of a day in milliseconds.
 
 mod fields;
+mod transition;
 
 use std::collections::HashSet;
 
 use raft_types::records::MetadataPair;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::tagging::Tag;
 use super::{Invalid, invalid, parse_time, xml};
 use crate::s3::ErrorCode;
 pub use fields::LifecycleFields;
+use transition::{NoncurrentTransition, Transition};
 
 /// The length of a real day.
 pub const DAY_MILLIS: u64 = 86_400_000;
@@ -43,10 +44,12 @@ pub struct Rule {
     noncurrent_version_expiration: Option<Noncurrent>,
     #[serde(skip_serializing_if = "Option::is_none")]
     abort_incomplete_multipart_upload: Option<Abort>,
-    #[serde(skip_serializing)]
-    transition: Vec<IgnoredAny>,
-    #[serde(skip_serializing)]
-    noncurrent_version_transition: Vec<IgnoredAny>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    transition: Vec<Transition>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    noncurrent_version_transition: Vec<NoncurrentTransition>,
+    #[serde(skip)]
+    minimum: TransitionMinimum,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -88,9 +91,10 @@ struct Abort {
     days_after_initiation: u32,
 }
 
-/// The default minimum size of objects that transition. It has no effect, but Terraform waits until it reads back.
-#[derive(Debug, Clone, Copy)]
+/// The default minimum size of objects that transition.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) enum TransitionMinimum {
+    #[default]
     AllClasses,
     ByClass,
 }
@@ -168,6 +172,7 @@ impl Lifecycle {
                 );
             }
             rule.validate()?;
+            rule.minimum = TransitionMinimum::split(text).0;
         }
         Ok(lifecycle)
     }
@@ -240,12 +245,9 @@ impl Rule {
             .is_some_and(|date| parse_time(date).is_none_or(|time| time % DAY_MILLIS != 0))
         {
             "Date must be an ISO 8601 time at midnight UTC."
-        } else if !self.transition.is_empty() || !self.noncurrent_version_transition.is_empty() {
-            return invalid(
-                ErrorCode::NotImplemented,
-                "Transitions are not implemented, because storage classes do not change placement.",
-            );
-        } else if self.expiration.is_none() && noncurrent.is_none() && abort.is_none() {
+        } else if let Some(problem) = self.transition_problem() {
+            problem
+        } else if self.expiration.is_none() && noncurrent.is_none() && abort.is_none() && self.target_classes().next().is_none() {
             "A rule needs at least one action."
         } else if all_days.contains(&Some(0)) {
             "A number of days must be at least 1."

@@ -72,6 +72,12 @@ impl RequestContext {
             ..Self::default()
         }
     }
+
+    /// Whether the request names a storage class, which may be `STANDARD`.
+    #[doc(hidden)]
+    pub fn states_storage_class(&self) -> bool {
+        self.stated.storage_class
+    }
 }
 
 /// What a write states beyond its effect. Conditions tell a default that is spelled out from one that is omitted.

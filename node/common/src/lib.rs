@@ -5,6 +5,7 @@ pub mod audit;
 mod automation;
 mod budget;
 mod cipher_time;
+mod classes;
 mod failure;
 mod maintenance;
 pub mod names;
@@ -16,6 +17,8 @@ mod url;
 pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
+#[doc(hidden)]
+pub use classes::{ClassDefinition, ClassSettings, CompressionPolicy, CompressionSettings};
 pub use failure::{Failure, chain};
 /// The former name of [`BucketOverrides`].
 pub use maintenance::BucketOverrides as BucketPolicy;

@@ -114,6 +114,7 @@ pub const USAGE_INGRESS: &str = "s3o_usage_ingress_bytes";
 pub const BUDGET_USED: &str = "s3o_usage_budget_ratio";
 pub const USAGE_REJECTIONS: &str = "s3o_usage_limit_rejections_total";
 pub const LIFECYCLE_DELETED: &str = "s3o_lifecycle_deleted_total";
+pub const LIFECYCLE_TRANSITIONED: &str = "s3o_lifecycle_transitioned_total";
 pub const LIFECYCLE_FAILED: &str = "s3o_lifecycle_failed_total";
 pub const LIFECYCLE_RUNS: &str = "s3o_lifecycle_runs_total";
 pub const JOB_SCANNED_ROWS: &str = "s3o_job_scanned_rows_total";
@@ -526,6 +527,11 @@ pub const CATALOGUE: &[Metric] = &[
         LIFECYCLE_DELETED,
         &[],
         "Versions, delete markers and uploads that lifecycle rules have expired.",
+    ),
+    counter(
+        LIFECYCLE_TRANSITIONED,
+        &[],
+        "Versions whose storage class lifecycle rules have changed.",
     ),
     counter(
         LIFECYCLE_FAILED,

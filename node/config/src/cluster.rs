@@ -10,7 +10,7 @@ use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
 use node_common::{
-    AutomationSettings, BackgroundSettings, BucketOverrides, BudgetSettings, MaintenanceSettings,
+    AutomationSettings, BackgroundSettings, BucketOverrides, BudgetSettings, ClassSettings, CompressionPolicy, MaintenanceSettings,
     ReplicationSettings, Shortage,
 };
 use node_planner::RoutingStrategy;
@@ -93,11 +93,18 @@ pub struct ClusterSettings {
     /// The issuers and roles of single sign-on.
     #[doc(hidden)]
     pub oidc: crate::OidcSettings,
+    /// The storage classes.
+    #[doc(hidden)]
+    pub classes: ClassSettings,
+    /// The compression of each bucket.
+    #[doc(hidden)]
+    pub compression: CompressionPolicy,
     pub(super) has_oidc_keys: bool,
     pub(super) has_declaration_keys: bool,
     pub(super) has_level_6_keys: bool,
     /// Features that are needed because a key is present, whatever its value.
     pub(super) features: Vec<Feature>,
+    pub(super) features_v2: Vec<FeatureV2>,
     pub(super) statement: Statement,
     pub(super) document: Statement,
 }
@@ -147,6 +154,13 @@ impl BackendSettings {
         } else {
             None
         }
+    }
+
+    /// Its failure domain; `None` if it is alone in one.
+    #[doc(hidden)]
+    pub fn failure_domain(&self) -> Option<String> {
+        let of_node = || self.node().map(|node| format!("node {node}"));
+        self.domain.clone().or_else(of_node)
     }
 
     /// What stands before every key of ours there.
@@ -210,10 +224,11 @@ pub enum EncryptionMode {
 }
 
 impl ClusterSettings {
-    /// The largest replication factor of any bucket.
+    /// The largest replication factor of any bucket or storage class.
     pub fn largest_factor(&self) -> u32 {
         let own = self.bucket_policies.values().filter_map(|policy| policy.factor);
-        own.fold(self.replication.factor, u32::max)
+        let of_classes = self.classes.defined.values().filter_map(|class| class.factor);
+        own.chain(of_classes).fold(self.replication.factor, u32::max)
     }
 
     /// What the feature level must have switched on, because earlier releases refuse such settings.
@@ -244,6 +259,7 @@ impl ClusterSettings {
         let mut features = Vec::from_iter(is_needed.then_some(FeatureV2::ManagedSettings));
         features.extend(declares.then_some(FeatureV2::Declarations));
         features.extend(self.has_oidc_keys.then_some(FeatureV2::SingleSignOn));
+        features.extend(&self.features_v2);
         features
     }
 

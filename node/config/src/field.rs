@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use node_common::{ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
-use raft_types::records::{AdminRole, Versioning};
+use raft_types::records::{AdminRole, StorageClass, Versioning};
 
 use super::backend_secrets::CredentialSource;
 use super::cluster::{BackendType, EncryptionMode, Sharing};
@@ -15,6 +15,7 @@ use super::forms::ListenAddr;
 use super::node::{HttpProtocols, LogFormat, LogLevel, RootAnswer, TlsVersion};
 use super::provider::Provider;
 use super::schema::Kind;
+use super::schema::classes::CompressionLevel;
 use super::secret::Secret;
 use super::tree::{Section, Value};
 
@@ -187,6 +188,7 @@ field_types! {
 field_types! {
     AdminRole { "viewer" => Viewer, "operator" => Operator, "admin" => Admin } else Viewer;
     BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory, "node" => Node } else Fs;
+    CompressionLevel { "fastest" => Fastest, "default" => Default, "better" => Better, "best" => Best } else Default;
     CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;
     LogFormat { "json" => Json, "text" => Text, "console" => Text } else Json;
     LogLevel { "trace" => Trace, "debug" => Debug, "info" => Info, "warn" => Warn, "error" => Error } else Info;
@@ -196,6 +198,12 @@ field_types! {
     } else Aws;
     ScrubMode { "auto" => Auto, "full" => Full, "sample" => Sample } else Auto;
     RoutingStrategy { "pack" => Pack, "spread" => Spread } else Pack;
+    StorageClass {
+        "STANDARD" => Standard, "EXPRESS_ONEZONE" => ExpressOnezone, "FSX_OPENZFS" => FsxOpenzfs,
+        "OUTPOSTS" => Outposts, "SNOW" => Snow, "REDUCED_REDUNDANCY" => ReducedRedundancy,
+        "INTELLIGENT_TIERING" => IntelligentTiering, "STANDARD_IA" => StandardIa, "ONEZONE_IA" => OnezoneIa,
+        "GLACIER_IR" => GlacierIr, "GLACIER" => Glacier, "DEEP_ARCHIVE" => DeepArchive
+    } else Standard;
     Versioning { "enabled" => Enabled, "suspended" => Suspended } else Enabled;
     TlsVersion { "1.2" => V1_2, "1.3" => V1_3 } else V1_2;
 }

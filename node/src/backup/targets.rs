@@ -25,7 +25,9 @@ impl Shipper {
     /// The active backends, in the default order of preference.
     pub(super) fn active(&self) -> Result<Vec<BackendId>, Fault> {
         let rows = queries::backends(&self.backup.metadata.local())?;
-        let mut listed = self.backends.policy().backends.clone();
+        let policy = self.backends.policy();
+        let mut listed = policy.backends.clone();
+        listed.sort_by_key(|listed| policy.classes.is_cold(&listed.name));
         // One copy goes to a provider, where it outlives the machines.
         if rows.iter().any(|(_, row)| row.kind == "node")
             && let Some(provider) = listed.iter().position(|listed| listed.is_provider)

@@ -50,7 +50,7 @@ impl DiskPlan {
             crate::config::merge(&mut added, &entry(name, member));
             backends.push(added);
         }
-        for allowed in bucket_backends(settings) {
+        for allowed in backend_lists(settings) {
             if self.lost.iter().any(|name| allowed.contains(&json!(name)))
                 && !allowed.contains(&json!(successor))
             {
@@ -92,18 +92,19 @@ pub(crate) fn forget(name: &str, settings: &mut Value) {
     if let Some(backends) = settings["backends"].as_array_mut() {
         backends.retain(|backend| backend["name"] != name);
     }
-    for allowed in bucket_backends(settings) {
+    for allowed in backend_lists(settings) {
         allowed.retain(|allowed| allowed != name);
     }
 }
 
-/// The lists of the buckets that are limited to some backends.
-fn bucket_backends(settings: &mut Value) -> impl Iterator<Item = &mut Vec<Value>> {
-    let buckets = settings.get_mut("buckets").and_then(Value::as_array_mut);
-    buckets
-        .into_iter()
+/// The lists of the buckets and storage classes that are limited to some backends.
+fn backend_lists(settings: &mut Value) -> impl Iterator<Item = &mut Vec<Value>> {
+    let sections = settings.as_object_mut().into_iter().flatten();
+    sections
+        .filter(|(key, _)| matches!(key.as_str(), "buckets" | "storage_classes"))
+        .filter_map(|(_, items)| items.as_array_mut())
         .flatten()
-        .filter_map(|bucket| bucket.get_mut("backends")?.as_array_mut())
+        .filter_map(|item| item.get_mut("backends")?.as_array_mut())
 }
 
 #[cfg(test)]

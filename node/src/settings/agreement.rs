@@ -182,12 +182,13 @@ impl Agreement {
         self.check_backends(new)?;
         self.check_declarations(new)?;
         // Settings that are missing or unreadable must not stand in the way of those that replace them.
-        if let Ok((_, present)) = self.present()
-            && let Some(name) = dropped_early(&self.metadata.local(), &present, new)?
-        {
+        let Ok((_, present)) = self.present() else {
+            return Ok(());
+        };
+        if let Some(name) = dropped_early(&self.metadata.local(), &present, new)? {
             return Err(SettingsError::NotRemoved(name));
         }
-        Ok(())
+        super::used_classes::check(&self.metadata.local(), &present, new)
     }
 
     /// Refuses new users and buckets that would inherit rights.

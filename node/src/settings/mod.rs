@@ -9,6 +9,7 @@ pub(crate) mod role_stamps;
 pub(crate) mod standalone;
 mod storage_policy;
 pub(crate) mod used_backends;
+mod used_classes;
 pub(crate) mod validator;
 
 pub(crate) use storage_policy::storage_policy;

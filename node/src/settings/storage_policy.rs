@@ -6,10 +6,7 @@ use crate::replicas::{ListedBackend, StoragePolicy};
 pub(crate) fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) -> StoragePolicy {
     let backends = settings.backends.iter().map(|backend| ListedBackend {
         name: backend.name.clone(),
-        domain: backend
-            .domain
-            .clone()
-            .or(backend.node().map(|node| format!("node {node}"))),
+        domain: backend.failure_domain(),
         is_local: backend.node() == Some(own),
         node: backend.node().cloned(),
         is_provider: matches!(backend.kind, BackendKind::S3(_)),
@@ -26,6 +23,8 @@ pub(crate) fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeN
         automation: settings.automation.clone(),
         budgets: settings.budgets.clone(),
         buckets: settings.bucket_policies.clone(),
+        classes: settings.classes.clone(),
+        compression: settings.compression.clone(),
         backends: backends.collect(),
     }
 }

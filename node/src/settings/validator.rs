@@ -1,5 +1,6 @@
 //! Validates cluster settings against the constraints of this node and the running cluster.
 
+use raft_types::records::StorageClass;
 use raft_types::{BackendName, BucketName, FeatureLevel};
 
 use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
@@ -22,6 +23,12 @@ pub(crate) enum InvalidSettings {
     /// The declared configuration of a bucket conflicts with the cluster's state.
     #[error("cannot configure bucket {0}: {1}")]
     Declaration(BucketName, String),
+    /// Its objects would silently move to the backends of `STANDARD`.
+    #[error(
+        "bucket {1} has objects or uploads in the storage class {0}: keep the class, with a backend that the bucket may \
+         use, or first copy them to another class"
+    )]
+    ClassInUse(StorageClass, BucketName),
     /// Nothing could be sealed.
     #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,

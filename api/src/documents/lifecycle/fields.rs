@@ -1,5 +1,6 @@
 //! Lifecycle rules as the fields of a form. An edit keeps everything that has no field.
 
+use super::transition::{NoncurrentTransition, Transition};
 use super::{Abort, Expiration, Filter, Lifecycle, Noncurrent, Rule, TransitionMinimum};
 use crate::documents::{Invalid, RuleEdit, invalid, parse_time};
 use crate::port::UnixMillis;
@@ -19,6 +20,10 @@ pub struct LifecycleFields {
     pub noncurrent_days: Option<u32>,
     pub kept_versions: Option<u32>,
     pub upload_days: Option<u32>,
+    /// Days and class. `None` keeps the rule's transitions, and stands for those with a date.
+    pub transitions: Option<Vec<(u32, String)>>,
+    /// The same for noncurrent versions. `None` also stands for transitions that spare the newest ones.
+    pub noncurrent_transitions: Option<Vec<(u32, String)>>,
 }
 
 #[doc(hidden)]
@@ -60,6 +65,11 @@ impl Rule {
         let date = expiration.date.as_deref().and_then(parse_time);
         let noncurrent = self.noncurrent_version_expiration.as_ref();
         let abort = self.abort_incomplete_multipart_upload.as_ref();
+        let transitions = self.transition.iter().map(|step| Some((step.days?, step.storage_class.clone())));
+        let noncurrent_transitions = self.noncurrent_version_transition.iter().map(|step| {
+            let is_plain = step.newer_noncurrent_versions.is_none();
+            is_plain.then(|| (step.noncurrent_days, step.storage_class.clone()))
+        });
         LifecycleFields {
             id: self.id.clone(),
             is_enabled: self.status == "Enabled",
@@ -70,6 +80,8 @@ impl Rule {
             noncurrent_days: noncurrent.map(|action| action.noncurrent_days),
             kept_versions: noncurrent.and_then(|action| action.newer_noncurrent_versions),
             upload_days: abort.map(|action| action.days_after_initiation),
+            transitions: transitions.collect(),
+            noncurrent_transitions: noncurrent_transitions.collect(),
         }
     }
 
@@ -133,6 +145,22 @@ impl LifecycleFields {
         rule.abort_incomplete_multipart_upload = self.upload_days.map(|days_after_initiation| Abort {
             days_after_initiation,
         });
+        if let Some(steps) = &self.transitions {
+            let steps = steps.iter().map(|(days, class)| Transition {
+                date: None,
+                days: Some(*days),
+                storage_class: class.clone(),
+            });
+            rule.transition = steps.collect();
+        }
+        if let Some(steps) = &self.noncurrent_transitions {
+            let steps = steps.iter().map(|(days, class)| NoncurrentTransition {
+                noncurrent_days: *days,
+                newer_noncurrent_versions: None,
+                storage_class: class.clone(),
+            });
+            rule.noncurrent_version_transition = steps.collect();
+        }
     }
 }
 

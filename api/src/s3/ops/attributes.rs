@@ -158,8 +158,11 @@ pub(super) fn write_details(
             utf8_percent_encode(&rule, ESCAPED)
         ))
     });
+    // aws-cli refuses to download from these classes unless the object is reported as restored.
+    let is_archived = matches!(storage_class.as_deref(), Some("GLACIER" | "DEEP_ARCHIVE"));
     for (name, value) in [
         ("x-amz-expiration", expiration),
+        ("x-amz-restore", is_archived.then(|| "ongoing-request=\"false\"".to_owned())),
         ("x-amz-storage-class", storage_class),
         (
             "x-amz-tagging-count",

@@ -186,8 +186,28 @@ fn expiry_rule(rule: &ExpiryKeys) -> Result<String, &'static str> {
         parent("Expiration", &current.concat()),
         parent("NoncurrentVersionExpiration", &noncurrent.concat()),
         parent("AbortIncompleteMultipartUpload", &uploads),
+        transitions(rule)?,
     ];
     Ok(parent("Rule", &content.concat()))
+}
+
+fn transitions(rule: &ExpiryKeys) -> Result<String, &'static str> {
+    let mut xml = String::new();
+    for step in rule.transitions.iter() {
+        if step.days.is_none() && step.noncurrent_days.is_none() {
+            return Err("each transition needs days or noncurrent_days");
+        }
+        for (action, field, days) in [
+            ("Transition", "Days", *step.days),
+            ("NoncurrentVersionTransition", "NoncurrentDays", *step.noncurrent_days),
+        ] {
+            if days.is_some() {
+                let content = [elements(field, days), elements("StorageClass", *step.storage_class)];
+                xml.push_str(&parent(action, &content.concat()));
+            }
+        }
+    }
+    Ok(xml)
 }
 
 fn filter(rule: &ExpiryKeys) -> Result<String, &'static str> {

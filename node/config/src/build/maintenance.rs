@@ -82,22 +82,7 @@ pub(super) fn bucket_policies(
 ) -> BTreeMap<BucketName, BucketOverrides> {
     let mut policies = BTreeMap::new();
     for bucket in root.buckets.iter() {
-        let allowed = bucket.backends.as_ref().map(|names| {
-            let is_named =
-                |backend: &&BackendSettings| names.iter().any(|name| name == backend.name.as_str());
-            let allowed: Vec<_> = backends
-                .iter()
-                .filter(is_named)
-                .map(|backend| backend.name.clone())
-                .collect();
-            if allowed.is_empty() || allowed.len() < names.len() {
-                findings.problem(
-                    bucket.backends.path(),
-                    "must list one or more names from `backends`, each once",
-                );
-            }
-            allowed
-        });
+        let allowed = super::storage::selected(&bucket.backends, backends, findings);
         let factor = bucket.replication_factor.unwrap_or(*root.replication.factor) as usize;
         if (allowed.is_some() || bucket.replication_factor.is_some())
             && factor > allowed.as_ref().map_or(backends.len(), Vec::len)

@@ -6,6 +6,8 @@
 mod access;
 mod automation;
 mod budgets;
+mod classes;
+mod compression;
 mod copies;
 mod declarations;
 mod key_scopes;
@@ -22,7 +24,7 @@ pub(super) use node::reserved_names;
 
 use std::path::{Component, Path, PathBuf};
 
-use raft_types::{Feature, InvalidName};
+use raft_types::{Feature, FeatureV2, InvalidName};
 
 use super::document::document;
 use super::field::FromSection;
@@ -154,6 +156,10 @@ fn cluster(
         (Feature::Placement, maintenance::needs_feature(root)),
         (Feature::BucketConfiguration, automation::needs_feature(root)),
     ];
+    let features_v2 = [
+        classes::needs_feature(root).then_some(FeatureV2::StorageClasses),
+        compression::needs_feature(tree, root).then_some(FeatureV2::Compression),
+    ];
     let replaced = storage::replaced(root, findings);
     ClusterSettings {
         has_level_6_keys: root.disk_reserve.is_given()
@@ -165,6 +171,8 @@ fn cluster(
         key_scopes: key_scopes::build(root, findings),
         has_oidc_keys: oidc::needs_feature(root),
         oidc: oidc::build(root, findings),
+        classes: classes::build(root, &backends, findings),
+        compression: compression::build(root, findings),
         replaced,
         disk_reserve: *root.disk_reserve,
         background: maintenance::background(root, findings),
@@ -181,6 +189,7 @@ fn cluster(
             .into_iter()
             .filter_map(|(feature, is_used)| is_used.then_some(feature))
             .collect(),
+        features_v2: features_v2.into_iter().flatten().collect(),
         max_object_size: *root.server.max_object_size,
         backend_timeout: *root.server.backend_timeout,
         buckets,

@@ -47,6 +47,24 @@ pub(super) fn backends(
     built
 }
 
+/// The backends to which a bucket or a class is limited.
+pub(super) fn selected(
+    key: &Entry<Option<Vec<String>>>,
+    backends: &[BackendSettings],
+    findings: &mut Diagnostics,
+) -> Option<Vec<BackendName>> {
+    let names = key.as_ref()?;
+    let allowed: Vec<_> = backends
+        .iter()
+        .filter(|backend| names.iter().any(|name| name == backend.name.as_str()))
+        .map(|backend| backend.name.clone())
+        .collect();
+    if allowed.is_empty() || allowed.len() < names.len() {
+        findings.problem(key.path(), "must list one or more names from `backends`, each once");
+    }
+    Some(allowed)
+}
+
 /// The lost disks, each with the backend that takes its place.
 pub(super) fn replaced(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, BackendName> {
     let mut replaced = BTreeMap::new();

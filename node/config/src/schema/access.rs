@@ -1,8 +1,9 @@
 //! Schema of `buckets`, `users` and `auth`: credentials and permissions.
 
-use raft_types::records::Versioning;
+use raft_types::records::{StorageClass, Versioning};
 use raft_types::{BucketName, PrincipalName};
 
+use super::classes::CLASS;
 use super::declarations::{CorsKeys, ExpiryKeys};
 use super::{ANY_COUNT, ANY_SIZE, Form, key};
 use crate::field::{FieldType, List};
@@ -16,10 +17,15 @@ section! {
         credentials: List<CredentialKeys> = key(Form::Sections(CredentialKeys::KEYS));
         /// Maximum number of multipart uploads in progress; 0 means no limit. Further ones get 503 SlowDown.
         max_multipart_uploads: Option<u64> = key(ANY_COUNT);
-        /// Number of replicas of this bucket's objects, instead of `replication.factor`.
+        /// Number of replicas of this bucket's objects, instead of `replication.factor` and of the replicas or coding of
+        /// the class `STANDARD`.
         replication_factor: Option<u32> = key(Form::Count(1, 16));
         /// Names of the only backends that may hold this bucket's objects. Replicas elsewhere are moved.
         backends: Option<Vec<String>> = key(Form::Texts);
+        /// The class of new objects if the request names none, instead of `default_storage_class`.
+        storage_class: Option<StorageClass> = key(CLASS);
+        /// Whether new objects are compressed, instead of `compression.enabled`.
+        compression: Option<bool> = key(Form::Flag);
         /// Maximum logical size of all versions and parts; 0 means no limit. Checked when a write starts, so concurrent
         /// writes can exceed it by their size.
         quota_bytes: Option<u64> = key(ANY_SIZE);

@@ -1,6 +1,10 @@
 //! Schema of a bucket's CORS and lifecycle rules.
 
+use raft_types::records::StorageClass;
+
+use super::classes::CLASS;
 use super::{ANY_SIZE, Form, key};
+use crate::field::List;
 
 const DAYS: Form = Form::Count(1, 36_500);
 
@@ -41,5 +45,18 @@ section! {
         keep_noncurrent: Option<u32> = key(Form::Count(1, 100)).filter();
         /// Age at which an incomplete multipart upload is aborted.
         abort_upload_days: Option<u32> = key(DAYS);
+        /// Moves to colder storage classes. Without a size filter, objects below 128 KiB stay.
+        transitions: List<TransitionKeys> = key(Form::Sections(TransitionKeys::KEYS));
+    }
+}
+
+section! {
+    struct TransitionKeys {
+        /// A class from `storage_classes`, other than `STANDARD`.
+        storage_class: Option<StorageClass> = key(CLASS).required();
+        /// Age at which a current version moves.
+        days: Option<u32> = key(Form::Count(0, 36_500));
+        /// Days after which a noncurrent version moves.
+        noncurrent_days: Option<u32> = key(Form::Count(0, 36_500));
     }
 }

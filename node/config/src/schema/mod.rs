@@ -14,6 +14,7 @@ mod automation;
 pub(super) mod backup;
 pub(super) mod budgets;
 pub(super) mod cache;
+pub(super) mod classes;
 pub(super) mod cluster;
 pub(super) mod declarations;
 pub(super) mod jobs;
@@ -32,12 +33,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use node_planner::RoutingStrategy;
+use raft_types::records::StorageClass;
 
 use self::access::{AuthKeys, BucketKeys, UserKeys};
 use self::automation::{LifecycleKeys, NotificationKeys};
 use self::backup::BackupKeys;
 use self::budgets::UsageFlushKeys;
 use self::cache::CacheKeys;
+use self::classes::{CLASS, ClassKeys, CompressionKeys};
 use self::cluster::ClusterKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
 use self::later::DatabaseKeys;
@@ -387,6 +390,12 @@ section! {
         encryption: EncryptionKeys = key(Form::Section(EncryptionKeys::KEYS));
         /// Number of replicas per object, and their repair.
         replication: ReplicationKeys = key(Form::Section(ReplicationKeys::KEYS));
+        /// The backends of each storage class, and its replicas or erasure coding. Any other class is only a label.
+        storage_classes: List<ClassKeys> = key(Form::Sections(ClassKeys::KEYS)).live();
+        /// The class of new objects if neither the request nor the bucket names one. Defaults to `STANDARD`.
+        default_storage_class: Option<StorageClass> = key(CLASS).live();
+        /// Compression of new objects and parts of up to 16 MiB, before encryption.
+        compression: CompressionKeys = key(Form::Section(CompressionKeys::KEYS));
         /// Circuit breaker that avoids failing backends.
         backend_circuit_breaker: BreakerKeys = key(Form::Section(BreakerKeys::KEYS));
         /// Garbage collection of unreferenced data.
@@ -451,8 +460,6 @@ section! {
         redis = key(Form::Any).no_effect("Holdfast uses no Redis; nodes share usage counters through the Raft log");
         /// The root credential of s3-orchestrator.
         auth: AuthKeys = key(Form::Section(AuthKeys::KEYS)).local();
-        /// The compression of s3-orchestrator.
-        compression = key(Form::Any).no_effect("objects are stored uncompressed, and count in full against quotas");
         /// The write tuning of s3-orchestrator.
         write_path = key(Form::Any).no_effect("`replication` decides how replicas are written");
         /// The backend load tuning of s3-orchestrator.

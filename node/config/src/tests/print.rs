@@ -90,6 +90,10 @@ replication:
   batch_size: 50
   concurrency: 5
   unhealthy_threshold: 10m
+compression:
+  enabled: false
+  level: default
+  min_size: 4KiB
 backend_circuit_breaker:
   enabled: true
   failure_threshold: 5

@@ -178,7 +178,8 @@ fn newer_keys_load_with_a_warning() {
     for path in [
         "backend_pressure",
         "circuit_breaker.degraded_broadcast_parallelism",
-        "compression",
+        "compression.chunk_size",
+        "compression.min_ratio",
         "debug",
         "integrity.scrubber_egress_reserve",
         "integrity.scrubber_min_age",

@@ -55,7 +55,7 @@ mod watch_load;
 
 pub use backup_hold::{Backups, RestoreFloor};
 pub use control::JobId;
-pub use lifecycle::{Expired, ExpiredItem, ExpiryScan};
+pub use lifecycle::{DueTransition, Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
 pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};

@@ -243,6 +243,15 @@ impl Gateway {
         if let Some(policy) = &new.policy {
             self.check_new_policy(view, policy).await?;
         }
+        if let Some(lifecycle) = &new.lifecycle
+            && lifecycle.target_classes().next().is_some()
+        {
+            // Earlier releases cannot parse a transition, and would fail every request to the bucket.
+            if !has_feature(view, FeatureV2::StorageClasses).await? {
+                return Err(not_finalized());
+            }
+            self.check_transitions(name, lifecycle)?;
+        }
         if new.text(DocumentKind::Encryption).is_some()
             && !has_feature(view, FeatureV2::EncryptionRules).await?
         {

@@ -10,7 +10,7 @@ use api::port::{
 };
 use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
-use raft_types::records::{ObjectAttributes, ObjectRecord, StorageClass};
+use raft_types::records::{ObjectAttributes, ObjectRecord};
 use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
@@ -194,6 +194,7 @@ impl Gateway {
             ..
         } = handle.into_record();
         let metadata = request.metadata.as_ref().unwrap_or(&info.metadata);
+        let class = self.choose_class(caller, &bucket.record.name)?;
         let command = Command::CopyReference(Box::new(CopyReference {
             bucket: bucket.id,
             source: translate::object_key(&request.source.key).ok_or(Error::Internal)?,
@@ -207,9 +208,9 @@ impl Gateway {
                 headers: translate::system_headers(metadata, attributes),
                 metadata: translate::user_metadata(metadata),
                 checksums,
-                storage_class: caller.context().storage_class.clone(),
+                storage_class: class.label,
                 owner: writer(caller, &bucket.record)?,
-                placement: StorageClass::Standard,
+                placement: class.placement,
             },
             conditions: translate::conditions(&request.conditions),
         }));

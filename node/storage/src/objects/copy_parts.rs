@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use raft_machine::listed;
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{AbortUpload, CommitPart, CopiedParts, CreateUpload, PartsDigest, UploadTarget};
-use raft_types::records::{Piece, StorageClass};
+use raft_types::records::Piece;
 use raft_types::{Command, ETag, PartNumber, limits};
 
 use super::copy_external::ObjectCopy;
@@ -112,11 +112,11 @@ impl ObjectCopy<'_> {
             owner: None,
             headers: self.object.headers.clone(),
             metadata: self.object.metadata.clone(),
-            storage_class: None,
+            storage_class: self.object.storage_class.clone(),
             algorithm: None,
             scope: ChecksumScope::Full,
             backends: Vec::new(),
-            placement: StorageClass::Standard,
+            placement: self.object.placement,
         }));
         let outcome = upload.metadata.execute(command).await;
         check_outcome("CreateUpload", &outcome.map_err(execute_failed)?)?;

@@ -59,7 +59,20 @@ impl Source {
             Err(error) if error.is_not_found() => return Ok(None),
             head => head?,
         };
-        found_original(key, head).map(Some)
+        self.in_default_class(found_original(key, head)?).map(Some)
+    }
+
+    /// Gives an original the bucket's default storage class.
+    pub(super) fn in_default_class(&self, mut found: FoundOriginal) -> Result<FoundOriginal, RewriteError> {
+        let parts = &self.gateway.parts;
+        let policy = parts.backends.policy();
+        if !policy.classes.defined.is_empty()
+            && let Some(bucket) = queries::bucket(&parts.metadata.local(), self.bucket)?
+        {
+            found.object.placement = policy.classes.default_of(&bucket.name);
+            found.object.storage_class = found.object.placement.label();
+        }
+        Ok(found)
     }
 
     pub(super) fn command(&self, revision: Option<u64>, change: TransferChange) -> Command {

@@ -51,6 +51,7 @@ mod rights;
 mod sealed;
 mod sessions;
 mod source_metadata;
+mod storage_class;
 mod store_backoff;
 pub(crate) mod superseded;
 mod take_over;

@@ -10,7 +10,7 @@ use api::port::{
 use bytes::Bytes;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::commands::{self, AbortUpload, CommitPart, UploadTarget};
-use raft_types::records::{BucketRecord, CompletionRecord, Content, StorageClass, UploadRecord};
+use raft_types::records::{BucketRecord, CompletionRecord, Content, UploadRecord};
 use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome, UploadId};
 
 use super::access::UsableBucket;
@@ -56,7 +56,7 @@ impl Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
-        let ((_, caller, request), (bucket, backends, attributes)) = view
+        let ((_, caller, request), (bucket, class, backends, attributes)) = view
             .decide(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
@@ -66,8 +66,9 @@ impl Gateway {
                     let bucket = guarded.bucket;
                     check_algorithm(view.tables(), request.checksum.map(|(algorithm, _)| algorithm))?;
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
-                    let backends = gateway.place(view.tables(), &bucket, 0)?.first_choice();
-                    Ok((bucket, backends, attributes))
+                    let class = gateway.choose_class(caller, &bucket.record.name)?;
+                    let backends = gateway.place(view.tables(), &bucket, class.placement, 0)?.first_choice();
+                    Ok((bucket, class, backends, attributes))
                 },
             )
             .await?;
@@ -91,11 +92,11 @@ impl Gateway {
             owner: writer(&caller, record)?,
             headers: translate::system_headers(&request.metadata, attributes),
             metadata: translate::user_metadata(&request.metadata),
-            storage_class: caller.context().storage_class.clone(),
+            storage_class: class.label,
             algorithm,
             scope,
             backends,
-            placement: StorageClass::Standard,
+            placement: class.placement,
         }));
         self.execute(command).await?;
         // Concurrent requests can all pass the first check. An upload beyond the limit is undone.
@@ -138,7 +139,7 @@ impl Gateway {
                     check_algorithm(view.tables(), *algorithm)?;
                     gateway.check_bucket_quota(view.tables(), caller, &open.bucket, None, *length)?;
                     let route = gateway
-                        .place(view.tables(), &open.bucket, *length)?
+                        .place(view.tables(), &open.bucket, open.record.placement, *length)?
                         .pinned_to(&open.record.backends);
                     Ok((open, route))
                 },

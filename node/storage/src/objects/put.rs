@@ -24,6 +24,7 @@ use super::errors::{
 };
 use super::footer::WriteFacts;
 use super::gateway::Gateway;
+use super::storage_class::ChosenClass;
 use super::translate;
 use crate::metadata::RequestView;
 use crate::replicas::{BodyFacts, Route, WrittenBody};
@@ -47,6 +48,7 @@ pub(super) struct BodyOf<'a> {
 struct AcceptedPut {
     bucket: UsableBucket,
     key: ObjectKey,
+    class: ChosenClass,
     route: Route,
     attributes: ObjectAttributes,
 }
@@ -81,6 +83,7 @@ impl Gateway {
         let AcceptedPut {
             bucket,
             key,
+            class,
             route,
             attributes,
         } = accepted;
@@ -97,11 +100,10 @@ impl Gateway {
         // A body may take hours; a snapshot that old would pin files of the store.
         drop(view);
         let headers = translate::system_headers(&request.metadata, attributes);
-        let storage_class = caller.context().storage_class.clone();
         let owner = writer(&caller, &record)?;
         let write = WriteFacts {
             headers: headers.clone().unwrap_or_default(),
-            storage_class: storage_class.clone(),
+            storage_class: class.label.clone(),
             owner: owner.clone(),
             versioning: record.versioning,
             lock: record.lock,
@@ -139,9 +141,9 @@ impl Gateway {
                     .iter()
                     .map(|c| translate::checksum(c, ChecksumType::FullObject))
                     .collect(),
-                storage_class,
+                storage_class: class.label,
                 owner,
-                placement: StorageClass::Standard,
+                placement: class.placement,
             },
             conditions: translate::conditions(&request.conditions),
             order,
@@ -181,10 +183,12 @@ impl Gateway {
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
         self.check_bucket_quota(view.tables(), caller, &bucket, Some(&key), length)?;
-        let route = self.place(view.tables(), &bucket, length)?;
+        let class = self.choose_class(caller, &bucket.record.name)?;
+        let route = self.place(view.tables(), &bucket, class.placement, length)?;
         Ok(AcceptedPut {
             bucket,
             key,
+            class,
             route,
             attributes,
         })
@@ -264,8 +268,8 @@ impl Gateway {
     }
 
     /// Where a new body of `length` bytes goes.
-    pub(super) fn place(&self, tables: &View, bucket: &UsableBucket, length: u64) -> Result<Route, Error> {
-        Route::plan(&self.parts.backends, tables, &bucket.record.name, length).map_err(place_failed)
+    pub(super) fn place(&self, tables: &View, bucket: &UsableBucket, class: StorageClass, length: u64) -> Result<Route, Error> {
+        Route::plan(&self.parts.backends, tables, &bucket.record.name, class, length).map_err(place_failed)
     }
 
     pub(super) fn check_size(&self, size: u64) -> Result<(), Error> {

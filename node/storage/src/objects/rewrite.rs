@@ -202,6 +202,7 @@ impl Gateway {
             &self.parts.backends,
             &self.parts.metadata.local(),
             &record.name,
+            object.placement,
             body.length(),
         ) {
             Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,

@@ -6,7 +6,7 @@ use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
 };
-use raft_types::records::{BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode, StorageClass, Versioning};
+use raft_types::records::{BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode, Versioning};
 use raft_types::{
     BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, VersionId, limits,
 };
@@ -104,7 +104,7 @@ impl Source {
         }
         let opened = self.open_original(key, id).await?;
         let head = &opened.details.head;
-        let mut found = found_original(key, head.clone())?;
+        let mut found = self.in_default_class(found_original(key, head.clone())?)?;
         found.modified = listed_time.unwrap_or(found.modified);
         if state.external.is_some() && !state.has_tag(head) {
             let found = vec![found.clone()];
@@ -278,6 +278,7 @@ impl Source {
             &parts.backends,
             &parts.metadata.local(),
             &state.bucket.name,
+            state.external.as_ref().map_or(found.object.placement, |object| object.placement),
             head.size.min(LARGEST_BODY),
         );
         if matches!(route, Err(PlaceError::NoCapacity { .. })) {
@@ -301,9 +302,9 @@ impl Source {
             headers: found.object.headers.clone(),
             metadata: found.object.metadata.clone(),
             checksums: Vec::new(),
-            storage_class: None,
+            storage_class: found.object.storage_class.clone(),
             owner: None,
-            placement: StorageClass::Standard,
+            placement: found.object.placement,
         });
         if state.is_level_6 {
             object.add_copied_attributes(attributes);

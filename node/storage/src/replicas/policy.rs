@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use node_backend::breaker::BreakerSettings;
 use node_common::{
-    AutomationSettings, BucketOverrides, BudgetSettings, MaintenanceSettings, ReplicationSettings,
+    AutomationSettings, BucketOverrides, BudgetSettings, ClassSettings, CompressionPolicy, MaintenanceSettings, ReplicationSettings,
 };
 use node_planner::{Domain, RoutingStrategy};
 use raft_types::{BackendName, BucketName, NodeName};
@@ -20,6 +20,8 @@ pub struct StoragePolicy {
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     /// Only the buckets that differ from the defaults.
     pub buckets: BTreeMap<BucketName, BucketOverrides>,
+    pub classes: ClassSettings,
+    pub compression: CompressionPolicy,
     /// The backends in configured order. Unlisted backends receive no writes.
     pub backends: Vec<ListedBackend>,
 }

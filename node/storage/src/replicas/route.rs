@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use node_backend::backoff;
-use node_common::{ReplicationSettings, Shortage, names};
+use node_common::{CompressionSettings, ReplicationSettings, Shortage, names};
 use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
 use raft::View;
-use raft_machine::Fault;
-use raft_types::records::BackendState;
-use raft_types::{BackendId, BlobId, BucketName};
+use raft_machine::{Fault, queries};
+use raft_types::records::{BackendState, StorageClass};
+use raft_types::{BackendId, BlobId, BucketName, FeatureV2};
 
 use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
+use super::classes::spans_domains;
 use super::destination::{BeginError, Destination};
 use super::epoch::Epochs;
 use super::writer::REPLAY;
@@ -57,6 +58,7 @@ pub struct Route {
     retryable: Vec<BackendId>,
     /// Bytes of a streamed blob that are kept for a retry or failover.
     pub(crate) replay_bytes: u64,
+    pub(crate) compression: Option<CompressionSettings>,
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
     bytes: u64,
@@ -68,6 +70,17 @@ pub struct Route {
     claims: Vec<Claim>,
 }
 
+/// The cluster's settings with the factor of a bucket or class.
+fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> ReplicationSettings {
+    if let Some(factor) = factor {
+        // Under the default factor of 1, `write_copies` says nothing about a bucket with more replicas.
+        let write_copies = if replication.factor == 1 { 2 } else { replication.write_copies };
+        replication.factor = factor;
+        replication.write_copies = write_copies.min(factor);
+    }
+    replication
+}
+
 impl Route {
     /// The route of a body of `bytes` bytes.
     ///
@@ -77,6 +90,7 @@ impl Route {
         backends: &Arc<Backends>,
         tables: &View,
         bucket: &BucketName,
+        class: StorageClass,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
         let capacity = backends.capacity.load();
@@ -85,21 +99,25 @@ impl Route {
         }
         let policy = backends.policy();
         let own = policy.buckets.get(bucket);
-        let mut replication = policy.replication;
-        if let Some(factor) = own.and_then(|own| own.factor) {
-            // Under the default factor of 1, `write_copies` says nothing about a bucket with more replicas.
-            let write_copies = if replication.factor == 1 {
-                2
-            } else {
-                replication.write_copies
-            };
-            (replication.factor, replication.write_copies) = (factor, write_copies.min(factor));
-        }
+        let placement = policy
+            .class_placement(Some(bucket), class)
+            .or_else(|| policy.class_placement(Some(bucket), StorageClass::Standard));
+        let factor = match &placement {
+            Some(placement) => Some(placement.factor),
+            None => own.and_then(|own| own.factor),
+        };
+        let replication = with_factor(policy.replication, factor);
+        let mut cold = Vec::new();
         let mut candidates = Vec::new();
         let mut over_budget = 0;
         for (candidate, row) in backends.survey(tables)? {
             if row.cordoned || own.is_some_and(|own| !own.allows(&row.name)) {
                 continue;
+            }
+            match &placement {
+                Some(placement) if !placement.backends.contains(&row.name) => continue,
+                None if policy.classes.is_cold(&row.name) => cold.push(candidate.backend),
+                _ => {}
             }
             if backends.affords_put(candidate.backend, bytes) {
                 candidates.push(candidate);
@@ -107,12 +125,23 @@ impl Route {
                 over_budget += usize::from(candidate.state == BackendState::Active);
             }
         }
+        // Data without a class goes to cold backends only if it would otherwise be less safe.
+        let is_warm = |candidate: &Candidate| !cold.contains(&candidate.backend);
+        let warm = candidates.iter().filter(|candidate| is_warm(candidate));
+        if !cold.is_empty() && spans_domains(warm, bytes, replication.factor as usize) {
+            candidates.retain(is_warm);
+        }
+        let mut compression = policy.compression.of(bucket);
+        if compression.is_some() && !queries::has_feature_v2(tables, FeatureV2::Compression)? {
+            compression = None;
+        }
         let route = Self {
             backends: Arc::clone(backends),
             candidates,
             excluded: Vec::new(),
             retryable: Vec::new(),
             replay_bytes: 0,
+            compression,
             strategy: policy.routing,
             replication,
             bytes,

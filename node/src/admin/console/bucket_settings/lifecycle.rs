@@ -134,6 +134,7 @@ pub(super) fn drafted(stored: &str, form: &Params) -> Result<String, Problem> {
         noncurrent_days: number(form, "age")?,
         kept_versions: number(form, "count")?,
         upload_days: number(form, "uploads")?,
+        ..LifecycleFields::default()
     };
     if rule.kept_versions.is_some() && rule.noncurrent_days.is_none() {
         return Err(Problem::invalid(

@@ -1,7 +1,8 @@
-//! The `lifecycle` job: deletes what the rules of buckets and of the configuration expire.
+//! The `lifecycle` job: deletes what the rules of buckets and of the configuration expire, and applies transitions.
 
 mod baselines;
 mod scan;
+mod transition;
 
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use raft_types::{BucketName, Command, DeleteResult, Feature, Outcome, Rejection}
 
 pub(super) use baselines::Baselines;
 pub use scan::{Expired, ExpiredItem, ExpiryScan};
+pub use transition::DueTransition;
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared, now};
@@ -100,6 +102,7 @@ impl Job for Lifecycle {
                 now().0,
             )?;
             if let Some(scan) = &mut next {
+                scan.enable_transitions(shared.backends.policy().usable_classes(&bucket.name));
                 baselines.begin_scan(scan);
             }
             while let Some(mut scan) = next.take() {
@@ -111,7 +114,7 @@ impl Job for Lifecycle {
                 }
                 let view = shared.metadata.local();
                 let pass = &*pass.get_or_insert_with(|| shared.begin_pass(JobId::Lifecycle, None));
-                let (expired, scan) =
+                let (expired, mut scan) =
                     tokio::task::spawn_blocking(move || (scan.next_page(&view), scan)).await?;
                 let Some(expired) = expired? else {
                     baselines.end_scan(scan);
@@ -120,6 +123,7 @@ impl Job for Lifecycle {
                 JobId::Lifecycle.count_scanned(scan.page_rows);
                 baselines.recheck(&scan, &expired);
                 delete(shared, &scan, expired, pass).await?;
+                transition::apply(shared, &mut scan, pass).await?;
                 if saved.elapsed() > SAVE_EVERY {
                     (progress.running, progress.walk.bucket, progress.walk.after_key) =
                         (true, id.0, scan.done.clone());

@@ -11,8 +11,10 @@ use raft_machine::queries::{
 };
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::ExpireTarget;
-use raft_types::records::{BucketRecord, DocumentKind, VersionEntry, VersionName};
+use raft_types::records::{BucketRecord, Content, DocumentKind, StorageClass, VersionEntry, VersionName};
 use raft_types::{BucketId, ObjectKey, UploadId};
+
+use super::transition::DueTransition;
 
 const PAGE: usize = 1000;
 /// The page size for a single key. It is small because the listing runs on into longer keys.
@@ -41,6 +43,8 @@ pub(super) struct RuleSources {
     pub(super) documents_revision: u64,
     configured: Vec<(String, u32)>,
     day: Option<Duration>,
+    /// The classes that transitions may move to.
+    classes: Vec<StorageClass>,
 }
 
 /// A walk over one bucket: its versions, then its uploads.
@@ -61,11 +65,12 @@ pub struct ExpiryScan {
     newer: (u64, u64),
     /// The newest entry of the current key, if it is a delete marker that expires unless an older entry follows.
     marker: Option<Expired>,
+    transitions: Vec<DueTransition>,
     /// All keys up to this one have been scanned.
     pub(super) done: Bytes,
     last: Bytes,
     pub(super) is_resumed: bool,
-    /// The earliest expiry among the versions that are not expired yet.
+    /// The earliest expiry or transition that is not due yet.
     pub(super) next_due: u64,
     /// The rows read for the latest page.
     pub(super) page_rows: usize,
@@ -130,6 +135,7 @@ impl ExpiryScan {
                 documents_revision: record.documents_revision,
                 configured: settings.rules.clone(),
                 day: settings.day,
+                classes: Vec::new(),
             },
             keys: BTreeSet::new(),
             prefix,
@@ -144,12 +150,23 @@ impl ExpiryScan {
             uploads: Some(UploadStart::Beginning),
             newer: (0, 0),
             marker: None,
+            transitions: Vec::new(),
             is_resumed: !after.is_empty(),
             next_due: u64::MAX,
             page_rows: 0,
             done: after.clone(),
             last: after,
         })
+    }
+
+    /// Also looks for transitions to these classes.
+    pub fn enable_transitions(&mut self, classes: Vec<StorageClass>) {
+        self.sources.classes = classes;
+    }
+
+    /// The transitions that are due in the latest page.
+    pub fn take_transitions(&mut self) -> Vec<DueTransition> {
+        std::mem::take(&mut self.transitions)
     }
 
     /// Limits the scan to uploads and the versions of `keys`. No other version may expire before `next_due`.
@@ -161,6 +178,7 @@ impl ExpiryScan {
 
     /// What is expired among the next entries; `None` at the end.
     pub fn next_page(&mut self, tables: &impl ReadTables) -> Result<Option<Vec<Expired>>, Fault> {
+        self.transitions.clear();
         if !self.keys.is_empty() {
             return self.next_keys(tables).map(Some);
         }
@@ -284,6 +302,51 @@ impl ExpiryScan {
             .map(|rule| rule.id.clone())
     }
 
+    /// Notes the coldest class that is due. `noncurrent` has the time of replacement and the number of newer versions.
+    fn find_transition(&mut self, key: ObjectKey, entry: &VersionEntry, noncurrent: Option<(u64, u64)>) {
+        let VersionEntry::Object(object) = entry else {
+            return;
+        };
+        if self.sources.classes.is_empty() || matches!(object.content, Content::External(_)) {
+            return;
+        }
+        let mut coldest = object.placement;
+        let mut chosen = None;
+        for rule in &self.rules {
+            if !rule.matches(key.as_str(), Some(object.size), object.tags()) {
+                continue;
+            }
+            let steps: Vec<_> = match noncurrent {
+                Some((since, newer)) => rule.noncurrent_transitions(object.size, since, newer, self.day).collect(),
+                None => rule.transitions(object.size, object.modified.0, self.day).collect(),
+            };
+            for (due, class) in steps {
+                if class <= coldest || !self.sources.classes.contains(&class) {
+                    continue;
+                }
+                if due > self.now {
+                    self.next_due = self.next_due.min(due);
+                } else {
+                    coldest = class;
+                    chosen = Some(rule);
+                }
+            }
+        }
+        let Some(rule) = chosen else { return };
+        self.transitions.push(DueTransition {
+            rule: rule.id.clone(),
+            size: object.size,
+            class: coldest,
+            name: VersionName::of(entry.version(), entry.is_null()),
+            target: ExpireTarget {
+                key,
+                version: entry.version(),
+                is_current: noncurrent.is_none(),
+                tags: object.tags().to_vec(),
+            },
+        });
+    }
+
     fn visit(&mut self, key: ObjectKey, entry: &VersionEntry, is_latest: bool, expired: &mut Vec<Expired>) {
         let is_new_key = self.last != key.as_str().as_bytes();
         expired.extend(self.marker.take().filter(|_| is_new_key));
@@ -307,6 +370,7 @@ impl ExpiryScan {
         let earliest = self.rules.iter().filter_map(expiry).min().unwrap_or(u64::MAX);
         if earliest > self.now {
             self.next_due = self.next_due.min(earliest);
+            self.find_transition(key, entry, (!is_latest).then_some((since, newer)));
             return;
         }
         let Some(rule) = self.due(expiry) else {

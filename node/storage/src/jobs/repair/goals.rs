@@ -6,10 +6,11 @@ use node_planner::repair::{Erasure, Goals, Policies, Policy};
 use node_planner::{Availability, Candidate};
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::records::{BackendRecord, BackendState};
+use raft_types::limits::BLOB_SIZE;
+use raft_types::records::{BackendRecord, BackendState, StorageClass};
 use raft_types::{BackendId, BackendName, FeatureV2};
 
-use crate::replicas::{Backends, StoragePolicy};
+use crate::replicas::{Backends, StoragePolicy, spans_domains};
 
 /// The goals that repair would pursue under `settings`.
 ///
@@ -56,7 +57,29 @@ pub(super) fn goals_for(
             goals.set_class(bucket, placement.class, policy, erasure);
         }
     }
+    avoid_cold(&mut goals.policies.default, &rows, settings);
+    for policy in goals.policies.buckets.values_mut() {
+        avoid_cold(policy, &rows, settings);
+    }
     Ok(goals)
+}
+
+/// While `STANDARD` is not defined, its replicas stay on cold backends, but new ones go elsewhere if any blob fits there.
+fn avoid_cold(policy: &mut Policy, rows: &[BackendRecord], settings: &StoragePolicy) {
+    if settings.classes.defined.contains_key(&StorageClass::Standard) {
+        return;
+    }
+    let mut refusing = policy.refusing.clone();
+    for (candidate, row) in policy.backends.iter().zip(rows) {
+        if settings.classes.is_cold(&row.name) && !refusing.contains(&candidate.backend) {
+            refusing.push(candidate.backend);
+        }
+    }
+    let warm = policy.backends.iter().filter(|candidate| !refusing.contains(&candidate.backend));
+    // A stored blob is somewhat larger than its content.
+    if spans_domains(warm, 2 * BLOB_SIZE, policy.factor) {
+        policy.refusing = refusing;
+    }
 }
 
 fn default_policy(

@@ -13,7 +13,7 @@ use crate::jobs::tests::running_job::RunningJob;
 use crate::jobs::{JobId, Progress};
 use crate::testing::{TestBody, World, bytes, until};
 
-async fn run(world: &World) {
+pub(super) async fn run(world: &World) {
     execute(world, JobId::Lifecycle.control(JobChange::Run)).await;
     let job = RunningJob::start(world, Lifecycle::default());
     until("the end of the run", || async {

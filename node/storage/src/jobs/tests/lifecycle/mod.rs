@@ -3,6 +3,7 @@
 mod deleting;
 mod idling;
 mod scanning;
+mod transitions;
 
 use std::time::Duration;
 

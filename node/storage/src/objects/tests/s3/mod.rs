@@ -21,6 +21,7 @@ mod multipart;
 mod objects;
 mod presigned_v2;
 mod reading;
+mod storage_classes;
 mod support;
 mod tolerance;
 mod versioning;

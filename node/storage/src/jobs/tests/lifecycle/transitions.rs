@@ -1,0 +1,79 @@
+//! Transitions to colder storage classes.
+
+use bytes::Bytes;
+use node_common::{AutomationSettings, ClassDefinition};
+use raft_machine::queries;
+use raft_types::limits::CLASS_TARGETS;
+use raft_types::records::StorageClass::{self, Glacier, StandardIa};
+
+use super::deleting::run;
+use super::{CURRENT, bucket, midnight, put, rule, set_rules, unversioned, versioned};
+use crate::jobs::ExpiryScan;
+use crate::testing::World;
+
+const ANY_SIZE: &str = "<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan>";
+const STEPS: &str = "<Transition><Days>1</Days><StorageClass>STANDARD_IA</StorageClass></Transition>\
+    <Transition><Days>5</Days><StorageClass>GLACIER</StorageClass></Transition>\
+    <Transition><Days>6</Days><StorageClass>DEEP_ARCHIVE</StorageClass></Transition>";
+
+/// The sizes and new classes of the versions that move on a day. `DEEP_ARCHIVE` is not defined.
+fn due(world: &World, day: u64) -> Vec<(u64, StorageClass)> {
+    let view = world.metadata.local();
+    let (id, record) = bucket(world);
+    let settings = AutomationSettings::default();
+    let scan = ExpiryScan::new(&settings, &view, (id, &record), Bytes::new(), midnight(day));
+    let mut scan = scan.unwrap().unwrap();
+    scan.enable_transitions(vec![StandardIa, Glacier]);
+    scan.next_page(&view).unwrap();
+    let found = scan.take_transitions();
+    found.iter().map(|item| (item.size, item.class)).collect()
+}
+
+#[tokio::test]
+async fn the_coldest_class_wins_until_expiry() {
+    let world = unversioned().await;
+    put(&world, "k", 1).await;
+    set_rules(&world, &rule(ANY_SIZE, STEPS)).await;
+    assert!(due(&world, 1).is_empty());
+    assert_eq!(due(&world, 2), [(1, StandardIa)]);
+    assert_eq!(due(&world, 9), [(1, Glacier)]);
+    set_rules(&world, &rule(ANY_SIZE, &format!("{STEPS}{CURRENT}"))).await;
+    assert!(due(&world, 9).is_empty());
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn the_newest_noncurrent_versions_stay() {
+    let world = versioned().await;
+    for size in 1..=3 {
+        put(&world, "k", size).await;
+    }
+    let action = "<NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays><StorageClass>GLACIER</StorageClass>\
+        <NewerNoncurrentVersions>1</NewerNoncurrentVersions></NoncurrentVersionTransition>";
+    set_rules(&world, &rule(ANY_SIZE, action)).await;
+    assert_eq!(due(&world, 2), [(1, Glacier)]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn the_job_changes_only_the_class() {
+    let world = unversioned().await;
+    world.change_policy(|policy| {
+        policy.classes.defined.insert(Glacier, ClassDefinition::default());
+    });
+    for number in 0..=CLASS_TARGETS {
+        put(&world, &format!("k{number}"), 1).await;
+    }
+    let current = || {
+        let found = queries::current(&world.metadata.local(), bucket(&world).0, &"k0".parse().unwrap());
+        found.unwrap().unwrap()
+    };
+    let mut expected = current();
+    expected.placement = Glacier;
+    expected.storage_class = Glacier.label();
+    set_rules(&world, &rule(ANY_SIZE, STEPS)).await;
+    run(&world).await;
+    assert_eq!(current(), expected);
+    assert!(due(&world, 9).is_empty());
+    world.finish().await;
+}
