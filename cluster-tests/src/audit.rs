@@ -48,15 +48,38 @@ pub struct Holdings {
     pub references: Vec<Reference>,
 }
 
-/// A replica that is present or suspect.
-#[derive(Debug, Deserialize)]
+/// A replica or shard that is present or suspect.
+#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Reference {
     /// Its key below the backend's prefix.
     pub key: String,
+    /// The id of its blob. Earlier versions do not report it.
+    #[serde(default)]
+    pub blob: String,
+    /// Its index, if it is a shard.
+    pub shard: Option<u8>,
     /// Its stored bytes.
     pub size: u64,
     /// Whether a read has found it wanting.
     pub suspect: bool,
+}
+
+/// How one blob is stored, without its suspects.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Layout {
+    replicas: usize,
+    /// The index of each shard, in ascending order.
+    shards: Vec<u8>,
+}
+
+impl Layout {
+    /// So many whole replicas, and one shard of each index below `shards`.
+    pub fn new(replicas: usize, shards: u8) -> Self {
+        Self {
+            replicas,
+            shards: (0..shards).collect(),
+        }
+    }
 }
 
 impl Inventory {
@@ -89,6 +112,23 @@ impl Inventory {
     /// The replicas on all backends.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         self.backends.iter().flat_map(|backend| &backend.references)
+    }
+
+    /// The layout of each blob, by its id.
+    pub fn layouts(&self) -> BTreeMap<String, Layout> {
+        let mut layouts = BTreeMap::<String, Layout>::new();
+        for reference in self.references().filter(|reference| !reference.suspect) {
+            let layout = layouts.entry(reference.blob.clone()).or_default();
+            layout.replicas += usize::from(reference.shard.is_none());
+            layout.shards.extend(reference.shard);
+            layout.shards.sort_unstable();
+        }
+        layouts
+    }
+
+    /// The number of blobs with this layout.
+    pub fn count(&self, layout: &Layout) -> usize {
+        self.layouts().values().filter(|found| *found == layout).count()
     }
 }
 
@@ -154,7 +194,7 @@ mod tests {
         let reference = Reference {
             key: KEY.to_owned(),
             size: 5,
-            suspect: false,
+            ..Reference::default()
         };
         let holdings = Holdings {
             id: 1,
@@ -195,6 +235,23 @@ mod tests {
         for (backend, file) in [(1, ".holdfast/life/epoch/0000ab-2"), (2, KEY)] {
             let found = audit(&inventory(), backend, file, "bytes").unwrap_err();
             assert!(found.contains("dangling") && found.contains("orphan"), "{found}");
+        }
+    }
+
+    #[test]
+    fn a_coded_blob_has_each_index_once() {
+        for (shards, coded) in [
+            ([Some(1), Some(0)], 1),
+            ([Some(0), Some(0)], 0),
+            ([Some(0), None], 0),
+        ] {
+            let mut inventory = inventory();
+            let references = shards.map(|shard| Reference {
+                shard,
+                ..Reference::default()
+            });
+            inventory.backends[0].references = references.into();
+            assert_eq!(inventory.count(&Layout::new(0, 2)), coded, "{shards:?}");
         }
     }
 

@@ -63,7 +63,9 @@ pub(crate) fn around(command: &Command) -> (Points, Points) {
     match command {
         Command::OpenEpoch(_) => (&["cp_p1"], &["cp_p2"]),
         Command::CommitObject(_) => (
-            &["cp_p4", "cp_p5", "cp_p9", "cp_p11", "cp_p12", "cp_p14", "cp_p15"],
+            &[
+                "cp_p4", "cp_p5", "cp_p9", "cp_p11", "cp_p12", "cp_p14", "cp_p15", "cp_z1",
+            ],
             &["cp_p6", "cp_p7"],
         ),
         Command::RecordSweep(_) => (&["cp_p13"], &[]),
@@ -77,7 +79,10 @@ pub(crate) fn around(command: &Command) -> (Points, Points) {
         Command::Release(_) => (&["cp_m6"], &[]),
         Command::AddReplica(_) => (&["cp_r1", "cp_r2", "cp_r4"], &[]),
         Command::MarkSuspect(_) => (&["cp_r3"], &[]),
-        Command::RemoveReplica(_) => (&["cp_b1", "cp_b3"], &[]),
+        Command::RemoveReplica(_) => (&["cp_b1", "cp_b3", "cp_t2"], &[]),
+        Command::AddShards(_) => (&["cp_e1", "cp_e2", "cp_e5"], &[]),
+        Command::RetireReplica(_) => (&["cp_e3", "cp_e4"], &[]),
+        Command::SetClass(_) => (&["cp_t1"], &[]),
         Command::RetireNode(_) => (&[], &["cp_s3"]),
         Command::RewrapBucketKeys(_) | Command::RewrapDataKeys(_) | Command::ReplaceBlobs(_) => {
             (&["key_batch"], &[])

@@ -41,7 +41,7 @@ pub(crate) async fn overwritten_meanwhile(rig: &mut Rig) {
     delete_rule(rig).await;
 }
 
-async fn set_rule(rig: &Rig, rule: &str) {
+pub(crate) async fn set_rule(rig: &Rig, rule: &str) {
     let document = format!(
         "<LifecycleConfiguration><Rule><Status>Enabled</Status>{rule}</Rule></LifecycleConfiguration>"
     );
@@ -50,7 +50,7 @@ async fn set_rule(rig: &Rig, rule: &str) {
 }
 
 /// While there is a rule, every run writes to the log, and the nodes' states cannot be compared.
-async fn delete_rule(rig: &Rig) {
+pub(crate) async fn delete_rule(rig: &Rig) {
     let request = Request::delete(BUCKET).query("lifecycle", "");
     rig.ask(&request).await.expect(204);
 }

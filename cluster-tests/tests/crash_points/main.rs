@@ -24,8 +24,10 @@ mod providers;
 mod puts;
 mod request;
 mod rig;
+mod shards;
 mod strike;
 mod table;
+mod transitions;
 mod uploads;
 
 use std::sync::Arc;

@@ -132,6 +132,27 @@ pub(crate) async fn bad_body(rig: &mut Rig) {
     rig.strike_job(first_at(point).await).await;
 }
 
+/// The range crosses the end of the first frame, at 256 KiB.
+pub(crate) async fn compressed(rig: &mut Rig) {
+    let [old, new] = [(); 2].map(|()| Bytes::from(hex::encode(rig.body(50)).repeat(4_000)));
+    rig.ask(&Request::put(&rig.key, &old)).await.expect(200);
+    let put = rig.hold(&Request::put(&rig.key, &new)).await;
+    rig.assert_visible(&old).await;
+    let fate = rig.strike_request(put).await;
+    rig.expect(&fate.leaves(200, Some(&old), Some(&new)));
+
+    rig.settle().await;
+    let whole = rig.ask(&Request::get(&rig.key)).await.expect(200).body;
+    let range = Request::get(&rig.key).header("range", "bytes=262000-262999");
+    assert!(rig.ask(&range).await.expect(206).body == whole[262_000..263_000]);
+    let state = rig.inventory().await;
+    let limit = whole.len() as u64 / 10;
+    assert!(
+        state.references().all(|replica| replica.size < limit),
+        "{state:?}"
+    );
+}
+
 async fn overwrite(rig: &mut Rig, old: &Bytes, length: usize) {
     let new = rig.body(length);
     let put = rig.hold(&Request::put(&rig.key, &new)).await;

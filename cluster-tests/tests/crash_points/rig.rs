@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_tests::audit::Inventory;
+use cluster_tests::audit::{Inventory, Layout};
 use cluster_tests::hooks::{Failpoint, Held};
 use cluster_tests::s3::etag_of;
 use cluster_tests::{Answer, Cluster, Rng, backend, wait};
@@ -23,8 +23,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(crate) const BUCKET: &str = "/crash";
 /// A body that is held whole, so that another backend can take the place of one that fails.
 pub(crate) const SMALL: usize = 3_000;
+/// A body that is large enough for encoding and for transitions.
+pub(crate) const MEDIUM: usize = 200_000;
 /// A body that is streamed.
 pub(crate) const LARGE: usize = 3 << 20;
+/// The shards of an erasure-coded object: one per provider.
+pub(crate) const SHARDS: u8 = 3;
 
 pub(crate) struct Rig {
     pub(crate) cluster: Cluster,
@@ -38,6 +42,8 @@ pub(crate) struct Rig {
     pub(crate) excused: Option<usize>,
     /// The path of the object that this cell is about.
     pub(crate) key: String,
+    /// How many of the objects must be stored as shards.
+    pub(crate) coded: usize,
     point: &'static Point,
     /// The ETags that each path may have; `None` for no object.
     possible: BTreeMap<String, Vec<Option<String>>>,
@@ -74,6 +80,7 @@ impl Rig {
             witness: 0,
             excused: None,
             key: String::new(),
+            coded: 0,
             point,
             possible: BTreeMap::new(),
             bodies: Rng::new(1),
@@ -143,21 +150,25 @@ impl Rig {
         .await;
     }
 
-    /// The providers hold one blob per object, as often as the policy says, and all its copies are equal.
+    /// The providers hold one blob per object, as often as the policy says, and all its copies are equal. Of a
+    /// coded object they hold each shard once.
     async fn until_copies_of(&self, objects: usize) {
+        let mut expected = vec![1; self.coded * usize::from(SHARDS)];
+        expected.extend(vec![self.point.setup.copies; objects - self.coded]);
         until("the copies of every object", || async {
             let mut copies: BTreeMap<String, usize> = BTreeMap::new();
             for file in self.providers.folders().into_iter().flat_map(backend::attempts) {
                 let bytes = std::fs::read(file.path).map_err(|error| error.to_string())?;
                 *copies.entry(etag_of(&bytes)).or_default() += 1;
             }
-            let counts: Vec<_> = copies.into_values().collect();
-            let is_right = counts == vec![self.point.setup.copies; objects];
-            is_right
+            let mut counts: Vec<_> = copies.into_values().collect();
+            counts.sort_unstable();
+            (counts == expected)
                 .then_some(())
                 .ok_or(format!("{objects} objects have {counts:?} copies"))
         })
         .await;
+        assert_eq!(self.inventory().await.count(&Layout::new(0, SHARDS)), self.coded);
     }
 
     async fn read(&self, node: usize, path: &str) -> Option<String> {

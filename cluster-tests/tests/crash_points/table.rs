@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use crate::rig::Rig;
-use crate::{copies, deletes, imports, keys, lifecycle, moves, nodes, puts, uploads};
+use crate::{copies, deletes, imports, keys, lifecycle, moves, nodes, puts, shards, transitions, uploads};
 
 /// A row of the table.
 pub(crate) struct Point {
@@ -52,6 +52,20 @@ const SHORT_LOG: Setup = Setup {
 };
 const SHORT_DAYS: Setup = Setup {
     extra: "lifecycle: {interval: 200ms, day_length: 1s}\n",
+    ..USUAL
+};
+const CODED: Setup = Setup {
+    extra: "storage_classes: [{name: STANDARD, erasure: '2+1', erasure_min_size: 4KiB}]\n",
+    ..USUAL
+};
+const TWO_CLASSES: Setup = Setup {
+    extra: "lifecycle: {interval: 200ms, day_length: 1s}\n\
+            storage_classes: [{name: STANDARD, backends: [a, b], replication_factor: 2}, \
+            {name: GLACIER_IR, backends: [b, c], replication_factor: 2}]\n",
+    ..USUAL
+};
+const COMPRESSED: Setup = Setup {
+    extra: "compression: {enabled: true, min_size: 4KiB}\n",
     ..USUAL
 };
 
@@ -113,4 +127,12 @@ pub(crate) static POINTS: &[Point] = points! {
     g1: deletes::deleted_and_not_confirmed, USUAL;
     g2: deletes::two_collectors, USUAL;
     l1c: lifecycle::overwritten_meanwhile, SHORT_DAYS;
+    e1: shards::encoded, CODED;
+    e2: shards::deleted_meanwhile, CODED;
+    e3: shards::before_the_removal, CODED;
+    e4: shards::parity_lost_and_leader_changes, CODED;
+    e5: shards::reconstructed, CODED;
+    t1: transitions::overwritten_meanwhile, TWO_CLASSES;
+    t2: transitions::added_and_not_removed, TWO_CLASSES;
+    z1: puts::compressed, COMPRESSED;
 };

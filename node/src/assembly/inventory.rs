@@ -86,7 +86,7 @@ fn take(view: &View) -> Result<Value, Failure> {
     }))
 }
 
-/// The replicas that must exist on a backend.
+/// The replicas and shards that must exist on a backend.
 fn references(view: &View, rows: &World, backend: BackendId) -> Result<Vec<Value>, Failure> {
     let identity = rows
         .identity
@@ -112,7 +112,9 @@ fn references(view: &View, rows: &World, backend: BackendId) -> Result<Vec<Value
             };
             references.push(json!({
                 "key": key.to_string(),
-                "size": blob.content.as_ref().map(|content| content.stored),
+                "blob": row.blob.to_string(),
+                "shard": replica.shard.map(|shard| shard.index),
+                "size": blob.content.as_ref().map(|content| replica.stored(content)),
                 "suspect": replica.state == ReplicaState::Suspect,
             }));
         }

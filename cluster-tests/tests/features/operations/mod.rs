@@ -10,4 +10,5 @@ mod machines;
 mod managed_settings;
 mod monitoring;
 mod status;
+mod storage_classes;
 pub(crate) mod telemetry;

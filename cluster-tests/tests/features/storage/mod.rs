@@ -4,6 +4,7 @@ mod budgets;
 mod cache;
 mod copies;
 mod draining;
+mod erasure_coding;
 mod maintenance;
 mod orchestrator;
 pub(crate) mod pass_through;

@@ -20,7 +20,7 @@ const HEADERS: [(&str, &str); 4] = [
     ("x-amz-checksum-crc32", "y/Q5Jg=="),
 ];
 
-type Objects = BTreeMap<String, Vec<u8>>;
+pub(super) type Objects = BTreeMap<String, Vec<u8>>;
 
 fn command(cluster: &Cluster, more: &[&str]) -> Command {
     let mut command = Command::new(binary());
@@ -29,7 +29,7 @@ fn command(cluster: &Cluster, more: &[&str]) -> Command {
     command
 }
 
-fn rebuild(cluster: &Cluster, more: &[&str]) -> Said {
+pub(super) fn rebuild(cluster: &Cluster, more: &[&str]) -> Said {
     let output = command(cluster, more).output().unwrap();
     Said {
         code: output.status.code().unwrap(),
@@ -63,19 +63,19 @@ fn findings(cluster: &Cluster, kind: &str) -> Vec<Value> {
         .collect()
 }
 
-fn wipe(cluster: &mut Cluster, node: usize) {
+pub(super) fn wipe(cluster: &mut Cluster, node: usize) {
     cluster.node_mut(node).kill();
     std::fs::remove_dir_all(cluster.node(node).data_dir()).unwrap();
 }
 
-async fn start(cluster: &mut Cluster, node: usize) -> Client {
+pub(super) async fn start(cluster: &mut Cluster, node: usize) -> Client {
     cluster.node_mut(node).run();
     cluster.node_mut(node).ready().await;
     cluster.client(node)
 }
 
 /// Waits until `count` entries of what an admin lists have one of these values.
-async fn until_listed(cluster: &Cluster, what: &str, field: &str, values: &[&str], count: usize) {
+pub(super) async fn until_listed(cluster: &Cluster, what: &str, field: &str, values: &[&str], count: usize) {
     wait::until(what, PATIENCE, || async {
         let listed = admin(cluster, &[what, "list", "--json"]);
         let entries: Vec<Value> = serde_json::from_str(&listed.out).map_err(|_| listed.words.clone())?;
@@ -101,7 +101,7 @@ async fn put_through_all(cluster: &Cluster, bucket: &str, rng: &mut Rng) -> Obje
     objects
 }
 
-async fn assert_all_there(s3: &Client, objects: &Objects) {
+pub(super) async fn assert_all_there(s3: &Client, objects: &Objects) {
     for (path, body) in objects {
         assert!(s3.get(path).await.expect(200).body == *body, "{path}");
     }
