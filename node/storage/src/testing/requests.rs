@@ -351,7 +351,7 @@ impl World {
         let from = record
             .replicas
             .iter()
-            .find(|r| r.state == ReplicaState::Present)
+            .find(|r| r.state == ReplicaState::Present && r.shard.is_none())
             .unwrap();
         let key = self.key_of_replica(blob, from);
         let bytes = self.backend(from.backend).memory.bytes(&key).unwrap();

@@ -1,5 +1,7 @@
 //! Tests of `repair` and `replicate`. `World::finish` verifies every replica against its blob's checksum.
 
+mod classes;
+mod coding;
 mod idling;
 mod maintenance;
 mod missing;
