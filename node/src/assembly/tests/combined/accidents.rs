@@ -1,10 +1,16 @@
 //! Restarts, and faults of one backend at a time.
 
 use std::fs;
+use std::path::Path;
 
+use node_crypto::Crc64Nvme;
+use raft_machine::invariants::World as Rows;
+use raft_machine::queries;
+use raft_types::records::ReplicaState;
 use serde_json::json;
 
 use super::audit::stored_attempts;
+use super::coverage::{Event, is_encoded};
 use super::model::Name;
 use super::operators::{finish_removal, prepare_removal};
 use super::world::{Fault, World};
@@ -62,8 +68,7 @@ fn limit(world: &mut World, key: &'static str) -> Option<()> {
 
 /// Loses a backend's data. The removal must list exactly what is lost.
 pub(super) fn empty_backend(world: &mut World) -> Option<()> {
-    let name = world.any_backend();
-    prepare_removal(world);
+    let name = prepare_removal(world);
     world.settle();
     world.node = None;
     fs::remove_dir_all(world.path(&name)).unwrap();
@@ -81,8 +86,9 @@ pub(super) fn empty_backend(world: &mut World) -> Option<()> {
             key: text("key")?,
             id,
         };
+        let version = world.model.get(&name).unwrap();
         assert!(
-            world.config["replication"]["factor"] == 1 || world.model.get(&name).unwrap().is_lost(),
+            world.may_lose(version) || version.is_lost(),
             "{name:?} had one replica"
         );
         world.model.lose(&name);
@@ -101,17 +107,58 @@ pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
     let view = world.node().view();
     let mut files = stored_attempts(&world.path(&backend));
     files.retain(|(blob, _)| {
-        raft_machine::queries::blob(&view, *blob)
+        queries::blob(&view, *blob)
             .unwrap()
             .is_some_and(|row| row.present() == 2)
     });
     let (_, path) = world.rng.choice(files)?;
-    let mut bytes = fs::read(&path).unwrap();
-    let position = world.rng.usize(..bytes.len());
-    bytes[position] ^= 1;
-    fs::write(path, bytes).unwrap();
+    flip_bit(world, &path);
     world.check();
     world.admin("jobs run scrub");
     world.settle();
     Some(())
+}
+
+/// Damages one shard of an encoded blob. Reads must decode around it, and the scrub must lead to its reconstruction.
+pub(super) fn corrupt_shard(world: &mut World) -> Option<()> {
+    heal(world);
+    world.allow_class_moves();
+    // A restore may have brought back a shard that was damaged earlier.
+    scrub_all(world);
+    let mut blobs = Vec::from_iter(Rows::read(&world.node().view()).unwrap().blobs);
+    blobs.retain(|(_, row)| is_encoded(row));
+    // Blob ids are random.
+    blobs.sort_by_key(|(_, row)| row.content.as_ref().map(|content| content.stored));
+    let (key, mut row) = world.rng.choice(blobs)?;
+    row.replicas
+        .retain(|replica| replica.state == ReplicaState::Present);
+    let damaged = world.rng.choice(row.replicas)?;
+    let backend = queries::backend(&world.node().view(), damaged.backend).unwrap()?;
+    for (blob, path) in stored_attempts(&world.path(backend.name.as_str())) {
+        if blob == key.blob && Crc64Nvme::of(&fs::read(&path).unwrap()) == damaged.shard?.crc.0 {
+            flip_bit(world, &path);
+        }
+    }
+    world.check();
+    scrub_all(world);
+    let row = queries::blob(&world.node().view(), key.blob).unwrap()?;
+    assert!(is_encoded(&row) && !row.replicas.contains(&damaged), "{row:?}");
+    world.coverage.events.insert(Event::Reconstructed);
+    Some(())
+}
+
+/// The first run may begin in the middle of the table.
+fn scrub_all(world: &mut World) {
+    for _ in 0..2 {
+        world.admin("jobs run scrub");
+        world.node().run_job("scrub");
+    }
+    world.settle();
+}
+
+fn flip_bit(world: &mut World, path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    let position = world.rng.usize(..bytes.len());
+    bytes[position] ^= 1;
+    fs::write(path, bytes).unwrap();
 }

@@ -7,12 +7,14 @@ use raft_machine::invariants::{World as Rows, violations};
 use raft_types::BlobId;
 
 use super::accidents::heal;
+use super::classes::check_placement;
 use super::operators::wait_a_month;
 use super::world::World;
 
 pub(super) fn check_when_quiet(world: &mut World) {
     world.journal.push("end".to_owned());
     heal(world);
+    world.allow_class_moves();
     world.end_quarantines();
     wait_a_month(world);
     wait_a_month(world);
@@ -27,15 +29,15 @@ pub(super) fn check_when_quiet(world: &mut World) {
 
     let mut expected = Vec::new();
     for (key, blob) in &rows.blobs {
-        assert!(
-            blob.replicas.is_empty() || world.config["replication"]["factor"] == blob.present(),
-            "{blob:?}"
-        );
-        let crc = blob.content.as_ref().unwrap().crc.0;
+        // A lost blob keeps its remaining shards.
+        if blob.has_copy() {
+            check_placement(world, &rows, blob);
+        }
+        let content = blob.content.as_ref().unwrap();
         expected.extend(
             blob.replicas
                 .iter()
-                .map(|replica| (replica.backend, key.blob, crc)),
+                .map(|replica| (replica.backend, key.blob, replica.crc(content).0)),
         );
     }
     let mut stored = Vec::new();

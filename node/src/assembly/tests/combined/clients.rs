@@ -1,5 +1,6 @@
 //! Actions of S3 clients.
 
+use super::classes::{CLASS_HEADER, CODED, COLD, STANDARD};
 use super::model::{Bucket, NULL, Name, Object, digest};
 use super::node::{Response, elements};
 use super::observe::is_stored;
@@ -53,7 +54,7 @@ impl Write {
         let bucket = world.any_bucket()?;
         let mut options: Vec<&[_]> = vec![
             &[("cache-control", "no-store"), ("x-amz-meta-colour", "red")],
-            &[("x-amz-storage-class", "STANDARD_IA")],
+            &[(CLASS_HEADER, CODED)],
             &[TAGGED],
             &CUSTOMER_KEY,
         ];
@@ -74,11 +75,19 @@ impl Write {
 
     fn record(self, world: &mut World, response: &Response, body: String) -> (Name, Object) {
         let stored = self.headers.iter().filter(|(name, _)| is_stored(name));
-        let object = Object {
+        let mut object = Object {
             body: Some(body),
             headers: stored.map(|&(name, value)| (name.into(), value.into())).collect(),
             tag: self.headers.contains(&TAGGED).then(|| "first".to_owned()),
         };
+        let default = world.config["default_storage_class"].as_str().unwrap_or(STANDARD);
+        let class = object
+            .headers
+            .remove(CLASS_HEADER)
+            .unwrap_or_else(|| default.to_owned());
+        if class != STANDARD {
+            object.headers.insert(CLASS_HEADER.to_owned(), class);
+        }
         let name = Name {
             bucket: self.bucket,
             key: self.key,
@@ -96,8 +105,20 @@ fn version_id(response: &Response) -> String {
 pub(super) fn put(world: &mut World) -> Option<()> {
     let write = Write::new(world)?;
     let body = world.new_body();
-    let response = world.change(&format!("PUT {}", write.path()), &write.headers, &body)?;
-    let (name, object) = write.record(world, &response, digest(&body));
+    put_body(world, write, &body)
+}
+
+/// Puts a body that is long enough to be compressed and encoded.
+pub(super) fn put_coded(world: &mut World) -> Option<()> {
+    let mut write = Write::new(world)?;
+    write.headers = vec![(CLASS_HEADER, CODED)];
+    let body = world.new_text(20_000);
+    put_body(world, write, &body)
+}
+
+fn put_body(world: &mut World, write: Write, body: &[u8]) -> Option<()> {
+    let response = world.change(&format!("PUT {}", write.path()), &write.headers, body)?;
+    let (name, object) = write.record(world, &response, digest(body));
     world.puts.push((world.now(), name, object));
     Some(())
 }
@@ -130,13 +151,39 @@ pub(super) fn complete(world: &mut World, target: &str, etag: &str) -> Option<Re
     world.change(&format!("POST {target}"), &[], list.as_bytes())
 }
 
-pub(super) fn copy(world: &mut World) -> Option<()> {
+/// A version that can be copied, and the digest of its body.
+fn any_source(world: &mut World) -> Option<(Name, String)> {
     let (source, version) = world.any_version()?;
     let body = version
         .object
         .filter(|object| !object.headers.contains_key(CUSTOMER_KEY[0].0))?
         .body?;
+    Some((source, body))
+}
+
+pub(super) fn copy(world: &mut World) -> Option<()> {
+    let (source, body) = any_source(world)?;
     let write = Write::new(world)?;
+    copy_from(world, write, &source, body)
+}
+
+/// Copies a version onto its own key, in another class.
+pub(super) fn change_class(world: &mut World) -> Option<()> {
+    let (source, body) = any_source(world).filter(|(name, _)| name.key.starts_with("key"))?;
+    let class = match world.model.get(&source)?.class() {
+        STANDARD => CODED,
+        CODED => COLD,
+        _ => STANDARD,
+    };
+    let write = Write {
+        bucket: source.bucket.clone(),
+        key: source.key.clone(),
+        headers: vec![(CLASS_HEADER, class)],
+    };
+    copy_from(world, write, &source, body)
+}
+
+fn copy_from(world: &mut World, write: Write, source: &Name, body: String) -> Option<()> {
     let source = source.target();
     let mut headers = vec![
         ("x-amz-copy-source", source.as_str()),

@@ -1,12 +1,15 @@
 //! Generates, runs and shortens histories.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
-use super::ACTIONS;
+use super::classes::CLASSES;
+use super::coverage::Event;
 use super::world::World;
+use super::{ACTIONS, CLASS_ACTIONS};
 
 const LENGTH: usize = 50;
 const SHRINK_TIME: Duration = Duration::from_secs(20);
@@ -31,13 +34,16 @@ struct Failure {
     message: String,
 }
 
+fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
+    let further = if seed & CLASSES > 0 { CLASS_ACTIONS } else { &[] };
+    ACTIONS.iter().chain(further)
+}
+
 impl History {
     pub(super) fn generate(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         // Swarm testing: each history leaves out some actions, so the others meet more often.
-        let enabled = ACTIONS
-            .iter()
-            .filter(|action| action.name == "put" || rng.u8(..3) > 0);
+        let enabled = actions_of(seed).filter(|action| action.name.starts_with("put") || rng.u8(..3) > 0);
         let weighted: Vec<_> = enabled.flat_map(|action| vec![action; action.weight]).collect();
         let steps = (0..LENGTH).map(|_| (*rng.choice(&weighted).unwrap(), rng.u16(..)));
         Self {
@@ -49,9 +55,9 @@ impl History {
     /// Reads a history as a failure prints it. An action without a seed gets its position.
     pub(super) fn parse(seed: u64, text: &str) -> Self {
         let steps = (0..).zip(text.split_whitespace()).map(|(position, word)| {
-            let (name, seed) = word.split_once(':').unwrap_or((word, ""));
-            let action = ACTIONS.iter().find(|action| action.name == name);
-            (action.expect(name), seed.parse().unwrap_or(position))
+            let (name, own_seed) = word.split_once(':').unwrap_or((word, ""));
+            let action = actions_of(seed).find(|action| action.name == name);
+            (action.expect(name), own_seed.parse().unwrap_or(position))
         });
         Self {
             seed,
@@ -59,8 +65,18 @@ impl History {
         }
     }
 
-    pub(super) fn check(mut self) {
-        let Err(failure) = self.run() else { return };
+    pub(super) fn check_reaching(self, expected: &[Event]) {
+        let events = self.check();
+        for event in expected {
+            assert!(events.contains(event), "reached {events:?}, but not {event:?}");
+        }
+    }
+
+    pub(super) fn check(mut self) -> BTreeSet<Event> {
+        let failure = match self.run() {
+            Ok(events) => return events,
+            Err(failure) => failure,
+        };
         let Failure { journal, message, .. } = self.shrink(failure);
         let words: Vec<_> = self
             .steps
@@ -75,7 +91,7 @@ impl History {
         );
     }
 
-    fn run(&self) -> Result<(), Failure> {
+    fn run(&self) -> Result<BTreeSet<Event>, Failure> {
         let mut world = World::new(self.seed);
         let mut steps_begun = 0;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
@@ -87,6 +103,7 @@ impl History {
                 world.end_action();
             }
             super::audit::check_when_quiet(&mut world);
+            std::mem::take(&mut world.coverage.events)
         }));
         outcome.map_err(|panic| Failure {
             steps_begun,
@@ -105,7 +122,7 @@ impl History {
                 let mut shorter = self.clone();
                 shorter.steps.drain(start..start + length);
                 match shorter.run() {
-                    Ok(()) => start += length,
+                    Ok(_) => start += length,
                     Err(found) => {
                         shorter.steps.truncate(found.steps_begun);
                         *self = shorter;

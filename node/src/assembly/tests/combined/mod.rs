@@ -8,7 +8,9 @@
 
 mod accidents;
 mod audit;
+mod classes;
 mod clients;
+mod coverage;
 mod declarations;
 mod history;
 mod idle_jobs;
@@ -27,6 +29,8 @@ mod world;
 
 use std::time::{Duration, Instant};
 
+use classes::CLASSES;
+use coverage::Event;
 use history::{Action, History};
 
 macro_rules! actions {
@@ -87,11 +91,29 @@ const ACTIONS: &[Action] = actions! {
     3 recoveries::undelete,
 };
 
+/// Further actions for seeds with the bit [`CLASSES`].
+const CLASS_ACTIONS: &[Action] = actions! {
+    10 clients::put_coded,
+    4 clients::change_class,
+    4 classes::write_with_default,
+    4 classes::transition,
+    2 classes::toggle_coding,
+    3 classes::toggle_standard,
+    1 classes::toggle_compression,
+    4 accidents::corrupt_shard,
+};
+
 #[test]
 fn fixed_seeds() {
-    for seed in 1..=4 {
-        History::generate(seed).check();
+    for seed in [1, 2, 4] {
+        let events = History::generate(seed).check();
+        assert!(events.is_empty(), "{events:?} with the default settings");
     }
+}
+
+#[test]
+fn fixed_seed_with_classes() {
+    History::generate(CLASSES + 3).check_reaching(&[Event::Compressed, Event::Encoded]);
 }
 
 #[test]
@@ -100,7 +122,8 @@ fn new_seeds() {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("HOLDFAST_SEED").unwrap_or_else(|| fastrand::u32(..).into());
     if let Ok(steps) = std::env::var("HOLDFAST_HISTORY") {
-        return History::parse(first, &steps).check();
+        History::parse(first, &steps).check();
+        return;
     }
     let end = Instant::now() + Duration::from_mins(number("HOLDFAST_MINUTES").unwrap_or(0));
     for seed in first.. {

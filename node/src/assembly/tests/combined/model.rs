@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::classes::{CLASS_HEADER, STANDARD};
+
 pub(super) const NULL: &str = "null";
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -59,6 +61,14 @@ impl Version {
 
     pub(super) fn body(&self) -> Option<&String> {
         self.object.as_ref()?.body.as_ref()
+    }
+
+    pub(super) fn class(&self) -> &str {
+        let label = self
+            .object
+            .as_ref()
+            .and_then(|object| object.headers.get(CLASS_HEADER));
+        label.map_or(STANDARD, String::as_str)
     }
 
     pub(super) fn is_lost(&self) -> bool {

@@ -64,11 +64,11 @@ impl World {
                 id: elements(&entry, "VersionId").concat(),
             };
             let object = entry.contains("<Size>").then(|| self.observe_object(&name));
-            bucket
-                .keys
-                .entry(name.key)
-                .or_default()
-                .push(Version { id: name.id, object });
+            let version = Version { id: name.id, object };
+            if self.has_classes() && version.object.is_some() {
+                assert_eq!(elements(&entry, "StorageClass"), [version.class()], "{entry}");
+            }
+            bucket.keys.entry(name.key).or_default().push(version);
         }
         bucket
     }

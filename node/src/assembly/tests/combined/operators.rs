@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::accidents::heal;
+use super::classes::COLD_BACKEND;
 use super::world::{DAY, World};
 
 /// Lets one job get ahead of the others and of the backup.
@@ -34,21 +35,28 @@ pub(super) fn wait_a_month(world: &mut World) -> Option<()> {
 pub(super) fn add_backend(world: &mut World) -> Option<()> {
     let backend = world.new_backend();
     world.backends().push(backend);
+    world.list_warm_backends();
     world.start();
     Some(())
 }
 
-/// Makes sure that two healthy backends remain after one has left.
-pub(super) fn prepare_removal(world: &mut World) {
+/// Chooses a backend, and makes sure that every class has enough healthy backends without it.
+pub(super) fn prepare_removal(world: &mut World) -> String {
+    let mut name = world.any_backend();
+    while name == COLD_BACKEND {
+        name = world.any_backend();
+    }
     heal(world);
-    if world.backends().len() == 2 {
+    world.allow_class_moves();
+    let needed = if world.has_classes() { 4 } else { 2 };
+    if world.backends().len() == needed {
         add_backend(world);
     }
+    name
 }
 
 pub(super) fn remove_backend(world: &mut World) -> Option<()> {
-    let name = world.any_backend();
-    prepare_removal(world);
+    let name = prepare_removal(world);
     // A blob that is lost has nothing to move, but a lost original stops a drain.
     world
         .model
@@ -70,6 +78,7 @@ pub(super) fn finish_removal(world: &mut World, name: &str) {
     }
     assert!(is_removed(world), "{}", world.admin("backends progress"));
     world.backends().retain(|backend| backend["name"] != name);
+    world.list_warm_backends();
     world.reload();
     std::fs::remove_dir_all(world.path(name)).unwrap();
     world.span_cut = world.now();
@@ -139,6 +148,20 @@ pub(super) fn toggle_encryption(world: &mut World) -> Option<()> {
     Some(())
 }
 
+/// Lets two days pass, and runs the lifecycle job once under a rule.
+pub(super) fn apply_rule(world: &mut World, bucket: &str, rule: &str) -> Option<()> {
+    let rules = format!(
+        "<LifecycleConfiguration><Rule><Status>Enabled</Status>{rule}</Rule></LifecycleConfiguration>"
+    );
+    world.advance(2 * DAY);
+    world.change(&format!("PUT /{bucket}?lifecycle"), &[], rules.as_bytes())?;
+    world.admin("jobs resume lifecycle");
+    world.node().run_job("lifecycle");
+    world
+        .change(&format!("DELETE /{bucket}?lifecycle"), &[], b"")
+        .map(drop)
+}
+
 /// Expires the noncurrent versions of a key or, without versioning, the key itself.
 pub(super) fn expire(world: &mut World) -> Option<()> {
     let (mut name, _) = world.any_version()?;
@@ -148,16 +171,8 @@ pub(super) fn expire(world: &mut World) -> Option<()> {
     } else {
         "<Expiration><Days>1</Days></Expiration>"
     };
-    let rule = format!(
-        "<Status>Enabled</Status><Filter><Prefix>{}</Prefix></Filter>{action}",
-        name.key
-    );
-    let rules = format!("<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>");
-    world.advance(2 * DAY);
-    world.change(&format!("PUT /{}?lifecycle", name.bucket), &[], rules.as_bytes())?;
-    world.admin("jobs resume lifecycle");
-    world.node().run_job("lifecycle");
-    world.change(&format!("DELETE /{}?lifecycle", name.bucket), &[], b"")?;
+    let rule = format!("<Filter><Prefix>{}</Prefix></Filter>{action}", name.key);
+    apply_rule(world, &name.bucket, &rule)?;
     let expired = world.model.siblings(&name)[usize::from(is_versioned)..].to_vec();
     for version in expired.into_iter().filter(|version| !version.is_locked()) {
         name.id = version.id;

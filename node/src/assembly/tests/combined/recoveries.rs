@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::accidents::heal;
 use super::audit::check_invariants;
+use super::classes::CLASS_HEADER;
 use super::clients::complete;
 use super::model::{NULL, Name, State, Version};
 use super::node::elements;
@@ -92,9 +93,9 @@ impl World {
             assert!(was_lost || !is_promised, "{report}");
             state.lose(&name);
         }
-        self.model = state;
         self.begin_incarnation();
         self.settle();
+        self.model = self.with_inferred_classes(state);
     }
 
     fn begin_incarnation(&mut self) {
@@ -134,6 +135,7 @@ impl World {
     /// Goes on with what a rebuild has found, which may include deleted objects, but no wrong bytes.
     fn accept_observed(&mut self) {
         self.model = self.observe();
+        self.was_rebuilt = true;
         for (name, version) in self.model.versions() {
             assert!(
                 version
@@ -159,6 +161,7 @@ impl World {
                 previous.filter(|(other, _)| (&other.bucket, &other.key) == (&name.bucket, &name.key));
             let from = newer.map_or(0, |(_, position)| position + 1);
             let is_it = |found: &Version| {
+                let is_inferred = self.may_infer_class(found);
                 found.object.as_ref().is_some_and(|found| {
                     // A rewrite records the attributes of its own time.
                     let has_tag = found.tag == written.tag
@@ -168,6 +171,7 @@ impl World {
                         && written
                             .headers
                             .iter()
+                            .filter(|(name, _)| !is_inferred || name.as_str() != CLASS_HEADER)
                             .all(|(name, value)| found.headers.get(name) == Some(value))
                 })
             };
@@ -333,6 +337,7 @@ pub(super) fn rebuild_from_file(world: &mut World) -> Option<()> {
     world.lose_metadata();
     world.run_rebuild(&format!("--backup {}", world.path("backup").display()));
     let seen = world.observe();
+    let state = world.with_inferred_classes(state);
     world.expect_puts_after(time, &seen);
     assert_eq!(seen.users, state.users);
     for (name, bucket) in &state.buckets {
@@ -372,12 +377,13 @@ pub(super) fn rebuild_without_backup(world: &mut World) -> Option<()> {
 
 /// `rebuild --until` brings back what was deleted, and keeps everything else.
 pub(super) fn undelete(world: &mut World) -> Option<()> {
-    let (moment, is_promised) = world.any_moment()?;
+    let (mut moment, is_promised) = world.any_moment()?;
     world.node = None;
     if world.rng.bool() {
         world.lose_metadata();
     }
     world.run_rebuild(&until(&moment));
+    moment.state = world.with_inferred_classes(moment.state);
     let seen = world.observe();
     for (name, bucket) in &world.model.buckets {
         assert_eq!(seen.buckets[name].documents, bucket.documents, "{name}");

@@ -12,6 +12,8 @@ use raft_types::MillisUtc;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::classes::{CLASSES, COLD};
+use super::coverage::Coverage;
 use super::model::{Name, Object, State, Version};
 use super::node::{Node, Response};
 
@@ -32,6 +34,7 @@ pub(super) struct World {
     pub(super) journal: Vec<String>,
     serial: u8,
     pub(super) fault: Option<Fault>,
+    pub(super) coverage: Coverage,
     pub(super) model: State,
     /// The state after each action of this incarnation.
     pub(super) moments: Vec<Moment>,
@@ -44,6 +47,10 @@ pub(super) struct World {
     pub(super) puts: Vec<(u64, Name, Object)>,
     /// Every body that was ever written under each key.
     pub(super) bodies: BTreeMap<String, BTreeSet<String>>,
+    /// Every body that was ever in the cold class.
+    pub(super) cold_bodies: BTreeSet<String>,
+    /// Whether some versions may have come from footers.
+    pub(super) was_rebuilt: bool,
 
     pub(super) bucket_names: Vec<String>,
     pub(super) access_keys: BTreeMap<String, (String, String)>,
@@ -63,7 +70,7 @@ pub(super) enum Fault {
 }
 
 impl World {
-    /// The lowest bits of the seed choose encryption, a restore window and single copies of backups.
+    /// The lowest bits of the seed choose encryption, a restore window, single copies of backups and storage classes.
     pub(super) fn new(seed: u64) -> Self {
         let clock = Arc::new(FakeClock::default());
         clock.set(START);
@@ -78,6 +85,7 @@ impl World {
             journal: Vec::new(),
             serial: 0,
             fault: None,
+            coverage: Coverage::default(),
             model: State::default(),
             moments: Vec::new(),
             backed_up: 0,
@@ -85,6 +93,8 @@ impl World {
             backup_file: None,
             puts: Vec::new(),
             bodies: BTreeMap::new(),
+            cold_bodies: BTreeSet::new(),
+            was_rebuilt: false,
 
             bucket_names: Vec::new(),
             access_keys: BTreeMap::new(),
@@ -106,6 +116,9 @@ impl World {
         });
         world.config["backup"]["restore_window"] = json!(if seed & 2 > 0 { "24h" } else { "0s" });
         world.config["backup"]["copies"] = json!(if seed & 4 > 0 { 1 } else { 2 });
+        if seed & CLASSES > 0 {
+            world.configure_classes();
+        }
         world.start();
         super::clients::create_bucket(&mut world);
         world.settle();
@@ -144,11 +157,22 @@ impl World {
     /// Short or of several chunks, and unlike every other body.
     pub(super) fn new_body(&mut self) -> Vec<u8> {
         let length = self.rng.choice([0, 100, 5_000, 70_000]).unwrap();
+        if self.has_classes() && self.rng.bool() {
+            return self.new_text(length);
+        }
         [
             self.new_name("body").as_bytes(),
             &crate::testing::bytes(self.rng.u64(..), length),
         ]
         .concat()
+    }
+
+    /// A body that compresses to about half, unlike every other body.
+    pub(super) fn new_text(&mut self, length: usize) -> Vec<u8> {
+        let mut text = self.new_name("body").into_bytes();
+        let noise = crate::testing::bytes(self.rng.u64(..), length);
+        text.extend(noise.iter().map(|byte| b'a' + byte % 16));
+        text
     }
 
     pub(super) fn backends(&mut self) -> &mut Vec<Value> {
@@ -278,7 +302,11 @@ impl World {
 
     pub(super) fn end_action(&mut self) {
         self.check();
+        self.record_coverage();
         for (name, version) in self.model.versions() {
+            if version.class() == COLD {
+                self.cold_bodies.extend(version.body().cloned());
+            }
             self.bodies
                 .entry(name.key)
                 .or_default()

@@ -1,0 +1,61 @@
+//! Records what a history did to stored data, so that a test cannot pass without reaching its feature.
+
+use std::collections::BTreeSet;
+
+use raft_machine::invariants::World as Rows;
+use raft_types::BlobId;
+use raft_types::records::{BlobRecord, ReplicaState};
+
+use super::world::World;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Event {
+    Compressed,
+    /// A blob had all its shards and no whole replica.
+    Encoded,
+    /// Such a blob later had whole replicas only.
+    Decoded,
+    /// A damaged shard was replaced.
+    Reconstructed,
+    Transitioned,
+}
+
+#[derive(Default)]
+pub(super) struct Coverage {
+    pub(super) events: BTreeSet<Event>,
+    encoded: BTreeSet<BlobId>,
+}
+
+impl World {
+    pub(super) fn record_coverage(&mut self) {
+        let rows = Rows::read(&self.node().view()).unwrap();
+        let Coverage { events, encoded } = &mut self.coverage;
+        for (key, blob) in &rows.blobs {
+            let Some(content) = &blob.content else { continue };
+            if content.frame.compression.is_some() {
+                events.insert(Event::Compressed);
+            }
+            if is_encoded(blob) {
+                encoded.insert(key.blob);
+                events.insert(Event::Encoded);
+            } else if blob.present() > 0 && shard_indexes(blob).is_empty() && encoded.contains(&key.blob) {
+                events.insert(Event::Decoded);
+            }
+        }
+    }
+}
+
+pub(super) fn is_encoded(blob: &BlobRecord) -> bool {
+    blob.is_live() && blob.present() == 0 && shard_indexes(blob) == [0, 1, 2]
+}
+
+/// The sorted indexes of the present shards.
+pub(super) fn shard_indexes(blob: &BlobRecord) -> Vec<u8> {
+    let present = blob
+        .replicas
+        .iter()
+        .filter(|replica| replica.state == ReplicaState::Present);
+    let mut indexes: Vec<_> = present.filter_map(|replica| Some(replica.shard?.index)).collect();
+    indexes.sort_unstable();
+    indexes
+}
