@@ -33,6 +33,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("admin.proto", include_str!("../../proto/admin.proto")),
     ("accounts.proto", include_str!("../../proto/accounts.proto")),
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
+    ("classes.proto", include_str!("../../proto/classes.proto")),
     ("cluster.proto", include_str!("../../proto/cluster.proto")),
     ("explain.proto", include_str!("../../proto/explain.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),

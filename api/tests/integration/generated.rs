@@ -26,7 +26,8 @@ const SECRET: [&str; 7] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 6] = [
+const EXTENSIBLE: [&str; 7] = [
+    "proto/classes.proto",
     "proto/sign_on.proto",
     "proto/tenants.proto",
     "proto/transfer_runs.proto",

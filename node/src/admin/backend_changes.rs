@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::port::admin::{Admin, BackendAction, ChangeBackend, Error};
 use node_backend::identity::Verdict;
 use node_common::audit;
+use node_planner::fits_coding;
 use raft_machine::queries;
 use raft_types::commands::{DrainBackend, SetBackendState};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoal};
@@ -160,6 +161,7 @@ impl AdminService {
     async fn drain(&self, backend: &Named, goal: DrainGoal) -> Result<(), Error> {
         if backend.row.state == BackendState::Active {
             self.check_buckets(backend)?;
+            self.check_classes(backend)?;
             self.check_capacity(backend)?;
         }
         self.begin_drain(backend, goal, self.backends.policy().replication.factor)
@@ -178,6 +180,37 @@ impl AdminService {
                 return Err(backend.refuse(&format!(
                     "cannot be drained: bucket {bucket} needs {factor} backends and would have {left}; change its \
                      `backends` or `replication_factor` first"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a drain that would leave a storage class too few backends, or make repair decode its shards.
+    fn check_classes(&self, backend: &Named) -> Result<(), Error> {
+        let policy = self.backends.policy();
+        let view = self.metadata.local();
+        let mut active = Vec::new();
+        for candidate in self.backends.candidates(&view).map_err(fault)? {
+            let row = queries::backend(&view, candidate.backend).map_err(fault)?;
+            let row = row.filter(|row| row.state == BackendState::Active);
+            active.extend(row.map(|row| (row.name, candidate.domain)));
+        }
+        let buckets = [None].into_iter().chain(policy.buckets.keys().map(Some));
+        for class in buckets.flat_map(|bucket| policy.class_placements(bucket)) {
+            let before = active.iter().filter(|(name, _)| class.backends.contains(name));
+            let after = before.clone().filter(|(name, _)| *name != backend.row.name);
+            let before: Vec<_> = before.map(|(_, domain)| *domain).collect();
+            let after: Vec<_> = after.map(|(_, domain)| *domain).collect();
+            let lacks_replicas = after.len() < before.len() && after.len() < class.factor as usize;
+            let lacks_shards = class
+                .coding
+                .is_some_and(|coding| fits_coding(before, coding) && !fits_coding(after, coding));
+            if lacks_replicas || lacks_shards {
+                return Err(backend.refuse(&format!(
+                    "cannot be drained: storage class {} would have too few backends or failure domains; first add a \
+                     backend to the class, or change it with `holdfast admin class set`",
+                    class.class
                 )));
             }
         }
@@ -208,7 +241,9 @@ impl AdminService {
             }
         }
         // Regardless of free capacity, a backend holds at most one replica of each blob.
-        let one_copy = all.div_ceil(factor);
+        // Storage classes have their own factors, so the size of one replica of everything is then unknown.
+        let has_classes = !self.backends.policy().classes.defined.is_empty();
+        let one_copy = if has_classes { all } else { all.div_ceil(factor) };
         let room: u64 = staying
             .iter()
             .map(|&(stored, free)| one_copy.saturating_sub(stored).min(free))

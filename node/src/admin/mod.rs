@@ -21,6 +21,7 @@ mod backend_trial;
 mod backends;
 mod backups;
 mod buckets;
+mod classes;
 mod cluster;
 mod console;
 mod drains;

@@ -1,5 +1,6 @@
 //! `object stat`.
 
+use api::admin::proto::StoredShard;
 use api::port::admin::{Admin, Error, ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
 use node_common::audit;
 use raft_machine::queries::{Lookup, PieceSpan};
@@ -16,6 +17,17 @@ impl AdminService {
     pub(super) async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
         let cluster = self.identity.cluster;
         self.query(move |tables| stat(tables, cluster, &request)).await
+    }
+
+    /// The shards of the blobs with these ids.
+    pub(super) async fn shards(&self, blobs: Vec<String>) -> Result<Vec<StoredShard>, Error> {
+        if blobs.len() > BLOBS_PER_RESPONSE {
+            return Err(Error::Invalid(format!(
+                "name at most {BLOBS_PER_RESPONSE} blobs in one request"
+            )));
+        }
+        let cluster = self.identity.cluster;
+        self.query(move |tables| shards(tables, cluster, &blobs)).await
     }
 
     /// Logs an admin call that has read an object's metadata or replicas.
@@ -113,6 +125,35 @@ fn blob(tables: &impl ReadTables, cluster: ClusterId, span: &PieceSpan) -> Resul
         short: row.short,
         replicas: replicas.collect::<Result<_, _>>()?,
     })
+}
+
+fn shards(tables: &impl ReadTables, cluster: ClusterId, blobs: &[String]) -> Result<Vec<StoredShard>, Error> {
+    let mut shards = Vec::new();
+    for id in blobs {
+        let blob: BlobId = id
+            .parse()
+            .map_err(|_| Error::Invalid("invalid blob id; use the ids from StatObject".to_owned()))?;
+        let row = queries::blob(tables, blob).map_err(fault)?;
+        for entry in row.iter().flat_map(|row| &row.replicas) {
+            let Some(shard) = entry.shard else { continue };
+            let location = replica(tables, cluster, blob, entry)?;
+            let mut stored = StoredShard::default();
+            stored.backend = location.backend;
+            stored.physical_key = location.physical_key;
+            stored.erasure = shard.coding.to_string();
+            stored.index = shard.index.into();
+            stored.stored_bytes = shard.stored;
+            shards.push(stored);
+        }
+    }
+    Ok(shards)
+}
+
+/// The shard that a replica holds, if any.
+pub(super) fn shard_of<'a>(shards: &'a [StoredShard], replica: &StoredReplica) -> Option<&'a StoredShard> {
+    shards
+        .iter()
+        .find(|shard| shard.backend == replica.backend && shard.physical_key == replica.physical_key)
 }
 
 fn replica(

@@ -119,6 +119,11 @@ impl Placement for Administrator {
                     Verification::Damaged(why) => ("damaged", why),
                     Verification::Unreadable(why) => ("unreadable", why),
                 };
+                let detail = match replica.shard {
+                    Some(shard) if detail.is_empty() => format!("shard {} of {}", shard.index, shard.coding),
+                    Some(shard) => format!("shard {} of {}: {detail}", shard.index, shard.coding),
+                    None => detail,
+                };
                 let backend = record(&service.metadata.local(), replica.backend)?
                     .name
                     .to_string();
@@ -129,9 +134,13 @@ impl Placement for Administrator {
                     detail,
                 });
             }
-            if response.replicas.is_empty() {
+            if !row.is_recoverable(|_| true) {
                 let result = "damaged".to_owned();
-                let detail = "no replica is left".to_owned();
+                let detail = if response.replicas.is_empty() {
+                    "no replica is left".to_owned()
+                } else {
+                    "too few shards are left".to_owned()
+                };
                 response.replicas.push(ReplicaVerification {
                     blob: blob.to_string(),
                     backend: String::new(),

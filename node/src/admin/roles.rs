@@ -14,12 +14,13 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
-        "ListRuns", "GetSignOn",
+        "ListRuns", "GetSignOn", "ListClasses",
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
         "StatObject", "TransferLeadership", "VerifyObject", "FindLocks", "ExplainAccess",
+        "ListShards", "PreviewClass", "PreviewTransitions",
     ]),
     (AdminRole::Admin, &[
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",
@@ -30,7 +31,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "CopyBucket", "ImportUser", "ListRemoteBuckets",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
         "AddIssuer", "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateIssuer", "UpdateRole",
-        "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner",
+        "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "ChangeClass",
     ]),
 ];
 

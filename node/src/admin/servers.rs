@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::admin::proto::accounts_server::AccountsServer;
 use api::admin::proto::buckets_server::BucketsServer;
+use api::admin::proto::classes_server::ClassesServer;
 use api::admin::proto::cluster_server::ClusterServer;
 use api::admin::proto::explain_server::ExplainServer;
 use api::admin::proto::keys_server::KeysServer;
@@ -39,6 +40,7 @@ fn services(administrator: &Administrator) -> Routes {
     let topics = Routes::default()
         .add_service(AccountsServer::new(administrator.clone()))
         .add_service(BucketsServer::new(administrator.clone()))
+        .add_service(ClassesServer::new(administrator.clone()))
         .add_service(ClusterServer::new(administrator.clone()))
         .add_service(ExplainServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))

@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::admin::proto::ClassUsage;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::records::{BackendState, BlobRecord, ReplicaState, WorkKind};
+use raft_types::records::{BackendState, BlobRecord, ClassSet, ReplicaState, StorageClass, WorkKind};
 use raft_types::{BackendId, BlobId, BucketId};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::Caller;
+use super::{Caller, Layout};
 use crate::metadata::Metadata;
 
 const PAGE: usize = 1000;
@@ -23,12 +24,22 @@ const REST: u32 = 100;
 /// How long a caller waits for a scan, which goes on without it.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Live blobs by their bucket and the backends with a sound replica.
-pub(super) type Placements = BTreeMap<(BucketId, Vec<BackendId>), u64>;
+/// The number of live blobs with each placement.
+pub(super) type Placements = BTreeMap<Placement, u64>;
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Placement {
+    pub(super) bucket: BucketId,
+    pub(super) classes: ClassSet,
+    pub(super) layout: Layout,
+    /// Whether the row records a missing or suspect replica.
+    pub(super) needs_repair: bool,
+}
 
 #[derive(Debug)]
 pub(in crate::admin) struct Census {
     pub(super) placements: Placements,
+    pub(in crate::admin) usage: BTreeMap<StorageClass, ClassUsage>,
     basis: Basis,
     ended: Instant,
     took: Duration,
@@ -138,6 +149,7 @@ async fn scan(metadata: &Metadata) -> Result<Census, crate::lifecycle::AssembleE
     let began = Instant::now();
     let basis = Basis::of(&metadata.local())?;
     let mut placements = Placements::new();
+    let mut usage = BTreeMap::new();
     let mut after = None;
     loop {
         let view = metadata.local();
@@ -145,19 +157,39 @@ async fn scan(metadata: &Metadata) -> Result<Census, crate::lifecycle::AssembleE
             let blobs = queries::blobs_after(&view, after, PAGE)?;
             for (blob, record) in &blobs {
                 count(&view, *blob, record, &mut placements)?;
+                add_usage(record, &mut usage);
             }
-            Ok::<_, Fault>((placements, blobs.last().map(|(blob, _)| *blob)))
+            Ok::<_, Fault>((placements, usage, blobs.last().map(|(blob, _)| *blob)))
         });
-        (placements, after) = page.await??;
+        (placements, usage, after) = page.await??;
         if after.is_none() {
             return Ok(Census {
                 placements,
+                usage,
                 basis,
                 ended: Instant::now(),
                 took: began.elapsed(),
             });
         }
     }
+}
+
+fn add_usage(record: &BlobRecord, usage: &mut BTreeMap<StorageClass, ClassUsage>) {
+    let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
+        return;
+    };
+    let kept = || {
+        record
+            .replicas
+            .iter()
+            .filter(|replica| replica.state != ReplicaState::Removing)
+    };
+    let warmest = record.classes().iter().next().unwrap_or_default();
+    let usage = usage.entry(warmest).or_default();
+    usage.blobs += 1;
+    usage.coded_blobs += u64::from(record.present() == 0 && kept().any(|replica| replica.shard.is_some()));
+    usage.logical_bytes += content.size;
+    usage.stored_bytes += kept().map(|replica| replica.stored(content)).sum::<u64>();
 }
 
 fn count(
@@ -171,14 +203,17 @@ fn count(
     };
     // An upload that is still writing its last replicas is no problem yet.
     if node_planner::repair::pending_backends(tables, blob, record)?.is_empty() {
-        let sound = record
+        let is_suspect = record
             .replicas
             .iter()
-            .filter(|replica| replica.state == ReplicaState::Present);
-        let mut backends: Vec<_> = sound.map(|replica| replica.backend).collect();
-        backends.sort_unstable();
-        backends.dedup();
-        *placements.entry((content.bucket, backends)).or_default() += 1;
+            .any(|replica| replica.state == ReplicaState::Suspect);
+        let placement = Placement {
+            bucket: content.bucket,
+            classes: record.classes(),
+            layout: Layout::of(record),
+            needs_repair: record.short || is_suspect,
+        };
+        *placements.entry(placement).or_default() += 1;
     }
     Ok(())
 }

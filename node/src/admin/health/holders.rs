@@ -1,10 +1,11 @@
 //! Which backends can be read now, and how many failures a set of replicas survives.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use raft_types::records::{BackendRecord, NodeRecord};
 use raft_types::{BackendId, NodeId, NodeName};
 
+use super::Layout;
 use crate::admin::service::{AdminService, ReceivedReport};
 use crate::admin::status::is_recent;
 use crate::config::NO_NODE;
@@ -12,11 +13,11 @@ use crate::config::NO_NODE;
 /// The reachable backends, each with its node if it is a node disk.
 pub(in crate::admin) struct Holders(BTreeMap<BackendId, Option<NodeName>>);
 
-/// The reachable replicas of a blob.
+/// How many more failures make a blob unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Spread {
     pub(super) backends: usize,
-    /// How many nodes must fail to take them all; `usize::MAX` if one of them depends on no node.
+    /// `usize::MAX` if it is readable without any node disk.
     pub(super) nodes: usize,
 }
 
@@ -63,12 +64,11 @@ impl Holders {
         self.0.contains_key(&backend)
     }
 
-    pub(super) fn spread(&self, backends: &[BackendId]) -> Spread {
-        let owners = || backends.iter().filter_map(|backend| self.0.get(backend));
-        let nodes: Option<BTreeSet<_>> = owners().map(Option::as_ref).collect();
+    pub(super) fn spread(&self, layout: &Layout) -> Spread {
+        let is_up = |backend: BackendId| self.is_reachable(backend);
         Spread {
-            backends: owners().count(),
-            nodes: nodes.map_or(usize::MAX, |nodes| nodes.len()),
+            backends: layout.fatal_failures(is_up, Some),
+            nodes: layout.fatal_failures(is_up, |backend| self.0.get(&backend).and_then(Option::as_ref)),
         }
     }
 }
@@ -90,7 +90,7 @@ mod tests {
             ([8, 9], 0, 0),
         ] {
             assert_eq!(
-                holders.spread(&ids.map(BackendId)),
+                holders.spread(&Layout::replicated(ids.map(BackendId).to_vec())),
                 Spread { backends, nodes },
                 "{ids:?}"
             );

@@ -2,25 +2,27 @@
 
 mod census;
 mod holders;
+mod layout;
 mod monitor;
 mod overdue;
 mod policies;
 mod restorable;
 
-use std::collections::BTreeMap;
-
 use api::admin::proto::{DiskUsage, Health};
 use api::port::admin::Error;
+use node_planner::repair::Goals;
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::records::BackendState;
+use raft_types::records::{BackendState, ClassSet, StorageClass};
 
 use super::service::{AdminService, fault};
 use super::status::{Facts, is_recent};
 use crate::human::bytes;
-use census::Census;
+use crate::jobs::goals;
 pub(crate) use census::CensusCache;
+use census::{Census, Placement};
 pub(super) use holders::Holders;
+pub(super) use layout::Layout;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
@@ -52,7 +54,11 @@ impl<'a> Findings<'a> {
             health: Health::default(),
             problems: Vec::new(),
         };
-        findings.health.replication_factor = service.backends.policy().replication.factor;
+        let policy = service.backends.policy();
+        let standard = policy.classes.defined.get(&StorageClass::Standard);
+        findings.health.replication_factor = standard
+            .and_then(|class| class.factor)
+            .unwrap_or(policy.replication.factor);
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
             findings.redundancy(census).map_err(fault)?;
@@ -80,19 +86,12 @@ impl<'a> Findings<'a> {
         } = self.facts;
         let holders = Holders::of(self.service, backends, nodes, received);
         let policy = self.service.backends.policy();
-        let mut factors = BTreeMap::new();
-        for (name, own) in &policy.buckets {
-            factors.extend(
-                queries::bucket_by_name(self.view, name)?
-                    .map(|(id, _)| id)
-                    .zip(own.factor),
-            );
-        }
+        let goals = goals(&self.service.backends, self.view, &policy)?;
 
         let mut spreads = Vec::new();
-        for ((bucket, backends), blobs) in &census.placements {
-            let spread = holders.spread(backends);
-            if spread.backends < *factors.get(bucket).unwrap_or(&policy.replication.factor) as usize {
+        for (placement, blobs) in &census.placements {
+            let spread = holders.spread(&placement.layout);
+            if spread.backends < required_spread(&goals, &holders, placement) {
                 self.health.under_replicated_blobs += blobs;
             }
             if spread.backends == 0 {
@@ -103,12 +102,12 @@ impl<'a> Findings<'a> {
         spreads.extend(
             census::awaiting_repair(self.view)?
                 .keys()
-                .map(|(_, backends)| holders.spread(backends)),
+                .map(|placement| holders.spread(&placement.layout)),
         );
         for (id, _) in backends {
             // An imported object has only its original until it is copied.
             if queries::external_on(self.view, *id)? > 0 {
-                spreads.push(holders.spread(&[*id]));
+                spreads.push(holders.spread(&Layout::replicated(vec![*id])));
             }
         }
         if spreads.is_empty() {
@@ -117,7 +116,8 @@ impl<'a> Findings<'a> {
                 .iter()
                 .map(|(id, _)| *id)
                 .filter(|id| holders.is_reachable(*id));
-            spreads.push(holders.spread(&Vec::from_iter(writable.take(policy.replication.factor as usize))));
+            let targets = writable.take(self.health.replication_factor as usize);
+            spreads.push(holders.spread(&Layout::replicated(targets.collect())));
         }
 
         let voters = || {
@@ -141,22 +141,24 @@ impl<'a> Findings<'a> {
             .map(|spread| spread.backends)
             .min()
             .and_then(survivable);
-        self.report_replicas(census.placements.values().sum());
+        self.report_replicas(census.placements.values().sum(), goals.has_classes());
         Ok(())
     }
 
-    fn report_replicas(&mut self, total: u64) {
+    fn report_replicas(&mut self, total: u64, has_classes: bool) {
         let unreadable = self.health.unreadable_blobs;
         if unreadable > 0 {
+            let shards = if has_classes { " and too few shards" } else { "" };
             self.problems.push(format!(
-                "{unreadable} of {total} blobs have no reachable replica; bring their backends back if you can. \
+                "{unreadable} of {total} blobs have no reachable replica{shards}; bring their backends back if you can. \
                  `holdfast admin backends lost --without BACKEND` lists the objects"
             ));
         }
         let short = self.health.under_replicated_blobs - unreadable;
         if short > 0 {
+            let shards = if has_classes { ", or lack shards" } else { "" };
             self.problems.push(format!(
-                "{short} of {total} blobs have fewer reachable replicas than their replication factor; `holdfast \
+                "{short} of {total} blobs have fewer reachable replicas than their replication factor{shards}; `holdfast \
                  admin jobs` shows the repair and what it waits for"
             ));
         }
@@ -237,6 +239,26 @@ impl<'a> Findings<'a> {
         };
         self.health.recovery_kit = state.to_owned();
     }
+}
+
+/// The replication factor of these blobs, which is m+1 in an erasure-coded class.
+fn required_spread(goals: &Goals, holders: &Holders, placement: &Placement) -> usize {
+    let policy = |classes: ClassSet, size: u64| goals.of_classes(placement.bucket, classes, size).policy;
+    // The size can decide between the classes of a shared blob, and the census does not record it.
+    let [small, large] = [0, u64::MAX].map(|size| policy(placement.classes, size));
+    let own = std::cmp::min_by_key(small, large, |policy| policy.factor);
+    let targets = own
+        .backends
+        .iter()
+        .filter(|target| target.state == BackendState::Active && !own.refusing.contains(&target.backend));
+    let is_intact = placement
+        .layout
+        .is_intact(|backend| holders.is_reachable(backend));
+    if placement.needs_repair || !is_intact || targets.count() < own.factor {
+        return own.factor;
+    }
+    // A blob that only awaits its transition to a stronger class has lost nothing.
+    own.factor.min(policy(ClassSet::STANDARD, 0).factor)
 }
 
 /// One less than the number of failures that is fatal.

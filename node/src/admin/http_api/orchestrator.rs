@@ -133,12 +133,16 @@ async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply 
             .administrator
             .stat_object_as(caller.admin.clone(), request.clone())
             .await?;
+        let blobs: Vec<_> = page.blobs.iter().map(|blob| blob.id.clone()).collect();
+        let service = caller.administrator.service()?;
+        let shards = service.shards(blobs).await?;
         for blob in &page.blobs {
             locations.extend(blob.replicas.iter().map(|replica| {
+                let shard = crate::admin::objects::shard_of(&shards, replica);
                 json!({
                     "ObjectKey": path,
                     "BackendName": replica.backend,
-                    "SizeBytes": blob.stored,
+                    "SizeBytes": shard.map_or(blob.stored, |shard| shard.stored_bytes),
                     "PlaintextSize": blob.length,
                     "Encrypted": blob.key_version.is_some(),
                 })

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod buckets;
+mod classes;
 mod draining;
 mod explain;
 mod incidents;

@@ -6,6 +6,7 @@ mod all_buckets;
 mod backends;
 mod backup;
 mod buckets;
+mod classes;
 mod connect;
 mod consent;
 mod explain;
@@ -17,6 +18,7 @@ mod keys;
 mod left_out;
 mod machines;
 mod nodes;
+mod object;
 mod placement;
 mod probe;
 mod quarantine;
@@ -38,10 +40,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::admin::CallError;
 use api::admin::proto::logging_client::LoggingClient;
 use api::admin::proto::{GetLogLevelRequest, LogLevel, VerifyObjectRequest};
-use api::admin::{AdminClient, CallError};
-use api::port::admin::{Error, ObjectStat, StatObject};
+use api::port::admin::{Error, StatObject};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -100,6 +102,9 @@ enum AdminCommand {
     /// List, attach, drain and remove backends.
     #[command(subcommand)]
     Backends(BackendsCommand),
+    /// Manage storage classes and erasure coding, and preview what a class or a lifecycle transition would move.
+    #[command(subcommand, alias = "classes")]
+    Class(classes::ClassCommand),
     /// Show requests, traffic and cost per backend against the monthly budgets, with a forecast.
     Usage(usage::UsageArgs),
     /// Show how `rebalance.strategy` would move replicas between backends and what that costs, then move them. The run
@@ -334,6 +339,7 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
             form.write(current.get_ref(), |current| current.level.clone())?;
         }
         AdminCommand::Buckets(command) => command.at(&way.open().await?, form).await?,
+        AdminCommand::Class(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Users(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::AccessKeys(command) => command.at(&way.open().await?, form).await?,
         AdminCommand::Issuers(command) => command.at(&way.open().await?, form).await?,
@@ -362,28 +368,11 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
                 version,
                 from: 0,
             };
-            let object = stat(&mut way.open().await?, request).await?;
-            form.write(&object, show::object)?;
+            let report = object::stat(&mut way.open().await?, request).await?;
+            form.write(&report, |report| show::object(&report.object, &report.shards))?;
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Fetches all pages of an object's blob list.
-async fn stat(node: &mut AdminClient, request: StatObject) -> Result<ObjectStat, CallError> {
-    let mut whole = node.stat_object(request.clone()).await?;
-    while let Some(from) = whole.next {
-        let more = StatObject {
-            from,
-            // Pin the version, in case the key is overwritten between pages.
-            version: Some(whole.version.clone()),
-            ..request.clone()
-        };
-        let more = node.stat_object(more).await?;
-        whole.blobs.extend(more.blobs);
-        whole.next = more.next;
-    }
-    Ok(whole)
 }
 
 impl OutputFormat {

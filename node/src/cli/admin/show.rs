@@ -1,7 +1,9 @@
 //! Formats admin responses as tables.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use api::admin::proto::StoredShard;
 use api::port::admin::{
     Backend, BackendState, ClusterStatus, NodeStatus, ObjectStat, ReplicaState, Role, Settings,
     SettingsApplied, Token,
@@ -198,7 +200,11 @@ pub(super) fn changes(applied: &SettingsApplied) -> String {
     text(&table)
 }
 
-pub(super) fn object(object: &ObjectStat) -> String {
+pub(super) fn object(object: &ObjectStat, shards: &[StoredShard]) -> String {
+    let shards: BTreeMap<_, _> = shards
+        .iter()
+        .map(|shard| ((&shard.backend, &shard.physical_key), shard))
+        .collect();
     let mut out = format!(
         "s3://{}/{}\nversion {}{}\n{} bytes, ETag {}\n",
         object.bucket,
@@ -223,12 +229,16 @@ pub(super) fn object(object: &ObjectStat) -> String {
             None => blob.suite.clone(),
         };
         for replica in &blob.replicas {
+            let backend = match shards.get(&(&replica.backend, &replica.physical_key)) {
+                Some(shard) => format!("{} (shard {} of {})", replica.backend, shard.index, shard.erasure),
+                None => replica.backend.clone(),
+            };
             table.add_row([
                 blob.id.clone(),
                 blob.offset.to_string(),
                 blob.length.to_string(),
                 sealed.clone(),
-                replica.backend.clone(),
+                backend,
                 match replica.state {
                     ReplicaState::Unknown => UNKNOWN,
                     ReplicaState::Present => "present",

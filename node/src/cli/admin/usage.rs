@@ -39,11 +39,19 @@ impl UsageArgs {
     pub(super) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = UsageClient::new(node.channel());
         if self.by == "backend" {
+            let shows_totals = !self.csv && self.month.is_none() && matches!(form, OutputFormat::Tables);
             let response = client
                 .get_backend_usage(GetBackendUsageRequest { month: self.month })
                 .await?;
+            let totals = if shows_totals {
+                super::classes::totals(node).await?
+            } else {
+                String::new()
+            };
             let show = if self.csv { backends_csv } else { show_backends };
-            return form.write(&response.into_inner().backends, |backends| show(backends));
+            return form.write(&response.into_inner().backends, |backends| {
+                format!("{}\n\n{totals}", show(backends))
+            });
         }
         let mut request = ListClientUsageRequest {
             month: self.month,

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use super::document::LIFECYCLE;
 use super::fields::{add_or_replace, amount, is_plain, number, number_input, plain, position};
+use super::transitions::{CURRENT, NONCURRENT};
 use super::{BucketView, Editor, not_set};
 use crate::admin::console::actions::Done;
 use crate::admin::console::context::{ConsoleContext, Params, Problem};
@@ -37,6 +38,8 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
     };
     let new = LifecycleFields {
         is_enabled: true,
+        transitions: Some(Vec::new()),
+        noncurrent_transitions: Some(Vec::new()),
         ..LifecycleFields::default()
     };
     let preview_target = editor.target("preview-lifecycle");
@@ -79,6 +82,8 @@ fn row(view: &BucketView<'_>, editor: &Editor, index: usize, stored: &Rule) -> M
 fn effects(rule: &LifecycleFields) -> Markup {
     html! {
         div {
+            (CURRENT.effects(rule.transitions.as_deref()))
+            (NONCURRENT.effects(rule.noncurrent_transitions.as_deref()))
             @if let Some(days) = rule.days { div { "Expires objects after " (amount(days, "day")) } }
             @if let Some(date) = &rule.date { div { "Expires objects from " (date) } }
             @if let Some(days) = rule.noncurrent_days { div {
@@ -105,6 +110,8 @@ fn fields(rule: &LifecycleFields) -> Markup {
             (number_input("Delete old versions after", "age", rule.noncurrent_days, "Days since they were replaced."))
             (number_input("Old versions to keep", "count", rule.kept_versions, "The newest of each object."))
         }
+        (CURRENT.inputs(rule.transitions.as_deref()))
+        (NONCURRENT.inputs(rule.noncurrent_transitions.as_deref()))
         (number_input("Abort incomplete uploads after", "uploads", rule.upload_days, "Days since they were started."))
         fieldset {
             legend { "Options" }
@@ -134,7 +141,8 @@ pub(super) fn drafted(stored: &str, form: &Params) -> Result<String, Problem> {
         noncurrent_days: number(form, "age")?,
         kept_versions: number(form, "count")?,
         upload_days: number(form, "uploads")?,
-        ..LifecycleFields::default()
+        transitions: CURRENT.read(form)?,
+        noncurrent_transitions: NONCURRENT.read(form)?,
     };
     if rule.kept_versions.is_some() && rule.noncurrent_days.is_none() {
         return Err(Problem::invalid(

@@ -11,6 +11,7 @@ pub(super) mod ownership;
 pub(super) mod policy;
 mod preview;
 mod statements;
+mod transitions;
 
 use std::collections::BTreeSet;
 

@@ -39,7 +39,7 @@ impl ExpiryPreview {
             return notice(
                 "info",
                 "Nothing would expire",
-                "No enabled rule is due for anything by then.",
+                "No enabled rule deletes anything by then.",
             );
         }
         let bound = if self.is_partial { "at least " } else { "" };

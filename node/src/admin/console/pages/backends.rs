@@ -29,6 +29,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let plan = context
         .call("GetRebalance", Placement::get_rebalance, GetRebalanceRequest {})
         .await?;
+    let classes = super::classes::section(context).await?;
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
     let content = html! {
         (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, new_backend::form(context)?))
@@ -39,6 +40,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 @for usage in usage.iter().filter(|usage| usage.name == backend.name) { (month(usage)) }
             }
         }
+        (classes)
         (card("Rebalance", rebalance(context, &plan)))
     };
     Ok(Page::new("Backends", content).live())

@@ -4,6 +4,7 @@ mod account;
 mod backends;
 mod browse;
 mod buckets;
+mod classes;
 mod encryption;
 mod explain;
 mod jobs;

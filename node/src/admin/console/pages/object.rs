@@ -1,5 +1,6 @@
 //! One object: its preview, metadata, versions and replicas.
 
+use api::admin::proto::StoredShard;
 use api::documents::{MAX_OBJECT_TAGS, Permission, mode_name};
 use api::port::admin::{AdminGateway, ObjectStat, ReplicaState, StatObject};
 use api::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
@@ -16,6 +17,7 @@ use crate::admin::console::html::{
 use crate::admin::console::objects::{file_name, media_kind};
 use crate::admin::console::store::ObjectRef;
 use crate::admin::console::tags;
+use crate::admin::objects::shard_of;
 use crate::human::{bytes, moment, printable};
 
 const PREVIEW_BYTES: u64 = 64 << 10;
@@ -86,8 +88,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(context, &browser, key).await?)) }
         @if context.may("StatObject") {
             @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: context.params.optional("version"), from: 0 };
-            @let (node, admin) = context.authorize("StatObject")?;
-            (card("Replicas", replicas(&node.stat_object_as(admin, request).await?)))
+            (card("Replicas", load_replicas(context, request).await?))
         }
     };
     Ok(Page::new(file_name(key), content))
@@ -204,7 +205,21 @@ async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str
     })
 }
 
-fn replicas(stat: &ObjectStat) -> Markup {
+async fn load_replicas(context: &ConsoleContext<'_>, request: StatObject) -> Result<Markup, Problem> {
+    let (node, admin) = context.authorize("StatObject")?;
+    let stat = node.stat_object_as(admin, request).await?;
+    let blobs: Vec<_> = stat
+        .blobs
+        .iter()
+        .take(BLOBS)
+        .map(|blob| blob.id.clone())
+        .collect();
+    let service = node.service()?;
+    let shards = service.shards(blobs).await?;
+    Ok(replicas(&stat, &shards))
+}
+
+fn replicas(stat: &ObjectStat, shards: &[StoredShard]) -> Markup {
     if stat.blobs.is_empty() {
         return empty(
             "No replicas",
@@ -214,11 +229,12 @@ fn replicas(stat: &ObjectStat) -> Markup {
     html! {
         (table("Replicas", &["Backend", "State", ">Offset", ">Size", "Key on the backend"], html! {
             @for blob in stat.blobs.iter().take(BLOBS) { @for replica in &blob.replicas {
+                @let shard = shard_of(shards, replica);
                 tr {
-                    th scope="row" { (replica.backend) }
+                    th scope="row" { (replica.backend) @if let Some(shard) = shard { " " small { "shard " (shard.index) " of " (shard.erasure) } } }
                     td { (badge(if replica.state == ReplicaState::Present { "good" } else { "warn" }, format!("{:?}", replica.state))) }
                     td.number { (bytes(blob.offset)) }
-                    td.number { (bytes(blob.stored)) }
+                    td.number { (bytes(shard.map_or(blob.stored, |shard| shard.stored_bytes))) }
                     td.wrap { code.name { (replica.physical_key) } }
                 }
             } }

@@ -1,0 +1,71 @@
+//! The `Classes` service of `api/proto/classes.proto`.
+
+mod change;
+mod list;
+mod simulation;
+mod transitions;
+
+use std::sync::Arc;
+
+use api::admin::authenticated_admin;
+use api::admin::proto::classes_server::Classes;
+use api::admin::proto::{
+    ClassChange, ClassList, ListClassesRequest, ListShardsRequest, MovePreview, PreviewTransitionsRequest,
+    ShardList,
+};
+use node_common::audit;
+use tonic::{Request, Response, Status};
+
+use super::gateway::Administrator;
+use super::settings::refused;
+
+#[tonic::async_trait]
+impl Classes for Administrator {
+    async fn list_classes(&self, _: Request<ListClassesRequest>) -> Result<Response<ClassList>, Status> {
+        let service = self.service()?;
+        Ok(Response::new(service.classes().await?))
+    }
+
+    async fn change_class(&self, request: Request<ClassChange>) -> Result<Response<MovePreview>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let change = request.into_inner();
+        let plan = Box::pin(service.plan_class(&change)).await?;
+        Box::pin(service.agreement.prepare(&plan.settings))
+            .await
+            .map_err(refused)?;
+        service
+            .agreement
+            .replace(&plan.seen, &plan.settings)
+            .await
+            .map_err(refused)?;
+        audit!(INFO, "admin.class_change", %admin, ?change, "admin changed a storage class");
+        Ok(Response::new(plan.preview))
+    }
+
+    async fn preview_class(&self, request: Request<ClassChange>) -> Result<Response<MovePreview>, Status> {
+        let service = self.service()?;
+        let change = request.into_inner();
+        let plan = Box::pin(service.plan_class(&change)).await?;
+        Ok(Response::new(plan.preview))
+    }
+
+    async fn preview_transitions(
+        &self,
+        request: Request<PreviewTransitionsRequest>,
+    ) -> Result<Response<MovePreview>, Status> {
+        let service = self.service()?;
+        let request = request.into_inner();
+        let policy = service.committed_policy().await?;
+        let backends = Arc::clone(&service.backends);
+        let preview = service.query(move |view| transitions::preview(view, &backends, &policy, &request));
+        Ok(Response::new(preview.await?))
+    }
+
+    async fn list_shards(&self, request: Request<ListShardsRequest>) -> Result<Response<ShardList>, Status> {
+        let service = self.service()?;
+        let mut list = ShardList::default();
+        list.shards = service.shards(request.into_inner().blobs).await?;
+        Ok(Response::new(list))
+    }
+}

@@ -1,0 +1,161 @@
+//! Where a blob's sound replicas and shards are stored, and how many failures make it unreadable.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_types::BackendId;
+use raft_types::records::{BlobRecord, Coding, ReplicaState};
+
+/// Leaves out the shard indexes, so that blobs on the same backends have equal layouts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::admin) struct Layout {
+    whole: Vec<BackendId>,
+    /// For each coding, the backends of each distinct shard.
+    shards: BTreeMap<Coding, Vec<Vec<BackendId>>>,
+}
+
+impl Layout {
+    pub(in crate::admin) fn of(record: &BlobRecord) -> Self {
+        let mut layout = Self::default();
+        let mut shards = BTreeMap::<(Coding, u8), Vec<BackendId>>::new();
+        let replicas = record.replicas.iter();
+        for replica in replicas.filter(|replica| replica.state == ReplicaState::Present) {
+            let backends = match replica.shard {
+                Some(shard) => shards.entry((shard.coding, shard.index)).or_default(),
+                None => &mut layout.whole,
+            };
+            backends.push(replica.backend);
+        }
+        layout.whole.sort_unstable();
+        layout.whole.dedup();
+        for ((coding, _), backends) in shards {
+            layout.shards.entry(coding).or_default().push(backends);
+        }
+        for shards in layout.shards.values_mut() {
+            shards.sort_unstable();
+        }
+        layout
+    }
+
+    pub(super) fn replicated(whole: Vec<BackendId>) -> Self {
+        Self {
+            whole,
+            shards: BTreeMap::new(),
+        }
+    }
+
+    /// Whether no shard is missing and every backend is up.
+    pub(super) fn is_intact(&self, is_up: impl Fn(BackendId) -> bool) -> bool {
+        let mut backends = self.shards.values().flatten().flatten().chain(&self.whole);
+        backends.all(|backend| is_up(*backend))
+            && self
+                .shards
+                .iter()
+                .all(|(coding, shards)| shards.len() == coding.shards())
+    }
+
+    /// How many units, such as nodes, must fail to make the blob unreadable. A backend without a unit never fails, so
+    /// the result can be `usize::MAX`. A shard that is stored twice counts once, which can only lower the result.
+    pub(in crate::admin) fn fatal_failures<U: Ord>(
+        &self,
+        is_up: impl Fn(BackendId) -> bool,
+        unit_of: impl Fn(BackendId) -> Option<U>,
+    ) -> usize {
+        let whole = self.whole.iter().copied().filter(|backend| is_up(*backend));
+        let Some(failed) = whole.map(&unit_of).collect::<Option<BTreeSet<U>>>() else {
+            return usize::MAX;
+        };
+        let further = self.shards.iter().map(|(coding, shards)| {
+            let units = shards
+                .iter()
+                .filter_map(|backends| backends.iter().copied().find(|backend| is_up(*backend)))
+                .map(&unit_of)
+                .filter(|unit| unit.as_ref().is_none_or(|unit| !failed.contains(unit)));
+            failures_below(usize::from(coding.data), units.collect())
+        });
+        failed.len().saturating_add(further.max().unwrap_or(0))
+    }
+}
+
+/// How many units must fail to leave fewer than `needed` shards. `units` has the unit of each shard.
+fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
+    let total = units.len();
+    let mut by_unit = BTreeMap::<U, usize>::new();
+    for unit in units.into_iter().flatten() {
+        *by_unit.entry(unit).or_default() += 1;
+    }
+    let mut counts: Vec<_> = by_unit.into_values().collect();
+    counts.sort_unstable_by_key(|count| Reverse(*count));
+    (0..=counts.len())
+        .find(|failed| total - counts[..*failed].iter().sum::<usize>() < needed)
+        .unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_types::checksum::Crc64;
+    use raft_types::records::{Replica, Shard};
+    use raft_types::{Attempt, EpochId, IncarnationCounter};
+
+    use super::*;
+
+    /// Backend `n` holds the 3+2 shard `indexes[n]`, or a whole replica for `None`.
+    fn record(indexes: &[Option<u8>]) -> BlobRecord {
+        let replicas = (0..).zip(indexes).map(|(backend, index)| Replica {
+            backend: BackendId(backend),
+            incarnation: IncarnationCounter(0),
+            epoch: EpochId(0),
+            attempt: Attempt(0),
+            state: ReplicaState::Present,
+            provider_version: None,
+            shard: index.map(|index| Shard {
+                coding: Coding { data: 3, parity: 2 },
+                index,
+                stored: 1,
+                crc: Crc64(0),
+            }),
+        });
+        BlobRecord {
+            content: None,
+            references: 1,
+            replicas: replicas.collect(),
+            short: false,
+            class_counts: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn agrees_with_the_state_machine() {
+        let record = record(&[Some(0), Some(0), Some(1), Some(2), Some(3), Some(4), None]);
+        for up in 0..128_u32 {
+            let is_up = |backend: BackendId| up & (1 << backend.0) != 0;
+            assert_eq!(
+                Layout::of(&record).fatal_failures(is_up, Some) > 0,
+                record.is_recoverable(|replica| is_up(replica.backend)),
+                "{up:b}"
+            );
+        }
+    }
+
+    #[test]
+    fn fullest_units_fail_first() {
+        let layout = Layout::of(&record(&[0, 1, 2, 3, 4].map(Some)));
+        assert_eq!(layout.fatal_failures(|_| true, Some), 3);
+        assert_eq!(layout.fatal_failures(|backend| backend.0 > 0, Some), 2);
+        assert_eq!(layout.fatal_failures(|_| true, |backend| Some(backend.0 / 2)), 2);
+        let two_can_fail = |backend: BackendId| (backend.0 < 2).then_some(backend);
+        assert_eq!(layout.fatal_failures(|_| true, two_can_fail), usize::MAX);
+    }
+
+    #[test]
+    fn shard_order_does_not_matter() {
+        let layout = Layout::of(&record(&[0, 1, 2, 3, 4].map(Some)));
+        assert_eq!(layout, Layout::of(&record(&[4, 2, 0, 3, 1].map(Some))));
+    }
+
+    #[test]
+    fn missing_shard_is_not_intact() {
+        assert!(Layout::of(&record(&[0, 1, 2, 3, 4].map(Some))).is_intact(|_| true));
+        assert!(!Layout::of(&record(&[0, 1, 2, 3, 3].map(Some))).is_intact(|_| true));
+    }
+}

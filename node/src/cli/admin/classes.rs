@@ -1,0 +1,261 @@
+//! `holdfast admin class`.
+
+use std::path::PathBuf;
+
+use api::admin::AdminClient;
+use api::admin::proto::classes_client::ClassesClient;
+use api::admin::proto::{
+    BackendPreview, ClassChange, ClassList, ListClassesRequest, MovePreview, PreviewTransitionsRequest,
+};
+use api::documents::{DAY_MILLIS, Lifecycle, LifecycleFields, RuleEdit};
+use clap::{Args, Subcommand};
+use tonic::Code;
+
+use super::show::UNKNOWN;
+use super::table::{bytes, table, text};
+use super::{AdminError, OutputFormat};
+use crate::config::parse_size;
+
+#[derive(Subcommand)]
+pub(super) enum ClassCommand {
+    /// List the storage classes with their logical and stored bytes.
+    List,
+    /// Define a class or replace its whole definition, and show what repair will move.
+    Set(SetArgs),
+    /// Remove the definition of a class. Only STANDARD can be removed while objects use it.
+    Remove {
+        /// Name of the class.
+        name: String,
+        /// Show what would move and its cost, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Show what lifecycle transitions would move in a bucket, and the cost. Changes nothing.
+    Preview(PreviewArgs),
+}
+
+#[derive(Args)]
+pub(super) struct SetArgs {
+    /// An S3 storage class, such as STANDARD or GLACIER_IR.
+    name: String,
+    /// Its backends, separated by commas. Defaults to all.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    backends: Vec<String>,
+    /// Replicas of each blob.
+    #[arg(long, value_name = "N", conflicts_with = "erasure")]
+    replication_factor: Option<u32>,
+    /// Store K data and M parity shards, such as 3+2.
+    #[arg(long, value_name = "K+M")]
+    erasure: Option<String>,
+    /// Smaller blobs stay replicated. Defaults to 4MiB.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, requires = "erasure")]
+    erasure_min_size: Option<u64>,
+    /// Show what would move and its cost, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Args)]
+pub(super) struct PreviewArgs {
+    /// Name of the bucket.
+    bucket: String,
+    /// Instead of the bucket's rules, try one that moves current objects to this class.
+    #[arg(long, value_name = "CLASS")]
+    to: Option<String>,
+    /// The age at which that rule moves an object. Defaults to 0.
+    #[arg(long, value_name = "DAYS", requires = "to")]
+    after_days: Option<u32>,
+    /// Limit that rule to keys with this prefix.
+    #[arg(long, value_name = "PREFIX", requires = "to")]
+    prefix: Option<String>,
+    /// Instead of the bucket's rules, try the lifecycle configuration in this XML file.
+    #[arg(long, value_name = "FILE", conflicts_with = "to")]
+    rules: Option<PathBuf>,
+    /// Evaluate the rules this many days from now.
+    #[arg(long, value_name = "DAYS", default_value_t = 1)]
+    in_days: u16,
+}
+
+impl ClassCommand {
+    pub(super) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = ClassesClient::new(node.channel());
+        let mut change = ClassChange::default();
+        let dry_run = match self {
+            Self::List => {
+                let list = client.list_classes(ListClassesRequest::default()).await?;
+                return form.write(list.get_ref(), show_list);
+            }
+            Self::Preview(arguments) => {
+                let preview = client.preview_transitions(arguments.request()?).await?;
+                return form.write(preview.get_ref(), show_preview);
+            }
+            Self::Set(arguments) => {
+                change.name = arguments.name;
+                change.backends = arguments.backends;
+                change.replication_factor = arguments.replication_factor;
+                change.erasure = arguments.erasure;
+                change.erasure_min_size = arguments.erasure_min_size;
+                arguments.dry_run
+            }
+            Self::Remove { name, dry_run } => {
+                change.name = name;
+                change.remove = true;
+                dry_run
+            }
+        };
+        if dry_run {
+            form.write(client.preview_class(change).await?.get_ref(), show_preview)?;
+            eprintln!("holdfast: dry run; nothing was changed");
+        } else {
+            form.write(client.change_class(change).await?.get_ref(), show_preview)?;
+            eprintln!("holdfast: the settings are changed; `holdfast admin class list` shows the progress");
+        }
+        Ok(())
+    }
+}
+
+impl PreviewArgs {
+    fn request(self) -> Result<PreviewTransitionsRequest, AdminError> {
+        let mut request = PreviewTransitionsRequest::default();
+        request.bucket = self.bucket;
+        request.ahead_ms = u64::from(self.in_days) * DAY_MILLIS;
+        if let Some(path) = self.rules {
+            let unreadable =
+                |error: std::io::Error| AdminError::Other(format!("cannot read {}: {error}", path.display()));
+            request.lifecycle = Some(std::fs::read_to_string(&path).map_err(unreadable)?);
+        } else if let Some(class) = self.to {
+            let rule = LifecycleFields {
+                id: "preview".to_owned(),
+                is_enabled: true,
+                prefix: self.prefix.unwrap_or_default(),
+                transitions: Some(vec![(self.after_days.unwrap_or(0), class)]),
+                ..LifecycleFields::default()
+            };
+            request.lifecycle = Some(Lifecycle::edited("", &RuleEdit::Add(rule)).map_err(AdminError::other)?);
+        }
+        Ok(request)
+    }
+}
+
+/// Logical against stored bytes in one line; empty for a node of an earlier release.
+pub(super) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
+    let mut client = ClassesClient::new(node.channel());
+    match client.list_classes(ListClassesRequest::default()).await {
+        Ok(list) => Ok(show_totals(list.get_ref())),
+        Err(status) if is_unknown_call(&status) => Ok(String::new()),
+        Err(status) => Err(status.into()),
+    }
+}
+
+/// A node checks the role first, and requires `admin` for a call that it does not know.
+pub(super) fn is_unknown_call(status: &tonic::Status) -> bool {
+    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
+}
+
+fn show_totals(list: &ClassList) -> String {
+    let line = format!(
+        "in total: {} logical, {} stored",
+        bytes(list.logical_bytes),
+        bytes(list.stored_bytes)
+    );
+    match list.logical_bytes {
+        0 => line,
+        logical => format!("{line} ({:.2} times)", list.stored_bytes as f64 / logical as f64),
+    }
+}
+
+fn show_list(list: &ClassList) -> String {
+    if list.classes.is_empty() {
+        return format!("no storage class is defined\n{}", show_totals(list));
+    }
+    let mut table = table(&[
+        "CLASS",
+        "STORED AS",
+        "BACKENDS",
+        ">LOGICAL",
+        ">STORED",
+        ">ENCODED BLOBS",
+    ]);
+    for class in &list.classes {
+        let redundancy = match class.erasure.as_ref().zip(class.erasure_min_size) {
+            Some((erasure, size)) => format!("erasure {erasure} from {}", bytes(size)),
+            None => format!("replication factor {}", class.replication_factor),
+        };
+        let usage = match class.usage {
+            Some(usage) => [
+                bytes(usage.logical_bytes),
+                bytes(usage.stored_bytes),
+                format!("{} of {}", usage.coded_blobs, usage.blobs),
+            ],
+            None => [UNKNOWN; 3].map(String::from),
+        };
+        let definition = [class.name.clone(), redundancy, class.backends.join(",")];
+        table.add_row(definition.into_iter().chain(usage));
+    }
+    format!("{}\n\n{}", text(&table), show_totals(list))
+}
+
+fn show_preview(preview: &MovePreview) -> String {
+    let mut lines = Vec::new();
+    if let Some((before, after)) = preview.survivable_before.zip(preview.survivable_after) {
+        lines.push(format!("{}\n", show_backends(&preview.backends)));
+        lines.push(format!("blobs to move: {}", preview.moved_blobs));
+        lines.push(format!(
+            "failure domains that they can lose: {before} before, {after} after"
+        ));
+    } else {
+        lines.push("no stored data moves".to_owned());
+    }
+    let examined = preview.examined_blobs;
+    if preview.estimated {
+        lines.push(format!("estimated from a sample of {examined} blobs"));
+    }
+    if preview.partial {
+        lines.push(format!(
+            "incomplete: stopped after {examined} blobs; preview one prefix at a time"
+        ));
+    }
+    lines.extend(
+        preview
+            .warnings
+            .iter()
+            .map(|warning| format!("warning: {warning}")),
+    );
+    lines.join("\n")
+}
+
+fn show_backends(backends: &[BackendPreview]) -> String {
+    let mut table = table(&[
+        "BACKEND",
+        ">BEFORE",
+        ">AFTER",
+        ">REQUESTS",
+        ">EGRESS",
+        ">ONE-OFF COST",
+        ">MONTHLY BEFORE",
+        ">MONTHLY AFTER",
+    ]);
+    for backend in backends {
+        table.add_row(sum_row(&backend.name, std::slice::from_ref(backend)));
+    }
+    table.add_row(sum_row("total", backends));
+    text(&table)
+}
+
+fn sum_row(name: &str, backends: &[BackendPreview]) -> [String; 8] {
+    let sum = |field: fn(&BackendPreview) -> u64| backends.iter().map(field).sum::<u64>();
+    let cost = |field: fn(&BackendPreview) -> Option<f64>| {
+        let total = backends.iter().filter_map(field).reduce(|sum, cost| sum + cost);
+        total.map_or_else(|| UNKNOWN.to_owned(), |total| format!("{total:.2}"))
+    };
+    [
+        name.to_owned(),
+        bytes(sum(|backend| backend.bytes_before)),
+        bytes(sum(|backend| backend.bytes_after)),
+        sum(|backend| backend.requests).to_string(),
+        bytes(sum(|backend| backend.egress_bytes)),
+        cost(|backend| backend.one_off_cost),
+        cost(|backend| backend.monthly_cost_before),
+        cost(|backend| backend.monthly_cost_after),
+    ]
+}
