@@ -10,8 +10,8 @@ use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
 use node_backend::s3::S3Options;
 use node_common::{
-    AutomationSettings, BackgroundSettings, BucketOverrides, BudgetSettings, ClassSettings, CompressionPolicy, MaintenanceSettings,
-    ReplicationSettings, Shortage,
+    AutomationSettings, BackgroundSettings, BucketOverrides, BudgetSettings, ClassSettings,
+    CompressionPolicy, MaintenanceSettings, ReplicationSettings, Shortage,
 };
 use node_planner::RoutingStrategy;
 use raft_types::commands::DeclaredBucket;

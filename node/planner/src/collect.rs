@@ -372,7 +372,10 @@ mod tests {
         };
         for index in [10, 20, 30] {
             let record = ReleaseRecord {
-                subject: ReleaseSubject::Blobs(BlobList { blobs: Vec::new(), classes: ClassSet::STANDARD }),
+                subject: ReleaseSubject::Blobs(BlobList {
+                    blobs: Vec::new(),
+                    classes: ClassSet::STANDARD,
+                }),
                 since: MillisUtc(1),
                 after: 0,
             };
@@ -401,7 +404,10 @@ mod tests {
                 ordinal: 0,
             };
             let record = ReleaseRecord {
-                subject: ReleaseSubject::Blobs(BlobList { blobs: Vec::new(), classes: ClassSet::STANDARD }),
+                subject: ReleaseSubject::Blobs(BlobList {
+                    blobs: Vec::new(),
+                    classes: ClassSet::STANDARD,
+                }),
                 since: MillisUtc(since),
                 after: 5,
             };

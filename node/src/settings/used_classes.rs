@@ -9,7 +9,11 @@ use super::validator::InvalidSettings;
 use crate::config::ClusterSettings;
 
 /// A write that races with the change keeps its class, and is placed like `STANDARD`.
-pub(super) fn check(tables: &impl ReadTables, present: &ClusterSettings, new: &ClusterSettings) -> Result<(), SettingsError> {
+pub(super) fn check(
+    tables: &impl ReadTables,
+    present: &ClusterSettings,
+    new: &ClusterSettings,
+) -> Result<(), SettingsError> {
     let is_unchanged = present.classes == new.classes && present.bucket_policies == new.bucket_policies;
     if present.classes.defined.is_empty() || is_unchanged {
         return Ok(());
@@ -44,14 +48,19 @@ mod tests {
         let read = |yaml: &str| ClusterSettings::read(&format!("{backends}\n{yaml}")).unwrap();
         let class = "storage_classes: [{name: GLACIER, backends: [memory-1]}]";
         let present = read(&format!("{class}\ndefault_storage_class: GLACIER"));
-        let elsewhere = read(&format!("{class}\nbuckets: [{{name: bucket, backends: [other]}}]"));
+        let elsewhere = read(&format!(
+            "{class}\nbuckets: [{{name: bucket, backends: [other]}}]"
+        ));
         let world = World::new().await;
         world.change_policy(|policy| policy.classes.clone_from(&present.classes));
         check(&world.metadata.local(), &present, &read("")).unwrap();
         world.put("k", &bytes(1, 10)).await.unwrap();
         for new in [read(""), elsewhere] {
             let error = check(&world.metadata.local(), &present, &new).unwrap_err();
-            assert!(matches!(error, SettingsError::Unfit(InvalidSettings::ClassInUse(..))));
+            assert!(matches!(
+                error,
+                SettingsError::Unfit(InvalidSettings::ClassInUse(..))
+            ));
         }
         world.finish().await;
     }

@@ -1027,6 +1027,759 @@ pub mod buckets_server {
 #[serde(default)]
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListClassesRequest {}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassList {
+    /// Warmest first, starting with STANDARD. Empty if no class is defined.
+    #[prost(message, repeated, tag = "1")]
+    pub classes: ::prost::alloc::vec::Vec<ClassSummary>,
+    /// The size of all versions and uploaded parts, as clients see it.
+    #[prost(uint64, tag = "2")]
+    pub logical_bytes: u64,
+    /// Replicas, shards and imported originals on all backends, without garbage.
+    #[prost(uint64, tag = "3")]
+    pub stored_bytes: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassSummary {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub backends: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// With erasure coding, the replicas of new and small blobs.
+    #[prost(uint32, tag = "3")]
+    pub replication_factor: u32,
+    /// "k+m".
+    #[prost(string, optional, tag = "4")]
+    pub erasure: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "5")]
+    pub erasure_min_size: ::core::option::Option<u64>,
+    /// Unset while the blobs are being counted.
+    #[prost(message, optional, tag = "6")]
+    pub usage: ::core::option::Option<ClassUsage>,
+}
+/// A blob that several objects share counts once, in the warmest of their classes.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassUsage {
+    #[prost(uint64, tag = "1")]
+    pub blobs: u64,
+    /// Blobs that are stored only as shards.
+    #[prost(uint64, tag = "2")]
+    pub coded_blobs: u64,
+    #[prost(uint64, tag = "3")]
+    pub logical_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub stored_bytes: u64,
+}
+/// An entry of `storage_classes`. Unset fields take their defaults.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassChange {
+    /// An S3 storage class such as "STANDARD".
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Removes the class. The fields below are then ignored.
+    #[prost(bool, tag = "2")]
+    pub remove: bool,
+    /// At most 1,000.
+    #[prost(string, repeated, tag = "3")]
+    pub backends: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, optional, tag = "4")]
+    pub replication_factor: ::core::option::Option<u32>,
+    /// "k+m".
+    #[prost(string, optional, tag = "5")]
+    pub erasure: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "6")]
+    pub erasure_min_size: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewTransitionsRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// A LifecycleConfiguration in XML, at most 1 MiB, to use instead of the bucket's own.
+    #[prost(string, optional, tag = "2")]
+    pub lifecycle: ::core::option::Option<::prost::alloc::string::String>,
+    /// Evaluate the rules this many milliseconds from now.
+    #[prost(uint64, tag = "3")]
+    pub ahead_ms: u64,
+}
+/// A simulation of repair on at most 100,000 blobs.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MovePreview {
+    #[prost(message, repeated, tag = "1")]
+    pub backends: ::prost::alloc::vec::Vec<BackendPreview>,
+    #[prost(uint64, tag = "2")]
+    pub examined_blobs: u64,
+    #[prost(uint64, tag = "3")]
+    pub moved_blobs: u64,
+    /// The failure domains that the weakest of the moved blobs can lose. Unset if nothing moves.
+    #[prost(uint32, optional, tag = "4")]
+    pub survivable_before: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "5")]
+    pub survivable_after: ::core::option::Option<u32>,
+    /// Whether the figures are extrapolated from the examined blobs.
+    #[prost(bool, tag = "6")]
+    pub estimated: bool,
+    /// Whether the figures cover only the first keys of the bucket.
+    #[prost(bool, tag = "7")]
+    pub partial: bool,
+    /// Why some blobs would not reach their class.
+    #[prost(string, repeated, tag = "8")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackendPreview {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bytes_before: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes_after: u64,
+    /// The one-off traffic of the move.
+    #[prost(uint64, tag = "4")]
+    pub requests: u64,
+    #[prost(uint64, tag = "5")]
+    pub egress_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub ingress_bytes: u64,
+    /// In the currency of `price`; unset for a backend without prices. Monthly costs cover storage only.
+    #[prost(double, optional, tag = "7")]
+    pub one_off_cost: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "8")]
+    pub monthly_cost_before: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "9")]
+    pub monthly_cost_after: ::core::option::Option<f64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListShardsRequest {
+    /// At most 500 blob ids.
+    #[prost(string, repeated, tag = "1")]
+    pub blobs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardList {
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<StoredShard>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredShard {
+    /// As in StoredReplica.
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub physical_key: ::prost::alloc::string::String,
+    /// "k+m".
+    #[prost(string, tag = "3")]
+    pub erasure: ::prost::alloc::string::String,
+    /// From 0. Data shards come first.
+    #[prost(uint32, tag = "4")]
+    pub index: u32,
+    #[prost(uint64, tag = "5")]
+    pub stored_bytes: u64,
+}
+/// Generated client implementations.
+pub mod classes_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct ClassesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> ClassesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ClassesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ClassesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// The storage classes, and logical against stored bytes.
+        pub async fn list_classes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListClassesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ClassList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Classes/ListClasses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Classes", "ListClasses"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Defines, replaces or removes a class in the cluster settings.
+        pub async fn change_class(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClassChange>,
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Classes/ChangeClass",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Classes", "ChangeClass"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What ChangeClass would move. Changes nothing.
+        pub async fn preview_class(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClassChange>,
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Classes/PreviewClass",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Classes", "PreviewClass"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What the lifecycle transitions of a bucket would move. Changes nothing.
+        pub async fn preview_transitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewTransitionsRequest>,
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Classes/PreviewTransitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.Classes", "PreviewTransitions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Which of the replicas that StatObject lists are shards.
+        pub async fn list_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListShardsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShardList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Classes/ListShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Classes", "ListShards"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod classes_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ClassesServer.
+    #[async_trait]
+    pub trait Classes: std::marker::Send + std::marker::Sync + 'static {
+        /// The storage classes, and logical against stored bytes.
+        async fn list_classes(
+            &self,
+            request: tonic::Request<super::ListClassesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ClassList>, tonic::Status>;
+        /// Defines, replaces or removes a class in the cluster settings.
+        async fn change_class(
+            &self,
+            request: tonic::Request<super::ClassChange>,
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status>;
+        /// What ChangeClass would move. Changes nothing.
+        async fn preview_class(
+            &self,
+            request: tonic::Request<super::ClassChange>,
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status>;
+        /// What the lifecycle transitions of a bucket would move. Changes nothing.
+        async fn preview_transitions(
+            &self,
+            request: tonic::Request<super::PreviewTransitionsRequest>,
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status>;
+        /// Which of the replicas that StatObject lists are shards.
+        async fn list_shards(
+            &self,
+            request: tonic::Request<super::ListShardsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShardList>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct ClassesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ClassesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ClassesServer<T>
+    where
+        T: Classes,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.admin.v1.Classes/ListClasses" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListClassesSvc<T: Classes>(pub Arc<T>);
+                    impl<
+                        T: Classes,
+                    > tonic::server::UnaryService<super::ListClassesRequest>
+                    for ListClassesSvc<T> {
+                        type Response = super::ClassList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListClassesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Classes>::list_classes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListClassesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Classes/ChangeClass" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeClassSvc<T: Classes>(pub Arc<T>);
+                    impl<T: Classes> tonic::server::UnaryService<super::ClassChange>
+                    for ChangeClassSvc<T> {
+                        type Response = super::MovePreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClassChange>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Classes>::change_class(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeClassSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Classes/PreviewClass" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewClassSvc<T: Classes>(pub Arc<T>);
+                    impl<T: Classes> tonic::server::UnaryService<super::ClassChange>
+                    for PreviewClassSvc<T> {
+                        type Response = super::MovePreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClassChange>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Classes>::preview_class(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewClassSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Classes/PreviewTransitions" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewTransitionsSvc<T: Classes>(pub Arc<T>);
+                    impl<
+                        T: Classes,
+                    > tonic::server::UnaryService<super::PreviewTransitionsRequest>
+                    for PreviewTransitionsSvc<T> {
+                        type Response = super::MovePreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewTransitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Classes>::preview_transitions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewTransitionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Classes/ListShards" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListShardsSvc<T: Classes>(pub Arc<T>);
+                    impl<
+                        T: Classes,
+                    > tonic::server::UnaryService<super::ListShardsRequest>
+                    for ListShardsSvc<T> {
+                        type Response = super::ShardList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Classes>::list_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListShardsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ClassesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.admin.v1.Classes";
+    impl<T> tonic::server::NamedService for ClassesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetHealthRequest {}
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -1039,12 +1792,13 @@ pub struct Health {
     /// How many more backends can fail with every object still readable. Unset if it is not known.
     #[prost(uint32, optional, tag = "2")]
     pub survivable_backend_failures: ::core::option::Option<u32>,
+    /// Of the STANDARD storage class; m+1 if it is erasure-coded.
     #[prost(uint32, tag = "3")]
     pub replication_factor: u32,
-    /// Blobs with fewer reachable replicas than their factor, including the unreadable ones.
+    /// Blobs with fewer reachable replicas than their factor or with missing shards, including the unreadable ones.
     #[prost(uint64, tag = "4")]
     pub under_replicated_blobs: u64,
-    /// Blobs with no reachable replica.
+    /// Blobs with no reachable replica and too few reachable shards.
     #[prost(uint64, tag = "5")]
     pub unreadable_blobs: u64,
     /// "missing", "current" or "outdated".

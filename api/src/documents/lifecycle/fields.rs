@@ -65,7 +65,10 @@ impl Rule {
         let date = expiration.date.as_deref().and_then(parse_time);
         let noncurrent = self.noncurrent_version_expiration.as_ref();
         let abort = self.abort_incomplete_multipart_upload.as_ref();
-        let transitions = self.transition.iter().map(|step| Some((step.days?, step.storage_class.clone())));
+        let transitions = self
+            .transition
+            .iter()
+            .map(|step| Some((step.days?, step.storage_class.clone())));
         let noncurrent_transitions = self.noncurrent_version_transition.iter().map(|step| {
             let is_plain = step.newer_noncurrent_versions.is_none();
             is_plain.then(|| (step.noncurrent_days, step.storage_class.clone()))

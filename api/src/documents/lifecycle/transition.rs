@@ -39,7 +39,12 @@ impl Lifecycle {
 #[doc(hidden)]
 impl Rule {
     /// When a matching current version moves to which class.
-    pub fn transitions(&self, size: u64, modified: u64, day: u64) -> impl Iterator<Item = (u64, StorageClass)> {
+    pub fn transitions(
+        &self,
+        size: u64,
+        modified: u64,
+        day: u64,
+    ) -> impl Iterator<Item = (u64, StorageClass)> {
         self.transition.iter().filter_map(move |step| {
             let due = match step.days {
                 Some(days) => after(modified, days, day),
@@ -50,7 +55,13 @@ impl Rule {
     }
 
     /// The same for a version that became noncurrent at `since` and has `newer` noncurrent versions above it.
-    pub fn noncurrent_transitions(&self, size: u64, since: u64, newer: u64, day: u64) -> impl Iterator<Item = (u64, StorageClass)> {
+    pub fn noncurrent_transitions(
+        &self,
+        size: u64,
+        since: u64,
+        newer: u64,
+        day: u64,
+    ) -> impl Iterator<Item = (u64, StorageClass)> {
         self.noncurrent_version_transition.iter().filter_map(move |step| {
             let class = self.class_for(&step.storage_class, size)?;
             let kept = u64::from(step.newer_noncurrent_versions.unwrap_or(0));
@@ -61,9 +72,12 @@ impl Rule {
     /// `None` if the object is too small to move.
     fn class_for(&self, name: &str, size: u64) -> Option<StorageClass> {
         let class = StorageClass::from_name(name)?;
-        let has_size_filter = self
-            .filters()
-            .any(|filter| filter.object_size_greater_than.or(filter.object_size_less_than).is_some());
+        let has_size_filter = self.filters().any(|filter| {
+            filter
+                .object_size_greater_than
+                .or(filter.object_size_less_than)
+                .is_some()
+        });
         let takes_any = matches!(self.minimum, TransitionMinimum::ByClass) && class >= StorageClass::Glacier;
         (size >= DEFAULT_MIN_SIZE || has_size_filter || takes_any).then_some(class)
     }
@@ -73,7 +87,9 @@ impl Rule {
     }
 
     fn noncurrent_targets(&self) -> impl Iterator<Item = &str> {
-        self.noncurrent_version_transition.iter().map(|step| step.storage_class.as_str())
+        self.noncurrent_version_transition
+            .iter()
+            .map(|step| step.storage_class.as_str())
     }
 
     pub(super) fn target_classes(&self) -> impl Iterator<Item = StorageClass> {
@@ -119,7 +135,9 @@ mod tests {
     }
 
     fn document(content: &str) -> String {
-        format!("<LifecycleConfiguration><Rule><Status>Enabled</Status>{content}</Rule></LifecycleConfiguration>")
+        format!(
+            "<LifecycleConfiguration><Rule><Status>Enabled</Status>{content}</Rule></LifecycleConfiguration>"
+        )
     }
 
     #[test]

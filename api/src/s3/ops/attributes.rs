@@ -162,7 +162,10 @@ pub(super) fn write_details(
     let is_archived = matches!(storage_class.as_deref(), Some("GLACIER" | "DEEP_ARCHIVE"));
     for (name, value) in [
         ("x-amz-expiration", expiration),
-        ("x-amz-restore", is_archived.then(|| "ongoing-request=\"false\"".to_owned())),
+        (
+            "x-amz-restore",
+            is_archived.then(|| "ongoing-request=\"false\"".to_owned()),
+        ),
         ("x-amz-storage-class", storage_class),
         (
             "x-amz-tagging-count",

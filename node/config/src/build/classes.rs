@@ -21,7 +21,11 @@ pub(super) fn needs_feature(root: &RootKeys) -> bool {
         || root.buckets.iter().any(|bucket| bucket.storage_class.is_given())
 }
 
-pub(super) fn build(root: &RootKeys, backends: &[BackendSettings], findings: &mut Diagnostics) -> ClassSettings {
+pub(super) fn build(
+    root: &RootKeys,
+    backends: &[BackendSettings],
+    findings: &mut Diagnostics,
+) -> ClassSettings {
     let mut classes = ClassSettings::default();
     let some_are_limited = root.storage_classes.iter().any(|keys| keys.backends.is_given());
     for keys in root.storage_classes.iter() {
@@ -51,10 +55,17 @@ pub(super) fn build(root: &RootKeys, backends: &[BackendSettings], findings: &mu
 }
 
 /// The class that a key refers to.
-fn named(key: &Entry<Option<StorageClass>>, classes: &ClassSettings, findings: &mut Diagnostics) -> Option<StorageClass> {
+fn named(
+    key: &Entry<Option<StorageClass>>,
+    classes: &ClassSettings,
+    findings: &mut Diagnostics,
+) -> Option<StorageClass> {
     let class = key.value()?;
     if class != StorageClass::Standard && !classes.defined.contains_key(&class) {
-        findings.problem(key.path(), format!("{class} is not defined; add it to storage_classes"));
+        findings.problem(
+            key.path(),
+            format!("{class} is not defined; add it to storage_classes"),
+        );
     }
     Some(class)
 }
@@ -66,14 +77,19 @@ fn definition(keys: &ClassKeys, backends: &[BackendSettings], findings: &mut Dia
         findings.problem(keys.erasure.path(), message);
     }
     if keys.erasure.is_given() && keys.replication_factor.is_given() {
-        findings.problem(keys.erasure.path(), "excludes replication_factor; set only one of them");
+        findings.problem(
+            keys.erasure.path(),
+            "excludes replication_factor; set only one of them",
+        );
     }
     if keys.erasure_min_size.is_given() && !keys.erasure.is_given() {
         findings.problem(keys.erasure_min_size.path(), "applies only with erasure");
     }
     ClassDefinition {
         backends: storage::selected(&keys.backends, backends, findings),
-        factor: coding.map(|coding| u32::from(coding.parity) + 1).or(*keys.replication_factor),
+        factor: coding
+            .map(|coding| u32::from(coding.parity) + 1)
+            .or(*keys.replication_factor),
         coding,
         min_size: keys.erasure_min_size.unwrap_or(DEFAULT_MIN_SIZE),
     }
@@ -102,7 +118,10 @@ fn check_backends(
     backends: &[BackendSettings],
     findings: &mut Diagnostics,
 ) {
-    let allowed: Vec<_> = backends.iter().filter(|backend| class.allows(&backend.name)).collect();
+    let allowed: Vec<_> = backends
+        .iter()
+        .filter(|backend| class.allows(&backend.name))
+        .collect();
     let count = allowed.len();
     let needed = backends_needed(class, default_factor);
     if count < needed {
@@ -128,7 +147,9 @@ fn domains(backends: &[&BackendSettings]) -> Vec<Domain> {
     let names: Vec<_> = backends.iter().map(|backend| backend.failure_domain()).collect();
     let mut domains = Vec::new();
     for (own, name) in (0..).zip(&names) {
-        let first = (0..).zip(&names).find(|(_, other)| name.is_some() && *other == name);
+        let first = (0..)
+            .zip(&names)
+            .find(|(_, other)| name.is_some() && *other == name);
         domains.push(Domain(first.map_or(own, |(first, _)| first)));
     }
     domains

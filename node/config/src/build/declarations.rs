@@ -199,10 +199,17 @@ fn transitions(rule: &ExpiryKeys) -> Result<String, &'static str> {
         }
         for (action, field, days) in [
             ("Transition", "Days", *step.days),
-            ("NoncurrentVersionTransition", "NoncurrentDays", *step.noncurrent_days),
+            (
+                "NoncurrentVersionTransition",
+                "NoncurrentDays",
+                *step.noncurrent_days,
+            ),
         ] {
             if days.is_some() {
-                let content = [elements(field, days), elements("StorageClass", *step.storage_class)];
+                let content = [
+                    elements(field, days),
+                    elements("StorageClass", *step.storage_class),
+                ];
                 xml.push_str(&parent(action, &content.concat()));
             }
         }

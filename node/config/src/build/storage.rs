@@ -60,7 +60,10 @@ pub(super) fn selected(
         .map(|backend| backend.name.clone())
         .collect();
     if allowed.is_empty() || allowed.len() < names.len() {
-        findings.problem(key.path(), "must list one or more names from `backends`, each once");
+        findings.problem(
+            key.path(),
+            "must list one or more names from `backends`, each once",
+        );
     }
     Some(allowed)
 }

@@ -38,8 +38,16 @@ fn unsatisfiable_classes_are_refused() {
         ("backends: [a, x]", "", "names from `backends`"),
         ("backends: [a]}, {name: GLACIER", "", "duplicates"),
         ("backends: [a]", ", storage_class: SNOW", "SNOW is not defined"),
-        ("backends: [a]", ", storage_class: GLACIER, backends: [b]", "no backend of"),
-        ("backends: [a]", ", lifecycle: [{transitions: [{days: 1, storage_class: SNOW}]}]", "SNOW is not defined"),
+        (
+            "backends: [a]",
+            ", storage_class: GLACIER, backends: [b]",
+            "no backend of",
+        ),
+        (
+            "backends: [a]",
+            ", lifecycle: [{transitions: [{days: 1, storage_class: SNOW}]}]",
+            "SNOW is not defined",
+        ),
     ] {
         let found = problems(&format!(
             "{THREE}storage_classes: [{{name: GLACIER, {class}}}]\nbuckets: [{{name: logs{bucket}}}]"
@@ -51,7 +59,9 @@ fn unsatisfiable_classes_are_refused() {
 #[test]
 fn too_few_domains_warn() {
     let backends = THREE.replace("path:", "domain: rack, path:");
-    let found = warnings(&format!("{backends}storage_classes: [{{name: STANDARD, erasure: 2+1}}]"));
+    let found = warnings(&format!(
+        "{backends}storage_classes: [{{name: STANDARD, erasure: 2+1}}]"
+    ));
     assert!(found.concat().contains("too few failure domains"), "{found:?}");
 }
 
@@ -84,5 +94,8 @@ fn transitions_can_be_declared() {
          buckets: [{name: logs, lifecycle: [{transitions: [{days: 3, storage_class: GLACIER}]}]}]",
     );
     let text = &settings.declared_buckets[0].documents[0].text;
-    assert!(text.contains("<Transition><Days>3</Days><StorageClass>GLACIER<"), "{text}");
+    assert!(
+        text.contains("<Transition><Days>3</Days><StorageClass>GLACIER<"),
+        "{text}"
+    );
 }

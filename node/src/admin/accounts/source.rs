@@ -92,8 +92,15 @@ impl SourceBucket {
         };
         let parsed =
             BucketDocuments::parse(&self.name, vec![document.clone()]).map_err(|error| error.message)?;
-        if parsed.lifecycle.as_ref().is_some_and(|rules| rules.target_classes().next().is_some()) {
-            return Err("its transitions name the source's storage classes; define classes here, then put the rules".to_owned());
+        if parsed
+            .lifecycle
+            .as_ref()
+            .is_some_and(|rules| rules.target_classes().next().is_some())
+        {
+            return Err(
+                "its transitions name the source's storage classes; define classes here, then put the rules"
+                    .to_owned(),
+            );
         }
         if kind == DocumentKind::Tagging {
             // Sorts the tags, so that a repeated run finds the same text.

@@ -257,7 +257,10 @@ impl Reading {
             && current + self.ahead.iter().map(|ahead| ahead.length).sum::<u64>() <= READ_AHEAD_BYTES
         {
             self.refill().await?;
-            let needed = self.pieces.front().map(|piece| piece.shard_memory().max(budget::streamed_get()));
+            let needed = self
+                .pieces
+                .front()
+                .map(|piece| piece.shard_memory().max(budget::streamed_get()));
             let Some(memory) = needed.and_then(|bytes| self.source.budget.take_spare(bytes)) else {
                 break;
             };

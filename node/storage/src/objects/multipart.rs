@@ -67,7 +67,9 @@ impl Gateway {
                     check_algorithm(view.tables(), request.checksum.map(|(algorithm, _)| algorithm))?;
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
                     let class = gateway.choose_class(caller, &bucket.record.name)?;
-                    let backends = gateway.place(view.tables(), &bucket, class.placement, 0)?.first_choice();
+                    let backends = gateway
+                        .place(view.tables(), &bucket, class.placement, 0)?
+                        .first_choice();
                     Ok((bucket, class, backends, attributes))
                 },
             )

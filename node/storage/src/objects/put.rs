@@ -268,7 +268,13 @@ impl Gateway {
     }
 
     /// Where a new body of `length` bytes goes.
-    pub(super) fn place(&self, tables: &View, bucket: &UsableBucket, class: StorageClass, length: u64) -> Result<Route, Error> {
+    pub(super) fn place(
+        &self,
+        tables: &View,
+        bucket: &UsableBucket,
+        class: StorageClass,
+        length: u64,
+    ) -> Result<Route, Error> {
         Route::plan(&self.parts.backends, tables, &bucket.record.name, class, length).map_err(place_failed)
     }
 

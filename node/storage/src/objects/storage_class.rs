@@ -22,7 +22,10 @@ impl Gateway {
         let context = caller.context();
         let placement = match context.storage_class.as_deref().and_then(StorageClass::from_name) {
             Some(class) if policy.classes.defined.contains_key(&class) => {
-                policy.class_placement(Some(bucket), class).ok_or_else(|| unusable(class))?.class
+                policy
+                    .class_placement(Some(bucket), class)
+                    .ok_or_else(|| unusable(class))?
+                    .class
             }
             None if context.states_storage_class() => StorageClass::Standard,
             _ => policy.classes.default_of(bucket),

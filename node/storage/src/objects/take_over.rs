@@ -6,7 +6,10 @@ use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
 };
-use raft_types::records::{BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode, Versioning};
+use raft_types::records::{
+    BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode,
+    Versioning,
+};
 use raft_types::{
     BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, VersionId, limits,
 };
@@ -278,7 +281,10 @@ impl Source {
             &parts.backends,
             &parts.metadata.local(),
             &state.bucket.name,
-            state.external.as_ref().map_or(found.object.placement, |object| object.placement),
+            state
+                .external
+                .as_ref()
+                .map_or(found.object.placement, |object| object.placement),
             head.size.min(LARGEST_BODY),
         );
         if matches!(route, Err(PlaceError::NoCapacity { .. })) {

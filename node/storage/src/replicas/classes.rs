@@ -21,7 +21,11 @@ pub struct ClassPlacement {
 
 impl StoragePolicy {
     /// `None` if the class is not defined, or has no backend that the bucket allows.
-    pub fn class_placement(&self, bucket: Option<&BucketName>, class: StorageClass) -> Option<ClassPlacement> {
+    pub fn class_placement(
+        &self,
+        bucket: Option<&BucketName>,
+        class: StorageClass,
+    ) -> Option<ClassPlacement> {
         let definition = self.classes.defined.get(&class)?;
         let own = bucket.and_then(|name| self.buckets.get(name));
         let names = self.backends.iter().map(|listed| &listed.name);
@@ -48,7 +52,9 @@ impl StoragePolicy {
     /// The defined classes that a bucket can use. `None` stands for the buckets without overrides.
     pub fn class_placements(&self, bucket: Option<&BucketName>) -> Vec<ClassPlacement> {
         let classes = self.classes.defined.keys();
-        classes.filter_map(|class| self.class_placement(bucket, *class)).collect()
+        classes
+            .filter_map(|class| self.class_placement(bucket, *class))
+            .collect()
     }
 
     /// The names of the [`class_placements`](Self::class_placements).
@@ -59,7 +65,11 @@ impl StoragePolicy {
 }
 
 /// Whether the backends can take `factor` replicas of `bytes` in distinct failure domains.
-pub(crate) fn spans_domains<'a>(candidates: impl Iterator<Item = &'a Candidate>, bytes: u64, factor: usize) -> bool {
+pub(crate) fn spans_domains<'a>(
+    candidates: impl Iterator<Item = &'a Candidate>,
+    bytes: u64,
+    factor: usize,
+) -> bool {
     let writable = candidates.filter(|candidate| candidate.takes(bytes));
     let mut domains: Vec<_> = writable.map(|candidate| candidate.domain).collect();
     domains.sort_unstable();

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use node_backend::breaker::BreakerSettings;
 use node_common::{
-    AutomationSettings, BucketOverrides, BudgetSettings, ClassSettings, CompressionPolicy, MaintenanceSettings, ReplicationSettings,
+    AutomationSettings, BucketOverrides, BudgetSettings, ClassSettings, CompressionPolicy,
+    MaintenanceSettings, ReplicationSettings,
 };
 use node_planner::{Domain, RoutingStrategy};
 use raft_types::{BackendName, BucketName, NodeName};

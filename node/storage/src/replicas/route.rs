@@ -74,7 +74,11 @@ pub struct Route {
 fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> ReplicationSettings {
     if let Some(factor) = factor {
         // Under the default factor of 1, `write_copies` says nothing about a bucket with more replicas.
-        let write_copies = if replication.factor == 1 { 2 } else { replication.write_copies };
+        let write_copies = if replication.factor == 1 {
+            2
+        } else {
+            replication.write_copies
+        };
         replication.factor = factor;
         replication.write_copies = write_copies.min(factor);
     }

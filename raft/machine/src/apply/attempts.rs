@@ -178,7 +178,10 @@ pub(super) fn remove_all<T: ReadTables>(
 ) {
     for replica in &mut record.replicas {
         if replica.state != ReplicaState::Removing {
-            let stored = record.content.as_ref().map_or(0, |content| replica.stored(content));
+            let stored = record
+                .content
+                .as_ref()
+                .map_or(0, |content| replica.stored(content));
             remove(context, blob, replica, stored, DeathCause::Unreferenced, died);
         }
     }

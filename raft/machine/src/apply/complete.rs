@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use raft_types::commands::{CompleteUpload, ExpireCompletions, NewObject, PartsDigest, UploadTarget};
 use raft_types::keys::{CompletionDueKey, CompletionKey, KeyRange, ManifestKey, PartKey, Table};
-use raft_types::records::{ClassSet, CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject, StorageClass, UploadRecord};
+use raft_types::records::{
+    ClassSet, CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject,
+    StorageClass, UploadRecord,
+};
 use raft_types::{Committed, Digest, Outcome, PartNumber, Rejection, Released, UploadId, limits};
 
 use super::commit::{committed, new_record, subject};
@@ -46,7 +49,14 @@ pub(super) fn complete<T: ReadTables>(
     let existing = versions::current(context, &place)?;
     conditions::check(command.conditions.as_ref(), existing.as_ref().map(subject))?;
     let placement = upload.placement;
-    let has_unlisted = put_manifest(context, target, placement, &command.listed, &command.digest, command.size)?;
+    let has_unlisted = put_manifest(
+        context,
+        target,
+        placement,
+        &command.listed,
+        &command.digest,
+        command.size,
+    )?;
     let version = context.next_version()?;
     let object = new_object(&command, upload);
     let record = new_record(context, &place, version, object, Content::Manifest(target.upload));
@@ -83,7 +93,9 @@ pub(super) fn put_manifest<T: ReadTables>(
     // The row starts in the class of its parts, but the caller expects a `STANDARD` reference. The two changes cancel
     // out if the version has the upload's class, so no part is relabelled.
     let classes = ClassSet::of(placement);
-    context.references.relabel(&Content::Manifest(target.upload), classes, ClassSet::STANDARD);
+    context
+        .references
+        .relabel(&Content::Manifest(target.upload), classes, ClassSet::STANDARD);
     let manifest = ManifestRecord {
         bucket: target.bucket,
         size: parts.size,

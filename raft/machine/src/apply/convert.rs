@@ -88,9 +88,7 @@ pub(super) fn replace_part<T: ReadTables>(
         .get(key)?
         .filter(|row| row.pieces.first().is_some_and(|piece| Some(piece.blob) == old));
     let mut row = required(row, Rejection::Changed)?;
-    context
-        .references
-        .let_go_list(&row.pieces, row.classes);
+    context.references.let_go_list(&row.pieces, row.classes);
     row.pieces = written::commit(context, bucket, &settings, written, row.size)?;
     context.references.label_part(&row, ClassSet::STANDARD);
     context.put(key, &row);

@@ -94,7 +94,10 @@ pub(super) fn forget_replicas<T: ReadTables>(
         return Ok(());
     };
     for replica in record.replicas.extract_if(.., |replica| goes(replica)) {
-        let stored = record.content.as_ref().map_or(0, |content| replica.stored(content));
+        let stored = record
+            .content
+            .as_ref()
+            .map_or(0, |content| replica.stored(content));
         let delta = context.deltas.backend(replica.backend);
         delta.replicas -= 1;
         delta.stored_bytes = delta.stored_bytes.saturating_sub(signed(stored));

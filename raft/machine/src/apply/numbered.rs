@@ -9,9 +9,9 @@ use super::attempts::discard_all;
 use super::context::{Context, Moment};
 use super::stop::Stop;
 use super::{
-    Verdict, attempt, backend, backup, blob, bucket, class, cluster, commit, complete, conclude, configuration,
-    convert, copy, declaration, delete, drain, events, job, keep_time, key, life, lock, member, rebuild,
-    release, reservation, role, rotation, session, shard, transfer, upload, usage, user,
+    Verdict, attempt, backend, backup, blob, bucket, class, cluster, commit, complete, conclude,
+    configuration, convert, copy, declaration, delete, drain, events, job, keep_time, key, life, lock,
+    member, rebuild, release, reservation, role, rotation, session, shard, transfer, upload, usage, user,
 };
 use crate::effect::Applied;
 use crate::fault::Fault;

@@ -1,7 +1,9 @@
 //! Steps by which a restore or a rebuild changes a staged state. They are never logged, so they have no encoding and
 //! need no feature level.
 
-use raft_types::commands::{AddShards, Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, SetClass, Written};
+use raft_types::commands::{
+    AddShards, Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, SetClass, Written,
+};
 use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table};
 use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, FeatureV2, Outcome, Rejection};
@@ -11,8 +13,8 @@ use super::numbered::required;
 use super::stop::Stop;
 use super::undelete::{self, Undelete};
 use super::{
-    EntryContext, adopt, backend, blob, bucket, class, convert, drain, job, lock, moment, release, shard, take_over,
-    unnumbered,
+    EntryContext, adopt, backend, blob, bucket, class, convert, drain, job, lock, moment, release, shard,
+    take_over, unnumbered,
 };
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -91,7 +93,9 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
         }
         RecoveryStep::AddShards(command) => shard::add(context, &command),
         RecoveryStep::WithShards(step, commands) => {
-            context.sharded.extend(commands.iter().map(|command| command.blob));
+            context
+                .sharded
+                .extend(commands.iter().map(|command| command.blob));
             let outcome = apply(context, *step)?;
             for command in &commands {
                 shard::add(context, command)?;

@@ -105,7 +105,14 @@ fn commit_content<T: ReadTables>(
                 upload: parts.upload,
             };
             let open = required(context.get(&upload::key_of(&target))?, Rejection::NoSuchUpload)?;
-            let has_unlisted = complete::put_manifest(context, &target, open.placement, &parts.listed, &parts.digest, size)?;
+            let has_unlisted = complete::put_manifest(
+                context,
+                &target,
+                open.placement,
+                &parts.listed,
+                &parts.digest,
+                size,
+            )?;
             complete::close_upload(context, &target, open.placement, size, has_unlisted);
             Ok(Content::Manifest(parts.upload))
         }

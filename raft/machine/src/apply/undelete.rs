@@ -5,7 +5,11 @@ use raft_types::keys::{
     BlobKey, BucketDocumentsKey, BucketKey, BucketNameKey, KeyVersionKey, ManifestKey, OriginKey, PartKey,
     Table, TransferKey,
 };
-use raft_types::records::{BlobContent, BlobRecord, BucketDocument, BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClassSet, Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry, VersionName};
+use raft_types::records::{
+    BlobContent, BlobRecord, BucketDocument, BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClassSet,
+    Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry,
+    VersionName,
+};
 use raft_types::{BlobId, BucketId, FeatureV2, ObjectKey, Rejection, UploadId};
 
 use super::context::Context;
@@ -18,7 +22,6 @@ use crate::port::ReadTables;
 /// A row to put back.
 #[derive(Debug)]
 #[non_exhaustive]
-#[expect(clippy::large_enum_variant, reason = "one value exists at a time")]
 pub enum Undelete {
     /// A bucket whose id and name are free.
     Bucket(BucketId, BucketRecord, Vec<BucketDocument>),
@@ -86,10 +89,18 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undele
 }
 
 /// The new reference is `STANDARD` until its version is put back.
-fn put_manifest<T: ReadTables>(context: &mut Context<'_, '_, T>, manifest: UploadId, earlier: ManifestRecord) -> Result<(), Stop> {
+fn put_manifest<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    manifest: UploadId,
+    earlier: ManifestRecord,
+) -> Result<(), Stop> {
     let key = ManifestKey { manifest };
     let had_classes = !earlier.class_counts.is_empty() || earlier.relabel_after.is_some();
-    let mut record = context.get(&key)?.unwrap_or(ManifestRecord { references: 0, class_counts: Vec::new(), ..earlier });
+    let mut record = context.get(&key)?.unwrap_or(ManifestRecord {
+        references: 0,
+        class_counts: Vec::new(),
+        ..earlier
+    });
     record.references += 1;
     if had_classes || !record.class_counts.is_empty() {
         class::begin_relabel(context, manifest, &mut record);

@@ -80,9 +80,7 @@ pub(super) fn commit_part<T: ReadTables>(
     let earlier = context.get(&key)?;
     let pieces = written::commit(context, target.bucket, &bucket, &command.written, command.size)?;
     if let Some(earlier) = &earlier {
-        context
-            .references
-            .let_go_list(&earlier.pieces, earlier.classes);
+        context.references.let_go_list(&earlier.pieces, earlier.classes);
     }
     let record = PartRecord {
         pieces,

@@ -116,7 +116,9 @@ fn check_blob(blob: &NewBlob, sharded: &[BlobId]) -> Result<(), Stop> {
     if let Some(compression) = &blob.frame.compression
         && !compression.fits(blob.size)
     {
-        return Err(Stop::malformed("the compressed frames do not match the length of the blob"));
+        return Err(Stop::malformed(
+            "the compressed frames do not match the length of the blob",
+        ));
     }
     let is_unstored = blob.replicas.is_empty() && !sharded.contains(&blob.blob);
     if is_unstored || blob.replicas.len() > limits::REPLICAS {

@@ -194,7 +194,10 @@ fn count_buckets(world: &World) -> BTreeMap<BucketCountersKey, BucketCounters> {
         counts.entry(BucketCountersKey { bucket }).or_default().bytes += object.size;
     }
     for (bucket, by_class) in classes::of_buckets(world) {
-        counts.entry(BucketCountersKey { bucket }).or_default().class_counts = by_class;
+        counts
+            .entry(BucketCountersKey { bucket })
+            .or_default()
+            .class_counts = by_class;
     }
     let mut owners = BTreeMap::new();
     for key in world.uploads.keys() {
@@ -228,7 +231,10 @@ fn count_backends(world: &World) -> BTreeMap<BackendCountersKey, BackendCounters
     for record in world.blobs.values() {
         for replica in &record.replicas {
             if replica.state != ReplicaState::Removing {
-                let stored = record.content.as_ref().map_or(0, |content| replica.stored(content));
+                let stored = record
+                    .content
+                    .as_ref()
+                    .map_or(0, |content| replica.stored(content));
                 let count = counts
                     .entry(BackendCountersKey {
                         backend: replica.backend,
@@ -327,7 +333,8 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
         let mut live = 0;
         for replica in &record.replicas {
             live += usize::from(replica.state != ReplicaState::Removing);
-            if replica.state == ReplicaState::Present && !present.insert((replica.backend, replica.coding())) {
+            if replica.state == ReplicaState::Present && !present.insert((replica.backend, replica.coding()))
+            {
                 found.push(format!(
                     "blob {blob}: two present replicas on backend {}",
                     replica.backend
@@ -350,7 +357,9 @@ pub(super) fn i14_replicas(world: &World) -> Vec<String> {
             ));
         }
         if record.is_live() && !record.has_copy() && !is_lost {
-            found.push(format!("blob {blob} is live and has no replica, or too few shards"));
+            found.push(format!(
+                "blob {blob} is live and has no replica, or too few shards"
+            ));
         }
         if !record.is_live() && (live > 0 || record.replicas.is_empty()) {
             found.push(format!(

@@ -2,8 +2,8 @@
 
 use raft_types::commands::NewReplica;
 use raft_types::records::{
-    BlobContent, BlobRecord, Coding, Content, DeathCause, Piece, Pieces, Replica as ReplicaRecord, ReplicaState,
-    Shard, WorkRecord,
+    BlobContent, BlobRecord, Coding, Content, DeathCause, Piece, Pieces, Replica as ReplicaRecord,
+    ReplicaState, Shard, WorkRecord,
 };
 use raft_types::{AttemptAddress, BackendId, MillisUtc};
 
@@ -77,9 +77,9 @@ impl Blob {
     }
 
     pub(super) fn is_present_on(&self, backend: BackendId, coding: Option<Coding>) -> bool {
-        self.replicas
-            .iter()
-            .any(|other| other.address.backend == backend && other.fate == Fate::Present && other.coding() == coding)
+        self.replicas.iter().any(|other| {
+            other.address.backend == backend && other.fate == Fate::Present && other.coding() == coding
+        })
     }
 
     pub(super) fn not_removing(&self) -> usize {

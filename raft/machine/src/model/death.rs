@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::Release;
-use raft_types::records::{BlobList, ClassSet, Content, DeadUpload, PartRecord, Piece, ReleaseRecord, ReleaseSubject};
+use raft_types::records::{
+    BlobList, ClassSet, Content, DeadUpload, PartRecord, Piece, ReleaseRecord, ReleaseSubject,
+};
 use raft_types::{BlobId, BucketId, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits};
 
 use super::{Model, No};
@@ -35,7 +37,9 @@ impl Model {
             }
         }
         for part in self.parts.values().flat_map(BTreeMap::values) {
-            part.pieces.iter().for_each(|piece| count(piece.blob, part.classes));
+            part.pieces
+                .iter()
+                .for_each(|piece| count(piece.blob, part.classes));
         }
         for release in self.releases.values() {
             if let ReleaseSubject::Blobs(list) = &release.subject {

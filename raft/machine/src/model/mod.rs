@@ -60,7 +60,13 @@ use std::collections::BTreeMap;
 
 use raft_types::commands::{Command, Numbered, Proposal, Settle};
 use raft_types::keys::Table;
-use raft_types::records::{BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord, DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord, Original, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry};
+use raft_types::records::{
+    BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord,
+    DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity,
+    IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord,
+    Original, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord, SkippedRecord,
+    TokenRecord, TransferRecord, UploadRecord, VersionEntry,
+};
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, Feature, IncarnationCounter,
     KeyVersion, MillisUtc, NodeId, ObjectKey, Outcome, PartNumber, Refusal, Rejection, RowId, SessionId,

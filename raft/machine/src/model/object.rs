@@ -3,7 +3,9 @@
 use raft_types::commands::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, NewObject,
 };
-use raft_types::records::{ClassSet, Content, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning};
+use raft_types::records::{
+    ClassSet, Content, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning,
+};
 use raft_types::{
     BucketId, Committed, DeleteResult, Deletions, Gone, ObjectKey, Outcome, PrincipalName, Record, Rejection,
     VersionId, limits,
@@ -191,7 +193,9 @@ impl Model {
             self.versions.remove(&place);
         }
         if let VersionEntry::Object(object) = &removed {
-            self.moment.lost.push((object.content.clone(), ClassSet::of(object.placement)));
+            self.moment
+                .lost
+                .push((object.content.clone(), ClassSet::of(object.placement)));
         }
         Some(removed)
     }

@@ -132,7 +132,10 @@ impl Model {
     /// A suspect that was replaced on its backend is surplus, however good it is.
     pub(super) fn clear_suspect(&mut self, command: &ClearSuspect) -> Result<Outcome, No> {
         let mut blob = self.live_blob(command.blob)?;
-        let coding = blob.find(&command.address).ok_or(Rejection::NoSuchReplica)?.coding();
+        let coding = blob
+            .find(&command.address)
+            .ok_or(Rejection::NoSuchReplica)?
+            .coding();
         let is_replaced = blob.is_present_on(command.address.backend, coding);
         let replica = blob.find(&command.address).ok_or(Rejection::NoSuchReplica)?;
         match replica.fate {

@@ -35,7 +35,13 @@ impl Model {
     }
 
     /// Exchanges `old` for the written blobs, if it is the content that the proposer read.
-    fn rewrite(&mut self, command: &ReplaceBlobs, old: Content, classes: ClassSet, size: u64) -> Result<Content, No> {
+    fn rewrite(
+        &mut self,
+        command: &ReplaceBlobs,
+        old: Content,
+        classes: ClassSet,
+        size: u64,
+    ) -> Result<Content, No> {
         if pieces_of(&old, size).first().map(|piece| piece.blob) != command.old {
             return Err(Rejection::Changed.into());
         }

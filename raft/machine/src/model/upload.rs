@@ -7,7 +7,10 @@ use raft_types::commands::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, NewObject, PartsDigest,
     UploadTarget,
 };
-use raft_types::records::{ClassSet, CompletionRecord, Content, DeadUpload, EventKind, ManifestRecord, PartRecord, Piece, ReleaseSubject, UploadRecord};
+use raft_types::records::{
+    ClassSet, CompletionRecord, Content, DeadUpload, EventKind, ManifestRecord, PartRecord, Piece,
+    ReleaseSubject, UploadRecord,
+};
 use raft_types::{
     BucketId, Committed, Digest, MillisUtc, ObjectKey, Outcome, PartNumber, Record, Rejection, Released,
     UploadId, limits,

@@ -22,7 +22,8 @@ fn has_valid_frames(blob: &NewBlob) -> bool {
     let mut frames = compression.frames.iter().zip(0_u64..);
     (1..=limits::COMPRESSED_FRAMES).contains(&compression.frames.len())
         && compression.frames.len() as u64 == blob.size.div_ceil(full)
-        && frames.all(|(&length, index)| length > 0 && u64::from(length) <= full.min(blob.size - index * full))
+        && frames
+            .all(|(&length, index)| length > 0 && u64::from(length) <= full.min(blob.size - index * full))
 }
 
 fn is_well_formed(written: &Written, size: u64) -> bool {

@@ -199,6 +199,8 @@ impl<T: ReadTables> Walk<'_, T> {
         let Some(record) = blob(self.tables, id)? else {
             return Ok(true);
         };
-        Ok(!record.is_recoverable(|replica| replica.state == ReplicaState::Present && !self.gone.contains(&replica.backend)))
+        Ok(!record.is_recoverable(|replica| {
+            replica.state == ReplicaState::Present && !self.gone.contains(&replica.backend)
+        }))
     }
 }

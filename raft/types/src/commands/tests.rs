@@ -19,9 +19,9 @@ use crate::ids::{
     VersionId,
 };
 use crate::keys::{BlobKey, CurrentKey, TableKey};
-use crate::records::{StorageClass, 
+use crate::records::{
     BackendState, BlobContent, BlobRecord, Content, Frame, MetadataPair, ObjectRecord, Piece, Replica,
-    ReplicaState, Sealing, Suite, SweepPass, SystemHeaders, VersionName, Versioning, VoteWish,
+    ReplicaState, Sealing, StorageClass, Suite, SweepPass, SystemHeaders, VersionName, Versioning, VoteWish,
 };
 use crate::time::MillisUtc;
 

@@ -67,8 +67,8 @@ pub use rows::{
     EpochKey, EventQueueKey, EventsKey, FindingKey, FormerNameKey, GarbageKey, GrantKey, IdentityKey,
     IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, LockClockKey, LogoutKey, ManifestKey,
     MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
-    RelabelKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey, TransferKey,
-    UsageKey, WorkKey, WrapKey,
+    RelabelKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey,
+    TransferKey, UsageKey, WorkKey, WrapKey,
 };
 pub use table::Table;
 

@@ -13,9 +13,9 @@ use crate::records::{
     CompletionRecord, CountersRecord, EpochRecord, EventQueueRecord, EventsRecord, FindingRecord,
     FormerNameRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord,
     KeyRecord, KeyringRecord, LockClockRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NameKind,
-    NodeNameRecord, NodeRecord, OriginRecord, PartRecord, RebuildRecord, RelabelRecord, ReleaseRecord, ReservationRecord,
-    RevisionRecord, SessionRecord, SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UsageRecord,
-    UserRecord, WorkKind, WorkRecord, WrapRecord,
+    NodeNameRecord, NodeRecord, OriginRecord, PartRecord, RebuildRecord, RelabelRecord, ReleaseRecord,
+    ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord, SkippedRecord, TokenRecord,
+    TransferRecord, UsageRecord, UserRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
 

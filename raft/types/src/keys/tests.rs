@@ -546,7 +546,13 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
             .to_bytes(),
             "5a00000000000000016b".to_owned(),
         ),
-        (super::RelabelKey { manifest: UploadId([7; 16]) }.to_bytes(), format!("61{}", "07".repeat(16))),
+        (
+            super::RelabelKey {
+                manifest: UploadId([7; 16]),
+            }
+            .to_bytes(),
+            format!("61{}", "07".repeat(16)),
+        ),
     ];
     for (found, expected) in &layouts {
         assert_eq!(hex::encode(found), *expected);

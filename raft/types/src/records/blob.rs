@@ -224,7 +224,12 @@ mod tests {
     #[test]
     fn compressed_frames_cover_the_plaintext() {
         let full = limits::COMPRESSED_FRAME;
-        let fits = |frames: &[u32], size| Compression { frames: frames.to_vec() }.fits(size);
+        let fits = |frames: &[u32], size| {
+            Compression {
+                frames: frames.to_vec(),
+            }
+            .fits(size)
+        };
         assert!(fits(&[9, 1], full + 1));
         assert!(fits(&[9; 64], 64 * full));
         assert!(!fits(&[9; 65], 65 * full));

@@ -29,7 +29,8 @@ pub use attributes::{
 };
 pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
-    BlobContent, BlobRecord, Compression, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite, WrapRecord,
+    BlobContent, BlobRecord, Compression, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite,
+    WrapRecord,
 };
 pub use bucket::{BucketCounters, BucketNameRecord, BucketRecord, Declaration, Versioning};
 pub use class::{ClassCount, ClassSet, RelabelRecord, StorageClass};

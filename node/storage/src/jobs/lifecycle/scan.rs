@@ -317,8 +317,12 @@ impl ExpiryScan {
                 continue;
             }
             let steps: Vec<_> = match noncurrent {
-                Some((since, newer)) => rule.noncurrent_transitions(object.size, since, newer, self.day).collect(),
-                None => rule.transitions(object.size, object.modified.0, self.day).collect(),
+                Some((since, newer)) => rule
+                    .noncurrent_transitions(object.size, since, newer, self.day)
+                    .collect(),
+                None => rule
+                    .transitions(object.size, object.modified.0, self.day)
+                    .collect(),
             };
             for (due, class) in steps {
                 if class <= coldest || !self.sources.classes.contains(&class) {

@@ -48,7 +48,12 @@ fn commands(scan: &mut ExpiryScan) -> Vec<SetClass> {
     let mut commands = Vec::new();
     for batch in classes.flat_map(|items| items.chunks(CLASS_TARGETS)) {
         let targets = batch.iter().map(|item| item.target.clone()).collect();
-        commands.push(SetClass::new(scan.bucket, scan.sources.documents_revision, batch[0].class, targets));
+        commands.push(SetClass::new(
+            scan.bucket,
+            scan.sources.documents_revision,
+            batch[0].class,
+            targets,
+        ));
     }
     commands
 }

@@ -75,7 +75,10 @@ fn avoid_cold(policy: &mut Policy, rows: &[BackendRecord], settings: &StoragePol
             refusing.push(candidate.backend);
         }
     }
-    let warm = policy.backends.iter().filter(|candidate| !refusing.contains(&candidate.backend));
+    let warm = policy
+        .backends
+        .iter()
+        .filter(|candidate| !refusing.contains(&candidate.backend));
     // A stored blob is somewhat larger than its content.
     if spans_domains(warm, 2 * BLOB_SIZE, policy.factor) {
         policy.refusing = refusing;

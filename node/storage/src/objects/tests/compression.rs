@@ -17,7 +17,11 @@ const FRAME: usize = FRAME_LEN as usize;
 
 fn enable(world: &World) {
     world.change_policy(|policy| {
-        let bucket = policy.compression.buckets.entry(BucketName::new("bucket").unwrap()).or_default();
+        let bucket = policy
+            .compression
+            .buckets
+            .entry(BucketName::new("bucket").unwrap())
+            .or_default();
         *bucket = Some(CompressionSettings {
             level: 3,
             min_size: 4096,

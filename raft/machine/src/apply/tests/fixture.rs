@@ -8,7 +8,10 @@ use raft_types::commands::{
     OpenSession, OrderStamp, PartsDigest, SetVersioning, UploadTarget, Written,
 };
 use raft_types::keys::GarbageKey;
-use raft_types::records::{BlobRecord, Frame, GarbageRecord, ObjectRecord, Piece, ReleaseRecord, StorageClass, Suite, VersionName, Versioning};
+use raft_types::records::{
+    BlobRecord, Frame, GarbageRecord, ObjectRecord, Piece, ReleaseRecord, StorageClass, Suite, VersionName,
+    Versioning,
+};
 use raft_types::{
     Attempt, BackendId, BackendNonce, BlobAttempt, BlobId, BootNonce, BucketId, BucketName, ClusterId,
     Command, Committed, DeleteResult, DiskId, ETag, EncryptionDomain, Envelope, EpochId, FeatureLevel,

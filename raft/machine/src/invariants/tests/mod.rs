@@ -9,7 +9,12 @@ use raft_types::keys::{
     CurrentKey, EpochKey, GarbageKey, KeyVersionKey, NullVersionKey, OutcomeKey, PartKey, ReservationKey,
     UploadKey, VersionKey, WorkKey,
 };
-use raft_types::records::{BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, ClassSet, Coding, CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord, NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, Shard, StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord};
+use raft_types::records::{
+    BackendCounters, BackendState, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, ClassSet,
+    Coding, CompletionDueRecord, Content, CountersRecord, DeathCause, EpochRecord, Frame, GarbageRecord,
+    NullVersionRecord, ObjectRecord, PartRecord, Replica, ReplicaState, ReservationRecord, Sealing, Shard,
+    StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord,
+};
 use raft_types::{
     Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc, Outcome,
     PartNumber, SessionId, UploadId,
@@ -232,7 +237,8 @@ fn i8_finds_a_manifest_whose_parts_are_missing() {
             listed: crate::listed::encode([PartNumber::MIN]),
             offsets: vec![0],
             references: 1,
-            class_counts: Vec::new(), relabel_after: None,
+            class_counts: Vec::new(),
+            relabel_after: None,
         };
         state.put(&raft_types::keys::ManifestKey { manifest }, &record);
     });

@@ -7,7 +7,11 @@ use raft_types::keys::{
     BackendCountersKey, BackendKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey, CurrentKey, RowKey,
     SessionKey,
 };
-use raft_types::records::{BackendCounters, BackendRecord, BackendState, BlobContent, BlobRecord, BucketCounters, BucketNameRecord, BucketRecord, Content, CountersRecord, Frame, Identity, ObjectRecord, Replica, ReplicaState, SessionRecord, StorageClass, Suite, Versioning};
+use raft_types::records::{
+    BackendCounters, BackendRecord, BackendState, BlobContent, BlobRecord, BucketCounters, BucketNameRecord,
+    BucketRecord, Content, CountersRecord, Frame, Identity, ObjectRecord, Replica, ReplicaState,
+    SessionRecord, StorageClass, Suite, Versioning,
+};
 use raft_types::{
     Attempt, BackendId, BackendNonce, BlobId, BootNonce, BucketId, ClusterId, ETag, EncryptionDomain,
     EpochId, FeatureLevel, Incarnation, IncarnationCounter, MillisUtc, NodeId, ObjectKey, SessionId,

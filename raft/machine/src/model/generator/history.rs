@@ -1,11 +1,11 @@
 //! Runs one history on both the state machine and the model.
 
 use bytes::Bytes;
-use raft_types::records::{StorageClass};
 use raft_types::commands::{
     ActivateBackend, AttachBackend, BeginLife, BindCluster, BoundNode, Command, CreateBucket, Envelope,
     MemberChange, OpenEpoch, OpenSession, Proposal, UploadTarget,
 };
+use raft_types::records::StorageClass;
 use raft_types::{
     BackendNonce, BootNonce, ClusterId, DiskId, EncryptionDomain, FeatureLevel, IncarnationCounter,
     MillisUtc, NodeId, Outcome, Record, Rejection, SessionId,

@@ -572,7 +572,12 @@ fn uploads(tables: &MemoryTables, model: &Model, targets: &[UploadTarget], dice:
         );
     }
     for after in [None, Some(upload)] {
-        same!(queries::next_relabel(tables, after), model.next_relabel(after), "relabel", after);
+        same!(
+            queries::next_relabel(tables, after),
+            model.next_relabel(after),
+            "relabel",
+            after
+        );
     }
     for now in [model.clock(), MillisUtc(u64::MAX), MillisUtc(0)] {
         same!(

@@ -1,5 +1,7 @@
 use raft_types::keys::{CurrentKey, NullVersionKey, VersionKey};
-use raft_types::records::{Content, DeleteMarker, NullVersionRecord, ObjectRecord, StorageClass, VersionEntry, VersionName};
+use raft_types::records::{
+    Content, DeleteMarker, NullVersionRecord, ObjectRecord, StorageClass, VersionEntry, VersionName,
+};
 use raft_types::{BlobId, BucketId, ETag, IncarnationCounter, MillisUtc, VersionId};
 
 use super::*;
