@@ -118,6 +118,9 @@ impl Attacher<'_> {
     pub(crate) async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
         let meter = self.backends.usage().account(&settings.name);
         let adapter = open(settings, self.timeout, self.memory, self.access, Some(meter)).await?;
+        if let Some(limit) = self.access.secrets.max_connections(&settings.name) {
+            self.backends.share_connections(&settings.name, limit.get());
+        }
         let attachment = Attachment {
             metadata: self.metadata,
             identity: self.identity,

@@ -42,6 +42,8 @@ pub fn next_action(
     }
     match wanted {
         Some(coding) if goal.fits(coding) => blob.towards_shards(coding),
+        // Decoding everything for the moments until a replacement is active could fill the other backends.
+        Some(coding) if has_shards(record) && goal.will_fit(coding) => blob.towards_shards(coding),
         Some(_) => blob.towards_replicas(&[])?.ok_or(Hold::TooFewDomains).map(Some),
         None => blob.towards_replicas(&[]),
     }

@@ -156,6 +156,18 @@ fn drain_copies_the_shard_or_restores_replicas() {
 }
 
 #[test]
+fn drain_waits_for_an_attaching_replacement() {
+    let mut cluster = Cluster::encoded(6);
+    cluster.policy.backends[0].state = BackendState::Draining;
+    cluster.policy.backends[5].state = BackendState::Attaching;
+    assert_eq!(cluster.settle().0, []);
+    assert_eq!(cluster.state.hold, Some(Obstacle::NoTarget.into()));
+    cluster.restore(5);
+    cluster.settle();
+    assert_eq!(cluster.holders(), [1, 2, 3, 4, 5]);
+}
+
+#[test]
 fn rebalancing_keeps_shards_apart() {
     let mut cluster = Cluster::encoded(6);
     let loads = [(0, 10_000), (5, 0)].map(|(backend, stored)| Load {

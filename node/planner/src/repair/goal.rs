@@ -74,6 +74,14 @@ impl<'a> Goal<'a> {
         fits_coding(self.active_domains(), coding)
     }
 
+    /// Like [`fits`](Self::fits), but also counts the backends that are being attached.
+    pub(super) fn will_fit(self, coding: Coding) -> bool {
+        let backends = self.policy.backends.iter();
+        let expected = backends
+            .filter(|backend| matches!(backend.state, BackendState::Active | BackendState::Attaching));
+        fits_coding(expected.map(|backend| backend.domain), coding)
+    }
+
     /// Whether a blob has lost redundancy. One that only awaits its move to another class has not.
     pub fn is_at_risk(self, record: &BlobRecord) -> bool {
         let policy = self.policy;
@@ -124,7 +132,7 @@ impl<'a> Goal<'a> {
     }
 
     /// The failure domains, then the backends, whose loss makes a blob at this goal unrecoverable.
-    fn strength(self, size: u64) -> (usize, usize) {
+    pub fn strength(self, size: u64) -> (usize, usize) {
         let factor = self.policy.factor;
         let mut backends = BTreeMap::<Domain, usize>::new();
         for domain in self.active_domains() {

@@ -35,8 +35,8 @@ pub struct Move {
 /// How far each backend is from its target.
 #[derive(Clone, Debug)]
 pub struct Balance {
-    /// Stored bytes minus target bytes.
-    excess: Vec<(BackendId, i128)>,
+    /// Stored bytes minus target bytes, for each group of backends within which data moves.
+    excess: Vec<Vec<(BackendId, i128)>>,
     /// For `spread`, the largest difference in utilization that moves can remove. For `pack`, the fraction of the
     /// data that would move.
     pub imbalance: f64,
@@ -77,7 +77,7 @@ impl Balance {
             excess.push((load.backend, over));
         }
         let mut balance = Self {
-            excess,
+            excess: vec![excess],
             imbalance: 0.0,
         };
         balance.imbalance = match (balance.bytes_to_move(), strategy) {
@@ -86,6 +86,17 @@ impl Balance {
             (_, RoutingStrategy::Spread) => highest - lowest,
         };
         balance
+    }
+
+    /// Combines the balances of disjoint groups of backends. Nothing moves from one group to another.
+    pub fn of_groups(groups: impl IntoIterator<Item = Self>) -> Self {
+        let mut excess = Vec::new();
+        let mut imbalance = 0.0_f64;
+        for group in groups {
+            imbalance = imbalance.max(group.imbalance);
+            excess.extend(group.excess);
+        }
+        Self { excess, imbalance }
     }
 
     /// The bytes to move between pairs of backends, if no blob is held back by its size, bucket or failure domain.
@@ -159,21 +170,21 @@ impl Balance {
 
     /// The pairs between which at least `bytes` are to move, with that amount, largest first.
     fn candidates(&self, bytes: u64) -> Vec<(Move, u64)> {
-        let pairs = self.excess.iter().flat_map(|(from, over)| {
-            self.excess.iter().filter_map(move |(to, under)| {
-                let room = u64::try_from((*over).min(-under))
-                    .ok()
-                    .filter(|room| *room >= bytes)?;
-                Some((Move { from: *from, to: *to }, room))
-            })
-        });
-        let mut pairs: Vec<_> = pairs.collect();
+        let mut pairs = Vec::new();
+        for group in &self.excess {
+            for &(from, over) in group {
+                pairs.extend(group.iter().filter_map(|&(to, under)| {
+                    let room = u64::try_from(over.min(-under)).ok()?;
+                    (room >= bytes).then_some((Move { from, to }, room))
+                }));
+            }
+        }
         pairs.sort_by_key(|(_, room)| Reverse(*room));
         pairs
     }
 
     fn record(&mut self, step: Move, bytes: u64) {
-        for (backend, excess) in &mut self.excess {
+        for (backend, excess) in self.excess.iter_mut().flatten() {
             *excess +=
                 i128::from(bytes) * (i128::from(*backend == step.to) - i128::from(*backend == step.from));
         }

@@ -16,10 +16,11 @@ use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::keys::{GarbageKey, TransferKey};
-use raft_types::records::{BackendState, DeathCause, GarbageRecord, Original, Tally};
-use raft_types::{BackendId, Command, MillisUtc};
+use raft_types::records::{BackendState, Coding, DeathCause, GarbageRecord, Original, Tally};
+use raft_types::{BackendId, BackendName, Command, MillisUtc};
 
 use super::{JobError, Pass, Shared, millis, now};
+use crate::replicas::StoragePolicy;
 
 /// The row in `jobs` that holds the [`RestoreFloor`].
 const FLOOR_ROW: &str = "restore-floor";
@@ -91,6 +92,20 @@ impl ImportHistory {
     }
 }
 
+/// Whether some replica or shard may have no other place than `backend`.
+fn writes_need(policy: &StoragePolicy, backend: &BackendName, with_space: &[BackendName]) -> bool {
+    let has_own_placement = policy
+        .buckets
+        .values()
+        .any(|own| own.factor.is_some() || own.backends.is_some());
+    let class_needs = policy.class_placements(None).iter().any(|class| {
+        let wanted = class.coding.map_or(class.factor as usize, Coding::shards);
+        let others = with_space.iter().filter(|name| class.backends.contains(name));
+        class.backends.contains(backend) && others.count() < wanted
+    });
+    with_space.len() < policy.replication.factor as usize || has_own_placement || class_needs
+}
+
 impl Shared {
     /// Leaves in `batch` only what may be deleted.
     pub(super) async fn spare_for_backups(
@@ -131,31 +146,27 @@ impl Shared {
         let view = self.metadata.local();
         let capacity = self.backends.capacity.load();
         let wanted = 2 * queries::backend_counters(&view, backend)?.garbage_bytes;
-        let mut is_at_quota = false;
-        let mut with_space = 0;
+        let mut at_quota = None;
+        let mut with_space = Vec::new();
         for (candidate, row) in self.backends.survey_by_quota(&view)? {
             let Candidate { used, quota, .. } = candidate;
 
             let is_tight = quota.is_some_and(|quota| quota.saturating_sub(used) <= wanted.max(quota / 20));
             if candidate.backend != backend {
-                with_space += u32::from(!is_tight && row.state == BackendState::Active && !row.cordoned);
+                let has_space = !is_tight && row.state == BackendState::Active && !row.cordoned;
+                with_space.extend(has_space.then_some(row.name));
             } else if row.is_to_be_removed() {
                 return Ok(Some(RestoreFloor::REMOVAL));
             } else if capacity.is_under_pressure(backend) || capacity.lacks(&candidate, wanted) {
                 return Ok(Some(RestoreFloor::LACK_OF_SPACE));
             } else {
-                is_at_quota = is_tight;
+                at_quota = is_tight.then_some(row.name);
             }
         }
         // `pack` fills quotas by design. That matters once a write may have nowhere else to go.
         let policy = self.backends.policy();
-        let has_own_placement = policy
-            .buckets
-            .values()
-            .any(|own| own.factor.is_some() || own.backends.is_some());
-        let has_classes = !policy.classes.defined.is_empty();
-        let is_needed = with_space < policy.replication.factor || has_own_placement || has_classes;
-        Ok((is_at_quota && is_needed).then_some(RestoreFloor::LACK_OF_SPACE))
+        let is_needed = at_quota.is_some_and(|name| writes_need(&policy, &name, &with_space));
+        Ok(is_needed.then_some(RestoreFloor::LACK_OF_SPACE))
     }
 
     /// Returns whether the automatic backup, if there is one, has the log entry `index`.

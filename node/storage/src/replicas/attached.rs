@@ -15,6 +15,7 @@ use raft_types::ids::BackendId;
 use raft_types::{BackendName, MillisUtc};
 
 use super::capacity::Capacity;
+use super::connections::ConnectionShares;
 use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
@@ -136,6 +137,7 @@ pub struct Backends {
     policy: ArcSwap<StoragePolicy>,
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
+    pub(super) connections: ConnectionShares,
     pace: Arc<Pace>,
     usage: Usage,
     /// Serializes the configuration of circuit breakers, so that none keeps outdated settings.

@@ -16,6 +16,7 @@ mod checked;
 mod claim;
 mod classes;
 mod commit;
+mod connections;
 mod destination;
 mod epoch;
 mod fanout;

@@ -49,11 +49,29 @@ struct Output {
 }
 
 impl Transfer<'_> {
-    /// Checks that exactly these shards decode to the blob.
-    pub(super) async fn trial_decode(&self, shards: &[Replica]) -> Result<(), CodingError> {
-        let stripes = Stripes::of_shards(self, shards).await?;
-        self.feed_shards(stripes, Vec::new()).await?;
+    /// Checks that exactly `shards` decode to the blob, and that encoding it gives the recorded checksum of each of
+    /// `siblings`. A sibling that matches its checksum is then known to be a shard of this blob.
+    pub(super) async fn trial_decode(
+        &self,
+        shards: &[Replica],
+        siblings: &[Replica],
+    ) -> Result<(), CodingError> {
+        let mut stripes = Stripes::of_shards(self, shards).await?;
+        let mut encoder = ShardEncoder::new(stripes.layout, self.content.crc.0)?;
+        for stripe in 0..stripes.layout.blocks() {
+            let data = self.read_paced(&mut stripes, stripe).await?;
+            encoder.push(&data)?;
+        }
+        stripes.finish(self).await?;
+        let ends = encoder.finish()?;
         self.pacer.finish().await;
+        for Shard { index, crc, .. } in siblings.iter().filter_map(|replica| replica.shard) {
+            if ends.get(usize::from(index)).is_none_or(|end| end.crc != crc.0) {
+                return Err(CodingError::Undecodable(format!(
+                    "shard {index} has other content"
+                )));
+            }
+        }
         Ok(())
     }
 
@@ -189,9 +207,7 @@ impl Transfer<'_> {
     ) -> Result<Option<usize>, CodingError> {
         let mut encoder = ShardEncoder::new(stripes.layout, self.content.crc.0)?;
         for stripe in 0..stripes.layout.blocks() {
-            let data = stripes.read(self, stripe).await?;
-            let length = data.iter().map(Bytes::len).sum();
-            self.admit(length).await?;
+            let data = self.read_paced(&mut stripes, stripe).await?;
             let blocks = encoder.push(&data)?;
             for (position, output) in outputs.iter_mut().enumerate() {
                 let block = blocks[output.index].clone();
@@ -199,10 +215,8 @@ impl Transfer<'_> {
                     return Ok(Some(position));
                 }
             }
-            // A source in memory never yields.
-            tokio::task::yield_now().await;
         }
-        stripes.finish().await?;
+        stripes.finish(self).await?;
         let ends = encoder.finish()?;
         for (position, mut output) in outputs.into_iter().enumerate() {
             let end = &ends[output.index];
@@ -238,6 +252,15 @@ impl Transfer<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn read_paced(&self, stripes: &mut Stripes, stripe: u64) -> Result<Vec<Bytes>, CodingError> {
+        let data = stripes.read(self, stripe).await?;
+        let length = data.iter().map(Bytes::len).sum();
+        self.admit(length).await?;
+        // A source in memory never yields.
+        tokio::task::yield_now().await;
+        Ok(data)
     }
 
     async fn admit(&self, bytes: usize) -> Result<(), CodingError> {

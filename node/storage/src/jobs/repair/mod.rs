@@ -18,6 +18,7 @@ mod safety_stop;
 mod scan;
 mod stripes;
 mod task;
+mod tiers;
 mod transfer;
 mod urgent;
 mod walk;

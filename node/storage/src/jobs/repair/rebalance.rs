@@ -10,15 +10,16 @@ use node_backend::Operation;
 use node_backend::meter::cost;
 use node_common::{MaintenanceSettings, names};
 use node_planner::repair::{Balance, Lane, Load, Move};
-use node_planner::{Availability, RoutingStrategy};
+use node_planner::{Availability, Candidate, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::BackendId;
-use raft_types::records::{BackendState, Counts};
+use raft_types::records::{BackendRecord, BackendState, Counts};
+use raft_types::{BackendId, FeatureV2};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 use super::claims::Claims;
+use super::tiers::{Tier, tiers};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
@@ -44,43 +45,62 @@ impl RebalancePlan {
         let policy = backends.policy();
         let mut survey = backends.survey(tables)?;
         survey.sort_by_key(|(candidate, _)| candidate.rank);
-        let mut loads = Vec::new();
-        let mut bytes = 0;
-        let mut replicas = 0;
-        let mut uses_capacity = false;
-        for (candidate, row) in survey {
+        let mut bytes = 0_u64;
+        let mut replicas = 0_u64;
+        for (candidate, _) in &survey {
             let counters = queries::backend_counters(tables, candidate.backend)?;
-            (bytes, replicas) = (bytes + counters.stored_bytes, replicas + counters.replicas);
-            if row.state == BackendState::Active
-                && !row.cordoned
-                && candidate.availability != Availability::Down
-            {
-                uses_capacity |= candidate.quota != backends.quotas().limit(&row.name);
-                loads.push(Load {
-                    backend: candidate.backend,
-                    stored: counters.stored_bytes,
-                    quota: candidate.quota,
-                });
-            }
+            bytes += counters.stored_bytes;
+            replicas += counters.replicas;
         }
-        let ceiling = bytes.div_ceil(policy.replication.factor.max(1).into());
-        let strategy = policy.maintenance.rebalance.strategy;
-        let mut balance = Balance::new(strategy, &loads, ceiling);
-        // Large disks differ by little in utilization even if one is empty, so compare with the fullest.
-        let utilization = |load: &Load| {
-            load.quota
-                .map_or(1.0, |quota| load.stored as f64 / quota.max(1) as f64)
-        };
-        let fullest = loads.iter().map(utilization).fold(0.0, f64::max);
-        if uses_capacity && strategy == RoutingStrategy::Spread && fullest > 0.0 {
-            balance.imbalance /= fullest;
+        let names = survey.iter().map(|(_, row)| row.name.clone()).collect();
+        let has_classes = queries::has_feature_v2(tables, FeatureV2::ErasureCoding)?;
+        let mut groups = Vec::new();
+        for tier in tiers(&policy, names, has_classes) {
+            groups.push(balance_of(&tier, &survey, backends, tables)?);
         }
         Ok(Self {
-            balance,
+            balance: Balance::of_groups(groups),
             mean_bytes: (bytes / replicas.max(1)).max(1),
             is_held: super::safety_stop::has_paused(tables)?,
         })
     }
+}
+
+fn balance_of(
+    tier: &Tier,
+    survey: &[(Candidate, BackendRecord)],
+    backends: &Backends,
+    tables: &View,
+) -> Result<Balance, Fault> {
+    let mut loads = Vec::new();
+    let mut bytes = 0_u64;
+    let mut uses_capacity = false;
+    for (candidate, row) in survey.iter().filter(|(_, row)| tier.backends.contains(&row.name)) {
+        let stored = queries::backend_counters(tables, candidate.backend)?.stored_bytes;
+        bytes += stored;
+        if row.state == BackendState::Active && !row.cordoned && candidate.availability != Availability::Down
+        {
+            uses_capacity |= candidate.quota != backends.quotas().limit(&row.name);
+            loads.push(Load {
+                backend: candidate.backend,
+                stored,
+                quota: candidate.quota,
+            });
+        }
+    }
+    let ceiling = bytes.div_ceil(tier.factor.max(1).into());
+    let strategy = backends.policy().maintenance.rebalance.strategy;
+    let mut balance = Balance::new(strategy, &loads, ceiling);
+    // Large disks differ by little in utilization even if one is empty, so compare with the fullest.
+    let utilization = |load: &Load| {
+        load.quota
+            .map_or(1.0, |quota| load.stored as f64 / quota.max(1) as f64)
+    };
+    let fullest = loads.iter().map(utilization).fold(0.0, f64::max);
+    if uses_capacity && strategy == RoutingStrategy::Spread && fullest > 0.0 {
+        balance.imbalance /= fullest;
+    }
+    Ok(balance)
 }
 
 #[derive(Debug)]

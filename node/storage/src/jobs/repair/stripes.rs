@@ -1,7 +1,7 @@
 //! Reads a blob as stripes of k data blocks, from one whole replica or from exactly k shards.
 //!
 //! There is no failover: a trial decode must prove the shards that it was given, and the planner chooses other sources
-//! after a failure. Memory use is a few blocks per source, whatever the blob's length.
+//! after a failure. Memory use is a few blocks or one window per source, whatever the blob's length.
 
 use std::ops::Range;
 
@@ -16,6 +16,9 @@ use super::coding::CodingError;
 use super::transfer::{Transfer, file_of};
 use crate::jobs::JobError;
 use crate::replicas::{CheckedBody, shard_layout};
+
+/// The bytes per request from a backend that has too few connections for k open reads and a write.
+const WINDOW: u64 = 1 << 20;
 
 pub(super) struct Stripes {
     pub(super) layout: ShardLayout,
@@ -40,6 +43,8 @@ struct Input {
 
 enum InputBody {
     Range(Box<ReadBody>),
+    /// Holds no connection between requests.
+    Windows,
     Shard(Box<CheckedBody>),
 }
 
@@ -51,16 +56,21 @@ impl Stripes {
     ) -> Result<Self, CodingError> {
         let failed = |error| CodingError::Source(address, error);
         let layout = shard_layout(transfer.blob, transfer.content, coding)?;
+        let backends = &transfer.shared.backends;
+        let is_streamed = backends.allows_connections(address.backend, layout.data() + 1);
         let mut inputs = Vec::new();
         for index in 0..layout.data() {
             let left = layout.piece(index);
-            let body = open_range(transfer, address, left.clone())
-                .await
-                .map_err(failed)?;
+            let body = if is_streamed {
+                let opened = open_range(transfer, address, left.clone()).await;
+                InputBody::Range(Box::new(opened.map_err(failed)?))
+            } else {
+                InputBody::Windows
+            };
             inputs.push(Input {
                 address,
                 index,
-                body: InputBody::Range(Box::new(body)),
+                body,
                 left,
                 buffered: Bytes::new(),
             });
@@ -111,15 +121,15 @@ impl Stripes {
         match &self.origin {
             Origin::Replica => {
                 for input in &mut self.inputs {
-                    blocks.push(input.take(layout.block_len(stripe)).await?.freeze());
+                    blocks.push(input.take(transfer, layout.block_len(stripe)).await?);
                 }
                 Ok(blocks)
             }
             Origin::Shards(decoder) => {
                 let range = layout.stored_blocks(stripe..stripe + 1);
                 for input in &mut self.inputs {
-                    let stored = input.take((range.end - range.start) as usize).await?;
-                    let checked = layout.check_block(input.index, stripe, stored.freeze());
+                    let stored = input.take(transfer, (range.end - range.start) as usize).await?;
+                    let checked = layout.check_block(input.index, stripe, stored);
                     blocks.push(checked.map_err(|error| input.corrupt(transfer, error.to_string()))?);
                 }
                 Ok(decoder.stripe(&blocks)?)
@@ -128,9 +138,11 @@ impl Stripes {
     }
 
     /// Reads each shard to its end, which checks its checksum.
-    pub(super) async fn finish(mut self) -> Result<(), CodingError> {
+    pub(super) async fn finish(mut self, transfer: &Transfer<'_>) -> Result<(), CodingError> {
         for input in &mut self.inputs {
-            input.take(MAX_FOOTER_LEN as usize + SHARD_TRAILER_LEN).await?;
+            input
+                .take(transfer, MAX_FOOTER_LEN as usize + SHARD_TRAILER_LEN)
+                .await?;
             if !input.left.is_empty() {
                 return Err(CodingError::Undecodable(format!(
                     "shard {} is too long",
@@ -144,17 +156,16 @@ impl Stripes {
 
 impl Input {
     /// The next `length` bytes; fewer only at the end.
-    async fn take(&mut self, length: usize) -> Result<BytesMut, CodingError> {
+    async fn take(&mut self, transfer: &Transfer<'_>, length: usize) -> Result<Bytes, CodingError> {
+        if self.buffered.len() >= length {
+            self.left.start += length as u64;
+            return Ok(self.buffered.split_to(length));
+        }
         let mut taken = BytesMut::with_capacity(length);
         while taken.len() < length {
             if self.buffered.is_empty() {
-                let next = match &mut self.body {
-                    _ if self.left.is_empty() => break,
-                    InputBody::Range(body) => body.next().await.transpose(),
-                    InputBody::Shard(body) => body.next().await,
-                };
-                let Some(piece) = next.map_err(|error| CodingError::Source(self.address, error.into()))?
-                else {
+                let next = self.next_piece(transfer).await;
+                let Some(piece) = next.map_err(|error| CodingError::Source(self.address, error))? else {
                     break;
                 };
                 self.buffered = piece;
@@ -163,7 +174,23 @@ impl Input {
             taken.extend_from_slice(&self.buffered.split_to(count));
             self.left.start += count as u64;
         }
-        Ok(taken)
+        Ok(taken.freeze())
+    }
+
+    async fn next_piece(&mut self, transfer: &Transfer<'_>) -> Result<Option<Bytes>, JobError> {
+        if self.left.is_empty() {
+            return Ok(None);
+        }
+        match &mut self.body {
+            InputBody::Range(body) => Ok(body.next().await.transpose()?),
+            InputBody::Shard(body) => Ok(body.next().await?),
+            InputBody::Windows => {
+                let end = self.left.end.min(self.left.start + WINDOW);
+                let body = open_range(transfer, self.address, self.left.start..end).await?;
+                let window = body.collect().await?;
+                Ok((!window.is_empty()).then_some(window))
+            }
+        }
     }
 
     fn corrupt(&self, transfer: &Transfer<'_>, what: String) -> CodingError {

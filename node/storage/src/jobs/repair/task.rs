@@ -119,6 +119,11 @@ impl RepairTask {
             sources.retain(|source| self.moving.is_none_or(|step| step.from == source.backend));
             context.shared.backends.read_order(sources, content.stored);
         }
+        let requests = coded::open_requests(&action, &record);
+        let connections = context.shared.backends.reserve_connections(requests).await;
+        if !connections.is_empty() && !context.may_run() {
+            return Ok(Flow::Break(None));
+        }
         if let Some(flow) = self.check_budgets(&action, &record, is_optional) {
             return Ok(flow);
         }
@@ -153,8 +158,10 @@ impl RepairTask {
                 coding,
                 targets,
             } => Box::pin(self.reconstruct(transfer, &shards, coding, &targets)).await,
-            Action::TrialDecode(shards) => Box::pin(self.trial_decode(transfer, &shards)).await,
-            Action::Decode { target, .. } => Box::pin(self.decode(transfer, record, target)).await,
+            Action::TrialDecode(shards) => Box::pin(self.trial_decode(transfer, record, &shards)).await,
+            Action::Decode { shards, target } => {
+                Box::pin(self.decode(transfer, record, &shards, target)).await
+            }
             Action::Remove { address, keep } => {
                 let command = Command::RetireReplica(RetireReplica { blob, address, keep });
                 self.remove(command, address.backend, transfer.content.stored)

@@ -105,9 +105,10 @@ impl RepairTask {
     pub(super) async fn trial_decode(
         &mut self,
         transfer: &Transfer<'_>,
+        record: &BlobRecord,
         shards: &[Replica],
     ) -> Result<Flow, JobError> {
-        if let Err(error) = transfer.trial_decode(shards).await {
+        if let Err(error) = transfer.trial_decode(shards, &siblings(record, shards)).await {
             return self.coding_failed(error).await;
         }
         self.findings.note_decoded(shards);
@@ -115,16 +116,15 @@ impl RepairTask {
         Ok(Flow::Continue(()))
     }
 
-    /// The reader gets all present shards, so that it can fail over.
+    /// The reader gets all present shards of the planned coding, so that it can fail over.
     pub(super) async fn decode(
         &mut self,
         transfer: &Transfer<'_>,
         record: &BlobRecord,
+        shards: &[Replica],
         target: BackendId,
     ) -> Result<Flow, JobError> {
-        let mut shards = record.replicas.clone();
-        shards.retain(|replica| replica.shard.is_some() && replica.state == ReplicaState::Present);
-        let copy = match transfer.decode(shards, target).await {
+        let copy = match transfer.decode(siblings(record, shards), target).await {
             Ok(copy) => copy,
             Err(error) => return self.coding_failed(error).await,
         };
@@ -174,6 +174,29 @@ impl RepairTask {
                 metrics::counter!(names::COPY_ERRORS).increment(1);
                 Ok(held(Hold::Undecodable))
             }
+        }
+    }
+}
+
+/// All present shards with the coding of `shards`. A restore can leave shards of several codings in one row.
+fn siblings(record: &BlobRecord, shards: &[Replica]) -> Vec<Replica> {
+    let coding = shards.first().and_then(Replica::coding);
+    let mut all = record.replicas.clone();
+    all.retain(|replica| replica.coding() == coding && replica.state == ReplicaState::Present);
+    all
+}
+
+/// The backend of each request that encoding or decoding may have open at once.
+pub(super) fn open_requests(action: &Action, record: &BlobRecord) -> Vec<BackendId> {
+    match action {
+        Action::Step(_) | Action::Remove { .. } => Vec::new(),
+        Action::Decode { shards, target } => {
+            let sources = siblings(record, shards).into_iter();
+            sources.map(|shard| shard.backend).chain([*target]).collect()
+        }
+        Action::Encode { .. } | Action::Reconstruct { .. } | Action::TrialDecode(_) => {
+            let requests = action.reads(record).into_iter().chain(action.writes(record));
+            requests.map(|(backend, _)| backend).collect()
         }
     }
 }

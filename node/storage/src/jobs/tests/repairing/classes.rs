@@ -1,14 +1,20 @@
 //! Tests of relabelling and moving the blobs of an object whose storage class has changed.
 
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
 use node_common::ClassDefinition;
+use node_planner::RoutingStrategy;
+use raft::View;
 use raft_types::commands::{ExpireTarget, SetClass};
 use raft_types::records::{ClassSet, Coding, StorageClass};
-use raft_types::{BucketName, ObjectKey};
+use raft_types::{BackendId, BucketName, ObjectKey};
 use tokio::sync::watch;
 
 use super::*;
 use crate::jobs::repair::{Claims, Walk};
 use crate::jobs::runner::Job as _;
+use crate::jobs::{Backups, RebalancePlan};
 use crate::testing::TestBody;
 
 /// The length from which a coded class encodes.
@@ -120,5 +126,80 @@ async fn parts_follow_their_object() {
         }
         assert_eq!(world.get("a").await.unwrap(), body);
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn repair_uses_cold_backends_last() {
+    let world = world(3, 1).await;
+    define(&world, COLD, Some(&[1]), 1, None);
+    let blob = put(&world, "k", SMALL).await;
+    for (factor, backends) in [(2, vec![0, 2]), (3, vec![0, 1, 2])] {
+        set_factor(&world, factor);
+        world.jobs.replicate().await;
+        assert_eq!(present(&world, blob), backends);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn rebalancing_stays_within_a_tier() {
+    let world = world(4, 3).await;
+    world.change_policy(|policy| policy.maintenance.rebalance.strategy = RoutingStrategy::Spread);
+    define(&world, StorageClass::Standard, Some(&[0, 1]), 1, None);
+    define(&world, COLD, Some(&[2]), 1, None);
+    let hot = put(&world, "hot", SMALL).await;
+    put(&world, "cold", 10 * SMALL).await;
+    set_class(&world, "cold", COLD).await;
+    world.jobs.replicate().await;
+    let plan = RebalancePlan::new(&world.attached, &world.metadata.local()).unwrap();
+    let flows = plan.balance.flows();
+    assert_eq!(flows.len(), 1, "{flows:?}");
+    assert_eq!(flows[0].0.to, world.backends[1].id);
+    assert_eq!(flows[0].1, world.blob(hot).content.unwrap().stored.div_ceil(2));
+    world.finish().await;
+}
+
+/// Automatic backups of the log before this index.
+#[derive(Debug)]
+struct BackedUp(u64);
+
+impl Backups for BackedUp {
+    fn next_index(&self, _: &View) -> Result<u64, raft_machine::Fault> {
+        Ok(self.0)
+    }
+
+    fn restore_window(&self) -> Duration {
+        Duration::from_hours(24)
+    }
+
+    fn needs(&self, _: &View, _: BackendId) -> Result<bool, raft_machine::Fault> {
+        Ok(false)
+    }
+
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+}
+
+#[tokio::test]
+async fn restore_window_yields_only_to_a_full_class() {
+    let mut world = world(2, 1).await;
+    put(&world, "k", SMALL).await;
+    world.delete("k").await.unwrap();
+    let name = world.attached.policy().backends[0].name.clone();
+    world.attached.quotas().adopt(0, [(name, 10_000)].into());
+    for (backends, next_index, kept) in [
+        (vec![1], u64::MAX, 1),
+        (vec![0, 1], u64::MAX, 1),
+        (vec![0], 0, 1),
+        (vec![0], u64::MAX, 0),
+    ] {
+        define(&world, COLD, Some(backends.as_slice()), 1, None);
+        world.jobs.shared.backups = Some(Arc::new(BackedUp(next_index)));
+        world.jobs.collect().await;
+        assert_eq!(world.attempts_on(0).len(), kept, "{backends:?} {next_index}");
+    }
+    world.jobs.shared.backups = None;
     world.finish().await;
 }

@@ -1,17 +1,27 @@
 //! Tests of encoding, reconstructing, moving and decoding shards.
 
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use node_backend::fault::Faulty;
+use node_backend::limit::{Limit as Limited, LimitOptions};
+use node_backend::{Body, KeyPrefix};
 use node_common::{Budget, BudgetSettings, ScrubMode, ScrubSettings};
 use node_crypto::Crc64Nvme;
+use node_crypto::shard::ShardEncoder;
 use node_planner::repair::Hold;
+use raft_types::checksum::Crc64;
+use raft_types::commands::{AddShards, NewShard, RetireReplica};
 use raft_types::records::BackendState::{Active, Draining};
-use raft_types::records::{Coding, Limit, Replica, Resource, StorageClass};
+use raft_types::records::{Coding, Limit, Replica, Resource, Shard, StorageClass};
 
 use super::classes::{MIN_SIZE, define};
 use super::maintenance::run;
 use super::walking::set_state;
 use super::*;
+use crate::replicas::{Attachment, Destination, commit, shard_layout};
 
-const CODING: Coding = Coding { data: 3, parity: 2 };
+pub(super) const CODING: Coding = Coding { data: 3, parity: 2 };
 /// Two stripes, of which the second is short.
 const LENGTH: usize = 250_000;
 const DOWN: Fault = Fault::FailBefore(|| ErrorKind::Unavailable);
@@ -31,7 +41,7 @@ async fn written(backends: u32) -> (World, BlobId) {
 }
 
 /// A blob whose shard `i` is on backend `i`.
-async fn encoded(backends: u32) -> (World, BlobId) {
+pub(super) async fn encoded(backends: u32) -> (World, BlobId) {
     let (world, blob) = written(backends).await;
     world.jobs.replicate().await;
     assert_coded(&world, blob, CODING);
@@ -71,7 +81,7 @@ fn lose_shard(world: &World, blob: BlobId, index: usize) {
 
 /// The blob has no whole replica, and each shard once, intact and on its own backend.
 #[track_caller]
-fn assert_coded(world: &World, blob: BlobId, coding: Coding) {
+pub(super) fn assert_coded(world: &World, blob: BlobId, coding: Coding) {
     let record = world.blob(blob);
     assert_eq!(record.present(), 0, "{record:?}");
     assert_eq!(present(world, blob).len(), coding.shards(), "{record:?}");
@@ -383,4 +393,140 @@ async fn scrub_finds_damaged_parity() {
     assert_eq!(shards(&world, blob)[..3], before[..3]);
     assert_coded(&world, blob, CODING);
     read_and_finish(world).await;
+}
+
+#[tokio::test]
+async fn concurrent_shards_share_a_quota() {
+    let (world, first) = written(5).await;
+    let second = put(&world, "second", LENGTH).await;
+    let name = world.attached.policy().backends[4].name.clone();
+    // Enough for one shard, but not for two or for a whole replica.
+    world.attached.quotas().adopt(0, [(name, 150_000)].into());
+    world.jobs.replicate().await;
+    let mut found = shards(&world, first);
+    found.extend(shards(&world, second));
+    assert_eq!(found.len(), 5);
+    assert_eq!(world.attempts_on(4).len(), 1);
+    let occupancy = queries::occupancy(&world.metadata.local(), world.backends[4].id).unwrap();
+    assert_eq!(occupancy.used, found[0].shard.unwrap().stored);
+    read_and_finish(world).await;
+}
+
+async fn limit_connections(world: &World, limit: usize) {
+    let attachment = Attachment {
+        metadata: &world.metadata,
+        identity: &world.identity,
+        backends: &world.attached,
+    };
+    let options = LimitOptions {
+        concurrent: NonZeroUsize::new(limit).unwrap(),
+        waiting: 100,
+    };
+    let policy = world.attached.policy();
+    for (backend, listed) in world.backends.iter().zip(&policy.backends) {
+        // Cuts nothing, but makes each body a stream, which holds its connection.
+        let streamed = Fault::Truncate { keep: usize::MAX };
+        backend.script.on(Operation::Get, When::Always, streamed);
+        let faulty = Faulty::new(backend.memory.clone(), backend.script.clone());
+        let adapter = Arc::new(Limited::new(faulty, options));
+        let attached = attachment.attach(&listed.name, "memory", KeyPrefix::root(), adapter);
+        attached.await.unwrap();
+        world.attached.share_connections(&listed.name, limit);
+    }
+}
+
+/// With four connections, each piece of the long blob is read in two windows.
+#[tokio::test]
+async fn encodes_within_max_connections() {
+    let wide = Coding { data: 4, parity: 1 };
+    for (limit, lengths) in [(4, vec![4_300_000, LENGTH]), (10, vec![LENGTH; 5])] {
+        let world = world(5, 1).await;
+        set_coding(&world, wide);
+        let mut blobs = Vec::new();
+        for (number, length) in lengths.into_iter().enumerate() {
+            blobs.push(put(&world, &format!("k{number}"), length).await);
+        }
+        limit_connections(&world, limit).await;
+        world.jobs.replicate().await;
+        for blob in blobs {
+            assert_coded(&world, blob, wide);
+        }
+        world.finish().await;
+    }
+}
+
+/// Records shard `index` of `whole` on the backend of that number, as a restore does with a file that it finds.
+async fn adopt_shard(world: &World, blob: BlobId, whole: &[u8], coding: Coding, index: u8) {
+    let position = usize::from(index);
+    let layout = shard_layout(blob, &world.blob(blob).content.unwrap(), coding).unwrap();
+    let mut encoder = ShardEncoder::new(layout, Crc64Nvme::of(whole)).unwrap();
+    let mut file: Vec<u8> = Vec::new();
+    for stripe in 0..layout.blocks() {
+        let ranges = (0..layout.data()).map(|piece| layout.block_in_blob(piece, stripe));
+        let data: Vec<_> = ranges
+            .map(|range| Bytes::copy_from_slice(&whole[range.start as usize..range.end as usize]))
+            .collect();
+        file.extend_from_slice(&encoder.push(&data).unwrap()[position]);
+    }
+    file.extend_from_slice(&encoder.finish().unwrap()[position].tail);
+    let shard = Shard {
+        coding,
+        index,
+        stored: layout.shard_len(),
+        crc: Crc64(Crc64Nvme::of(&file)),
+    };
+    let attached = world.attached.get(world.backends[position].id).unwrap();
+    let begun = Destination::begin(&world.epochs, attached, blob, shard.stored).await;
+    let body = Body::from_bytes(Bytes::from(file));
+    let copy = begun.unwrap().put(body, shard.crc).await.unwrap();
+    let replica = copy.replica;
+    let shards = vec![NewShard { replica, shard }];
+    let command = Command::AddShards(AddShards { blob, shards });
+    let outcome = commit(&world.metadata, command, vec![copy.ticket]).await;
+    assert_eq!(outcome.unwrap(), Outcome::Done);
+}
+
+async fn retire(world: &World, blob: BlobId, replica: &Replica) {
+    let address = replica.address();
+    let mut others = world.blob(blob).replicas;
+    others.retain(|other| other.state == ReplicaState::Present && other != replica);
+    let keep = others.iter().map(Replica::address).collect();
+    execute(
+        world,
+        Command::RetireReplica(RetireReplica { blob, address, keep }),
+    )
+    .await;
+}
+
+/// The shard matches its own checksums. The trial decode reads shard 4, but not shard 1.
+#[tokio::test]
+async fn shard_of_other_content_keeps_the_replicas() {
+    for index in [1, 4] {
+        let (world, blob) = written(5).await;
+        let mut whole = stored(&world, blob, &world.blob(blob).replicas[0]).to_vec();
+        whole[LENGTH / 2] ^= 1;
+        adopt_shard(&world, blob, &whole, CODING, index).await;
+        world.jobs.replicate().await;
+        assert_eq!(shards(&world, blob).len(), 5);
+        assert_eq!(world.blob(blob).present(), 3, "shard {index}");
+        retire(&world, blob, &shards(&world, blob)[usize::from(index)]).await;
+        world.jobs.collect().await;
+        encode_and_finish(world, blob).await;
+    }
+}
+
+#[tokio::test]
+async fn decodes_beside_a_shard_of_another_coding() {
+    let (world, blob) = written(5).await;
+    let replicas = world.blob(blob).replicas;
+    let whole = stored(&world, blob, &replicas[0]);
+    adopt_shard(&world, blob, &whole, Coding { data: 2, parity: 1 }, 0).await;
+    for index in 1..4 {
+        adopt_shard(&world, blob, &whole, CODING, index).await;
+    }
+    for replica in &replicas {
+        retire(&world, blob, replica).await;
+    }
+    world.jobs.repair().await;
+    encode_and_finish(world, blob).await;
 }

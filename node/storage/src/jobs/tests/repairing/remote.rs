@@ -12,6 +12,7 @@ use raft_types::records::BackendState::{Active, Draining};
 use raft_types::records::{Limit, Resource};
 use tokio::sync::{mpsc, watch};
 
+use super::coding::{CODING, assert_coded, encoded};
 use super::maintenance::run;
 use super::walking::set_state;
 use super::*;
@@ -291,5 +292,18 @@ async fn rebalancing_bypasses_the_leader() {
     let mut placed = Vec::from_iter(blobs.iter().map(|blob| present(&world, *blob)));
     placed.sort_unstable();
     assert_eq!(placed, [[0], [0], [1], [1]]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_shard_drains_on_the_worker() {
+    let (mut world, blob) = encoded(6).await;
+    let _worker = Worker::start(&mut world).await;
+    let reads = on_reads(&world, blob, 4, UNREACHABLE);
+    set_state(&world, 4, Active, Draining).await;
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0, 1, 2, 3, 5]);
+    assert_coded(&world, blob, CODING);
+    assert_eq!(world.backends[4].script.fired(reads), 0);
     world.finish().await;
 }

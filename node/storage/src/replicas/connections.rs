@@ -1,0 +1,65 @@
+//! The connections that encoding and decoding may hold on backends with `max_connections`.
+//!
+//! Such work advances only while all of its requests are open. Tasks that each opened some of theirs would deadlock,
+//! so a task reserves all of them first.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use raft_types::{BackendId, BackendName};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::Backends;
+
+/// One read and one write.
+const MIN_SHARE: usize = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct ConnectionShares(Mutex<BTreeMap<BackendName, Share>>);
+
+#[derive(Debug, Clone)]
+struct Share {
+    size: usize,
+    free: Arc<Semaphore>,
+}
+
+impl Backends {
+    /// Gives encoding and decoding half of a backend's `max_connections`. The rest is left to clients and other jobs.
+    pub fn share_connections(&self, name: &BackendName, max_connections: usize) {
+        let size = (max_connections / 2).max(MIN_SHARE);
+        let mut shares = self.connections.0.lock();
+        if shares.get(name).is_none_or(|share| share.size != size) {
+            let free = Arc::new(Semaphore::new(size));
+            shares.insert(name.clone(), Share { size, free });
+        }
+    }
+
+    /// Whether one task can reserve `count` connections.
+    pub(crate) fn allows_connections(&self, backend: BackendId, count: usize) -> bool {
+        self.connection_share(backend)
+            .is_none_or(|share| count <= share.size)
+    }
+
+    /// Waits for one connection per item, up to the whole share. Acquires in the order of the ids, to avoid deadlock.
+    pub(crate) async fn reserve_connections(&self, requests: Vec<BackendId>) -> Vec<OwnedSemaphorePermit> {
+        let mut counts = BTreeMap::<BackendId, usize>::new();
+        for backend in requests {
+            *counts.entry(backend).or_default() += 1;
+        }
+        let mut permits = Vec::new();
+        for (backend, count) in counts {
+            if let Some(share) = self.connection_share(backend) {
+                // The semaphore is never closed.
+                let acquired = share.free.acquire_many_owned(count.min(share.size) as u32).await;
+                permits.extend(acquired.ok());
+            }
+        }
+        permits
+    }
+
+    fn connection_share(&self, backend: BackendId) -> Option<Share> {
+        let attached = self.get(backend)?;
+        self.connections.0.lock().get(&**attached.backend.name()).cloned()
+    }
+}
