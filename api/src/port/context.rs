@@ -78,6 +78,12 @@ impl RequestContext {
     pub fn states_storage_class(&self) -> bool {
         self.stated.storage_class
     }
+
+    /// Makes `storage_class` override the bucket's default, even if it is `None` for `STANDARD`.
+    #[doc(hidden)]
+    pub fn state_storage_class(&mut self) {
+        self.stated.storage_class = true;
+    }
 }
 
 /// What a write states beyond its effect. Conditions tell a default that is spelled out from one that is omitted.

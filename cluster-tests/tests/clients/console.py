@@ -1,6 +1,6 @@
 """Walks through the web console in Chromium.
 
-usage: console.py smoke|all NAME PASSWORD URL [OTHER_NODE_URL LEADER_PID]
+usage: console.py smoke|classes|all NAME PASSWORD URL [OTHER_NODE_URL LEADER_PID]
 """
 
 import json
@@ -265,6 +265,36 @@ def sessions(ui, browser, login, other_node):
     assert attempt(login[1]).status == 429
 
 
+def storage_classes(ui, s3):
+    """The default class is GLACIER_IR, with a 2+1 coding."""
+    s3.put_object(Bucket="files", Key="cold", Body=os.urandom(256 << 10))
+    s3.put_object(Bucket="files", Key="warm", Body=b"warm", StorageClass="STANDARD")
+    ui.open("object?bucket=files&key=warm")
+    ui.act("Move object", "Objects moved: 1", fields={"to": "moved"})
+    assert "StorageClass" not in s3.head_object(Bucket="files", Key="moved")
+
+    ui.open("backends")
+    expect(ui.row("GLACIER_IR")).to_contain_text("Erasure coding 2+1")
+    expect(ui.row("GLACIER_IR")).to_contain_text("1 of ")
+    ui.check()
+    ui.open("object?bucket=files&key=cold")
+    ui.sees("shard 2 of 2+1")
+
+    ui.open("browse?bucket=files")
+    ui.follow("Properties")
+    rule = {"id": "archive", "transition-days-0": "30"}
+    with ui.refused(400):
+        ui.act("Add lifecycle rule", "both the days and the class", fields=rule)
+    ui.check()
+    ui.page.keyboard.press("Escape")
+    ui.act("Add lifecycle rule", "to GLACIER_IR after 30 days", fields={**rule, "transition-class-0": "GLACIER_IR"})
+    ui.act("Change rule", "Moves old versions to GLACIER_IR",
+           fields={"old-transition-days-0": "7", "old-transition-class-0": "GLACIER_IR"})
+    [stored] = s3.get_bucket_lifecycle_configuration(Bucket="files")["Rules"]
+    assert stored["Transitions"] == [{"Days": 30, "StorageClass": "GLACIER_IR"}], stored
+    assert stored["NoncurrentVersionTransitions"] == [{"NoncurrentDays": 7, "StorageClass": "GLACIER_IR"}], stored
+
+
 def leader_kill(ui, pid):
     ui.open("")
     ui.sees("3 of 3 voters reachable")
@@ -281,8 +311,12 @@ def main(mode, name, password, url, other_node=None, leader_pid=None):
     with chromium() as browser:
         ui = Console(browser, url).log_in(name, password)
         smoke(ui)
-        if mode == "all":
-            s3 = s3_client(url, os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
+        if mode == "smoke":
+            return
+        s3 = s3_client(url, os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
+        if mode == "classes":
+            storage_classes(ui, s3)
+        else:
             objects(ui, s3)
             hostile_names(ui, s3)
             properties(ui, s3)

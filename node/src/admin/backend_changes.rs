@@ -1,5 +1,6 @@
 //! `backends attach`, `drain`, `cancel` and `remove`: checks preconditions and proposes the state change.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::port::admin::{Admin, BackendAction, ChangeBackend, Error};
@@ -12,6 +13,7 @@ use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoa
 use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
 use tokio::time::timeout;
 
+use super::drain_capacity::{Shortfall, shortfall};
 use super::sample::Sample;
 use super::service::{AdminService, backend_named, fault, name_of, no_outcome, require};
 use super::status::is_recent;
@@ -162,7 +164,12 @@ impl AdminService {
         if backend.row.state == BackendState::Active {
             self.check_buckets(backend)?;
             self.check_classes(backend)?;
-            self.check_capacity(backend)?;
+            let has_classes = !self.backends.policy().classes.defined.is_empty();
+            if has_classes {
+                self.check_class_capacity(backend).await?;
+            } else {
+                self.check_capacity(backend)?;
+            }
         }
         self.begin_drain(backend, goal, self.backends.policy().replication.factor)
             .await
@@ -241,9 +248,7 @@ impl AdminService {
             }
         }
         // Regardless of free capacity, a backend holds at most one replica of each blob.
-        // Storage classes have their own factors, so the size of one replica of everything is then unknown.
-        let has_classes = !self.backends.policy().classes.defined.is_empty();
-        let one_copy = if has_classes { all } else { all.div_ceil(factor) };
+        let one_copy = all.div_ceil(factor);
         let room: u64 = staying
             .iter()
             .map(|&(stored, free)| one_copy.saturating_sub(stored).min(free))
@@ -254,6 +259,20 @@ impl AdminService {
         }
         Err(backend.refuse(&format!(
             "cannot be drained: {needed} bytes must move, but the quotas and disks of the other backends allow only {room}"
+        )))
+    }
+
+    /// Like [`check_capacity`](Self::check_capacity), but each blob can only move within its storage class.
+    async fn check_class_capacity(&self, backend: &Named) -> Result<(), Error> {
+        let id = backend.id;
+        let backends = Arc::clone(&self.backends);
+        let query = self.query(move |view| shortfall(view, &backends, id).map_err(fault));
+        let Some(Shortfall { needed, free }) = query.await? else {
+            return Ok(());
+        };
+        Err(backend.refuse(&format!(
+            "cannot be drained: {needed} bytes must move, but the quotas and disks of the backends that can take them \
+             allow only {free}; raise a quota or add a backend to their storage class"
         )))
     }
 

@@ -24,6 +24,7 @@ mod buckets;
 mod classes;
 mod cluster;
 mod console;
+mod drain_capacity;
 mod drains;
 mod explain;
 mod garbage;

@@ -56,3 +56,13 @@ async fn on_its_own_port_the_console_leaves_s3_responses_alone() {
     browser.get("/my/console/login").await.expect(404);
     cluster.assert_no_orphans().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_handles_storage_classes() {
+    let stores = ["first", "second", "third"].map(Store::fs);
+    let config = "storage_classes: [{name: GLACIER_IR, erasure: '2+1', erasure_min_size: 4KiB}]\n\
+                  default_storage_class: GLACIER_IR\nreplication: {worker_interval: 1s}\n";
+    let cluster = Cluster::start_over(1, &stores.each_ref(), &(config.to_owned() + console::CONFIG)).await;
+    console::walk("console_handles_storage_classes", "classes", cluster.node(0), &[]);
+    cluster.assert_no_orphans().await;
+}

@@ -29,22 +29,27 @@ async fn three_machines_go_to_shards_and_back() {
     let replicated = until_stored(&machines[2], 2 * objects.len(), about(4 * LENGTH)).await;
 
     assert_dry_run(&machines[1], replicated, &about(3 * LENGTH));
-    machines[1].admin(SET_CODING).expect(0);
+    machines[1].admin(&format!("{SET_CODING} --yes")).expect(0);
     until_stored(&machines[2], 3 * objects.len(), about(3 * LENGTH)).await;
 
     let lines = b"{\"level\":\"info\",\"status\":200}\n".iter().copied().cycle();
     put(&s3, &mut objects, lines.take(LENGTH).collect()).await;
     let stored = until_stored(&machines[2], 3 * objects.len(), about(3 * LENGTH)).await;
-    let totals = machines[2].admin("class list --json").expect(0).json();
+    let totals = machines[2].admin("usage --by class --json").expect(0).json();
     assert_eq!(totals["logical_bytes"], objects.len() * LENGTH);
     assert_eq!(totals["stored_bytes"], stored);
+    let stat = machines[2].admin("object stat bucket 0").expect(0).out;
+    assert!(stat.contains("(shard 2 of 2+1)"), "{stat}");
+    until_indispensable(&machines[2], 0).await;
 
     // Each object has a data shard on at least one of two machines.
-    for machine in &mut machines[..2] {
+    let (stopping, staying) = machines.split_at_mut(2);
+    for machine in stopping {
         machine.process = None;
         until_serving(&s3).await;
         put(&s3, &mut objects, rng.bytes(LENGTH)).await;
         read_all(&s3, &objects).await;
+        until_indispensable(&staying[0], 2).await;
         machine.serve();
         machine.until_healthy().await;
     }
@@ -52,14 +57,14 @@ async fn three_machines_go_to_shards_and_back() {
     machines[0].until_status("can survive 1 node failure").await;
 
     machines[0]
-        .admin("class set STANDARD --replication-factor 2")
+        .admin("class set STANDARD --replication-factor 2 --yes")
         .expect(0);
     until_stored(&machines[2], 2 * objects.len(), about(8 * LENGTH)).await;
     read_all(&s3, &objects).await;
     machines[0].until_healthy().await;
 }
 
-/// Neither the dry run nor a coding that needs five machines defines a class.
+/// A dry run, an unconfirmed change and a coding that needs five machines define no class.
 fn assert_dry_run(machine: &Machine, before: usize, after: &Range<usize>) {
     let preview = machine
         .admin(&format!("{SET_CODING} --dry-run --json"))
@@ -71,6 +76,11 @@ fn assert_dry_run(machine: &Machine, before: usize, after: &Range<usize>) {
     assert!(sum(backends, "requests") > 0, "{preview}");
     assert_eq!(preview["survivable_after"], 1, "{preview}");
 
+    let declined = machine.admin(SET_CODING);
+    assert!(
+        declined.code != 0 && declined.words.contains("not confirmed"),
+        "{declined:?}"
+    );
     let refusal = machine.admin("class set STANDARD --erasure 3+2");
     assert!(
         refusal.code != 0 && refusal.words.contains("backends"),
@@ -97,6 +107,24 @@ async fn read_all(s3: &Client, objects: &Objects) {
             .await;
         assert!(part.expect(206).body == body[first..=last], "{path}");
     }
+}
+
+/// Waits until the loss preview lists objects for so many disks.
+async fn until_indispensable(machine: &Machine, disks: usize) {
+    wait::until(&format!("{disks} indispensable disks"), PATIENCE, || async {
+        let listed = machine.until_admin("backends list --json").await;
+        let backends: Vec<Value> = serde_json::from_str(&listed).unwrap();
+        let mut found = 0;
+        for backend in &backends {
+            let name = backend["name"].as_str().unwrap();
+            let losses = machine
+                .until_admin(&format!("backends lost --without {name} --json"))
+                .await;
+            found += usize::from(losses.trim() != "[]");
+        }
+        (found == disks).then_some(()).ok_or_else(|| found.to_string())
+    })
+    .await;
 }
 
 /// Waits out an election.

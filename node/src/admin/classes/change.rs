@@ -28,15 +28,18 @@ impl AdminService {
     pub(super) async fn plan_class(&self, change: &ClassChange) -> Result<ClassPlan, Error> {
         let (seen, _) = self.present().await?;
         require_v2(&self.metadata.local(), FeatureV2::StorageClasses)?;
-        let settings = changed(&self.agreement.open(&seen).map_err(refused)?, change)?;
+        let old = self.agreement.open(&seen).map_err(refused)?;
+        let settings = changed(&old, change)?;
         self.agreement.validate(&settings).map_err(refused)?;
         let policy = self.policy_of(&settings);
+        let warnings = weakened(&self.policy_of(&old), &policy);
         let backends = Arc::clone(&self.backends);
         let preview = self.query(move |view| {
             let simulation = Simulation::new(view, &backends, &policy).map_err(fault)?;
             simulation.run_on_sample(MAX_BLOBS).map_err(fault)
         });
-        let preview = preview.await?;
+        let mut preview = preview.await?;
+        preview.warnings.extend(warnings);
         Ok(ClassPlan {
             seen,
             settings,
@@ -53,6 +56,28 @@ impl AdminService {
     fn policy_of(&self, settings: &ClusterSettings) -> StoragePolicy {
         storage_policy(settings, &self.config.lock().node.name)
     }
+}
+
+/// A warning for each class that would survive fewer failures, even if it holds no data yet.
+fn weakened(old: &StoragePolicy, new: &StoragePolicy) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for &class in StorageClass::ALL {
+        let survivable = |policy: &StoragePolicy| {
+            let implicit = (class == StorageClass::Standard).then_some(policy.replication.factor);
+            let defined = policy
+                .class_placement(None, class)
+                .map(|placement| placement.factor);
+            defined.or(implicit).map(|factor| factor.saturating_sub(1))
+        };
+        if let Some((before, after)) = survivable(old).zip(survivable(new))
+            && after < before
+        {
+            warnings.push(format!(
+                "this weakens {class}: the backend failures that it survives drop from {before} to {after}"
+            ));
+        }
+    }
+    warnings
 }
 
 fn changed(old: &ClusterSettings, change: &ClassChange) -> Result<ClusterSettings, Error> {

@@ -301,6 +301,10 @@ impl Store {
         let mut context = self.caller.context().clone();
         context.source = Some(Box::new(context.clone()));
         context.storage_class = storage_class;
+        // Policy conditions can see a stated class, so state it only if the bucket may have another default.
+        if !self.gateway().parts.backends.policy().classes.defined.is_empty() {
+            context.state_storage_class();
+        }
         context.attributes.grants = grants;
         let caller = self.caller.clone().with_context(context);
         let copied = Box::pin(self.gateway().copy_object(view, caller, request)).await;

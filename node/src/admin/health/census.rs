@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use api::admin::proto::ClassUsage;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::records::{BackendState, BlobRecord, ClassSet, ReplicaState, StorageClass, WorkKind};
-use raft_types::{BackendId, BlobId, BucketId};
+use raft_types::records::{
+    BackendState, BlobRecord, ClassCount, ClassSet, ReplicaState, StorageClass, WorkKind,
+};
+use raft_types::{BackendId, BlobId, BucketId, UploadId};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -32,8 +34,6 @@ pub(super) struct Placement {
     pub(super) bucket: BucketId,
     pub(super) classes: ClassSet,
     pub(super) layout: Layout,
-    /// Whether the row records a missing or suspect replica.
-    pub(super) needs_repair: bool,
 }
 
 #[derive(Debug)]
@@ -52,6 +52,9 @@ struct Basis {
     in_use: Vec<BackendId>,
     counters: Vec<[u64; 3]>,
     awaiting_repair: Placements,
+    /// A change of class moves no replica at first, and sometimes none at all.
+    class_counts: Vec<ClassCount>,
+    next_relabel: Option<UploadId>,
 }
 
 #[derive(Debug, Default)]
@@ -118,7 +121,13 @@ impl Basis {
             in_use: Vec::new(),
             counters: Vec::new(),
             awaiting_repair: awaiting_repair(tables)?,
+            class_counts: Vec::new(),
+            next_relabel: queries::next_relabel(tables, None)?,
         };
+        for (id, _) in queries::buckets_after(tables, None, usize::MAX)? {
+            let counters = queries::bucket_counters(tables, id)?;
+            basis.class_counts.extend(counters.class_counts);
+        }
         for (id, row) in queries::backends(tables)? {
             let counters = queries::backend_counters(tables, id)?;
             basis
@@ -203,15 +212,10 @@ fn count(
     };
     // An upload that is still writing its last replicas is no problem yet.
     if node_planner::repair::pending_backends(tables, blob, record)?.is_empty() {
-        let is_suspect = record
-            .replicas
-            .iter()
-            .any(|replica| replica.state == ReplicaState::Suspect);
         let placement = Placement {
             bucket: content.bucket,
             classes: record.classes(),
             layout: Layout::of(record),
-            needs_repair: record.short || is_suspect,
         };
         *placements.entry(placement).or_default() += 1;
     }

@@ -10,29 +10,57 @@ use raft_types::records::{BlobRecord, Coding, ReplicaState};
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::admin) struct Layout {
     whole: Vec<BackendId>,
-    /// For each coding, the backends of each distinct shard.
-    shards: BTreeMap<Coding, Vec<Vec<BackendId>>>,
+    /// The codings that have enough shards to recover the blob.
+    codings: Vec<CodedShards>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct CodedShards {
+    /// The fewest shards that [`BlobRecord::is_recoverable`] accepts.
+    needed: usize,
+    /// The backends of each distinct shard.
+    shards: Vec<Vec<BackendId>>,
+}
+
+impl CodedShards {
+    fn of(record: &BlobRecord, coding: Coding, by_index: BTreeMap<u8, Vec<BackendId>>) -> Option<Self> {
+        let last_needed = by_index.keys().position(|last| {
+            record.is_recoverable(|replica| {
+                replica.state == ReplicaState::Present
+                    && replica
+                        .shard
+                        .is_some_and(|shard| shard.coding == coding && shard.index <= *last)
+            })
+        })?;
+        let mut shards: Vec<_> = by_index.into_values().collect();
+        shards.sort_unstable();
+        Some(Self {
+            needed: last_needed + 1,
+            shards,
+        })
+    }
 }
 
 impl Layout {
     pub(in crate::admin) fn of(record: &BlobRecord) -> Self {
         let mut layout = Self::default();
-        let mut shards = BTreeMap::<(Coding, u8), Vec<BackendId>>::new();
+        let mut shards = BTreeMap::<Coding, BTreeMap<u8, Vec<BackendId>>>::new();
         let replicas = record.replicas.iter();
         for replica in replicas.filter(|replica| replica.state == ReplicaState::Present) {
             let backends = match replica.shard {
-                Some(shard) => shards.entry((shard.coding, shard.index)).or_default(),
+                Some(shard) => shards
+                    .entry(shard.coding)
+                    .or_default()
+                    .entry(shard.index)
+                    .or_default(),
                 None => &mut layout.whole,
             };
             backends.push(replica.backend);
         }
         layout.whole.sort_unstable();
         layout.whole.dedup();
-        for ((coding, _), backends) in shards {
-            layout.shards.entry(coding).or_default().push(backends);
-        }
-        for shards in layout.shards.values_mut() {
-            shards.sort_unstable();
+        for (coding, by_index) in shards {
+            layout.codings.extend(CodedShards::of(record, coding, by_index));
         }
         layout
     }
@@ -40,18 +68,8 @@ impl Layout {
     pub(super) fn replicated(whole: Vec<BackendId>) -> Self {
         Self {
             whole,
-            shards: BTreeMap::new(),
+            codings: Vec::new(),
         }
-    }
-
-    /// Whether no shard is missing and every backend is up.
-    pub(super) fn is_intact(&self, is_up: impl Fn(BackendId) -> bool) -> bool {
-        let mut backends = self.shards.values().flatten().flatten().chain(&self.whole);
-        backends.all(|backend| is_up(*backend))
-            && self
-                .shards
-                .iter()
-                .all(|(coding, shards)| shards.len() == coding.shards())
     }
 
     /// How many units, such as nodes, must fail to make the blob unreadable. A backend without a unit never fails, so
@@ -65,13 +83,13 @@ impl Layout {
         let Some(failed) = whole.map(&unit_of).collect::<Option<BTreeSet<U>>>() else {
             return usize::MAX;
         };
-        let further = self.shards.iter().map(|(coding, shards)| {
+        let further = self.codings.iter().map(|CodedShards { needed, shards }| {
             let units = shards
                 .iter()
                 .filter_map(|backends| backends.iter().copied().find(|backend| is_up(*backend)))
                 .map(&unit_of)
                 .filter(|unit| unit.as_ref().is_none_or(|unit| !failed.contains(unit)));
-            failures_below(usize::from(coding.data), units.collect())
+            failures_below(*needed, units.collect())
         });
         failed.len().saturating_add(further.max().unwrap_or(0))
     }
@@ -138,6 +156,26 @@ mod tests {
     }
 
     #[test]
+    fn count_matches_an_exhaustive_search() {
+        let record = record(&[Some(0), Some(1), Some(2), Some(3), Some(4), None]);
+        let layout = Layout::of(&record);
+        for per_unit in 1..=3_u32 {
+            for up in 0..64_u32 {
+                let is_up = |backend: BackendId| up & (1 << backend.0) != 0;
+                let unit_of = |backend: BackendId| backend.0 / per_unit;
+                let fatal = (0..64_u32).filter(|&failed| {
+                    !record.is_recoverable(|replica| {
+                        is_up(replica.backend) && failed & (1 << unit_of(replica.backend)) == 0
+                    })
+                });
+                let fewest = fatal.map(u32::count_ones).min().unwrap();
+                let counted = layout.fatal_failures(is_up, |backend| Some(unit_of(backend)));
+                assert_eq!(counted, fewest as usize, "{up:b}, {per_unit} per unit");
+            }
+        }
+    }
+
+    #[test]
     fn fullest_units_fail_first() {
         let layout = Layout::of(&record(&[0, 1, 2, 3, 4].map(Some)));
         assert_eq!(layout.fatal_failures(|_| true, Some), 3);
@@ -151,11 +189,5 @@ mod tests {
     fn shard_order_does_not_matter() {
         let layout = Layout::of(&record(&[0, 1, 2, 3, 4].map(Some)));
         assert_eq!(layout, Layout::of(&record(&[4, 2, 0, 3, 1].map(Some))));
-    }
-
-    #[test]
-    fn missing_shard_is_not_intact() {
-        assert!(Layout::of(&record(&[0, 1, 2, 3, 4].map(Some))).is_intact(|_| true));
-        assert!(!Layout::of(&record(&[0, 1, 2, 3, 3].map(Some))).is_intact(|_| true));
     }
 }

@@ -13,7 +13,8 @@ use api::port::admin::Error;
 use node_planner::repair::Goals;
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::records::{BackendState, ClassSet, StorageClass};
+use raft_types::BackendName;
+use raft_types::records::{BackendState, StorageClass};
 
 use super::service::{AdminService, fault};
 use super::status::{Facts, is_recent};
@@ -91,7 +92,7 @@ impl<'a> Findings<'a> {
         let mut spreads = Vec::new();
         for (placement, blobs) in &census.placements {
             let spread = holders.spread(&placement.layout);
-            if spread.backends < required_spread(&goals, &holders, placement) {
+            if spread.backends < required_spread(&goals, placement) {
                 self.health.under_replicated_blobs += blobs;
             }
             if spread.backends == 0 {
@@ -112,11 +113,15 @@ impl<'a> Findings<'a> {
         }
         if spreads.is_empty() {
             // An empty cluster is judged by its next write.
-            let writable = backends
+            let class = policy.class_placement(None, policy.classes.default);
+            let class = class.as_ref();
+            let factor = class.map_or(policy.replication.factor, |class| class.factor);
+            let targets = backends
                 .iter()
+                .filter(|(_, row)| class.is_none_or(|class| class.backends.contains(&row.name)))
                 .map(|(id, _)| *id)
-                .filter(|id| holders.is_reachable(*id));
-            let targets = writable.take(self.health.replication_factor as usize);
+                .filter(|id| holders.is_reachable(*id))
+                .take(factor as usize);
             spreads.push(holders.spread(&Layout::replicated(targets.collect())));
         }
 
@@ -172,7 +177,7 @@ impl<'a> Findings<'a> {
             .filter(|received| is_recent(received.age));
         let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
         let mut at_quota = Vec::new();
-        let mut below_quota = 0;
+        let mut below_quota = Vec::new();
         for (id, row) in self
             .facts
             .backends
@@ -184,7 +189,7 @@ impl<'a> Findings<'a> {
             let used = counters.used();
             match self.service.backends.quotas().limit(&row.name) {
                 Some(quota) if used >= quota - quota / 20 => at_quota.push(name),
-                _ => below_quota += 1,
+                _ => below_quota.push(row.name.clone()),
             }
             let Some(disk) = nodes
                 .iter()
@@ -214,14 +219,31 @@ impl<'a> Findings<'a> {
             self.health.disks.push(usage);
         }
         // `pack` fills one backend after the other by design.
-        if !at_quota.is_empty() && below_quota < self.health.replication_factor {
+        if !at_quota.is_empty() && below_quota.len() < self.health.replication_factor as usize {
             self.problems.push(format!(
                 "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it, delete \
                  objects or add a backend",
                 at_quota.join(", ")
             ));
         }
+        self.class_space(&below_quota);
         Ok(())
+    }
+
+    /// Free capacity outside a class does not help its writes.
+    fn class_space(&mut self, below_quota: &[BackendName]) {
+        let classes = self.service.backends.policy().class_placements(None);
+        for class in classes {
+            let backends = class.backends.iter();
+            let usable = backends.filter(|name| below_quota.contains(name)).count();
+            if usable < class.factor as usize {
+                self.problems.push(format!(
+                    "storage class {} has replication factor {}, but only {usable} of its backends are active and \
+                     below 95 % of quota_bytes; raise the quota or add a backend to the class",
+                    class.class, class.factor
+                ));
+            }
+        }
     }
 
     fn recovery_kit(&mut self, changed: Option<Vec<&str>>) {
@@ -241,24 +263,12 @@ impl<'a> Findings<'a> {
     }
 }
 
-/// The replication factor of these blobs, which is m+1 in an erasure-coded class.
-fn required_spread(goals: &Goals, holders: &Holders, placement: &Placement) -> usize {
-    let policy = |classes: ClassSet, size: u64| goals.of_classes(placement.bucket, classes, size).policy;
+/// The replication factor of these blobs, which is m+1 in an erasure-coded class. A row does not show whether a
+/// replica was abandoned or is yet to be written, so a move to a stronger class also counts as under-replicated.
+fn required_spread(goals: &Goals, placement: &Placement) -> usize {
+    let goal = |size: u64| goals.of_classes(placement.bucket, placement.classes, size);
     // The size can decide between the classes of a shared blob, and the census does not record it.
-    let [small, large] = [0, u64::MAX].map(|size| policy(placement.classes, size));
-    let own = std::cmp::min_by_key(small, large, |policy| policy.factor);
-    let targets = own
-        .backends
-        .iter()
-        .filter(|target| target.state == BackendState::Active && !own.refusing.contains(&target.backend));
-    let is_intact = placement
-        .layout
-        .is_intact(|backend| holders.is_reachable(backend));
-    if placement.needs_repair || !is_intact || targets.count() < own.factor {
-        return own.factor;
-    }
-    // A blob that only awaits its transition to a stronger class has lost nothing.
-    own.factor.min(policy(ClassSet::STANDARD, 0).factor)
+    goal(0).policy.factor.min(goal(u64::MAX).policy.factor)
 }
 
 /// One less than the number of failures that is fatal.

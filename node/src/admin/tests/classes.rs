@@ -1,14 +1,19 @@
 //! The `Classes` service, and drains that a class forbids.
 
 use api::admin::proto::classes_server::Classes;
-use api::admin::proto::{ClassChange, ClassList, ListClassesRequest, PreviewTransitionsRequest};
+use api::admin::proto::{
+    ClassChange, ClassList, ListClassesRequest, ListShardsRequest, PreviewTransitionsRequest,
+};
 use api::documents::DAY_MILLIS;
 use api::port::admin::{Admin, BackendAction, ChangeBackend};
+use raft_machine::queries;
+use raft_types::commands::{ExpireTarget, SetClass};
+use raft_types::records::StorageClass;
+use raft_types::{Command, ObjectKey};
 
 use super::users::request;
 use super::{admin_service, file};
 use crate::admin::Administrator;
-use crate::replicas::StoragePolicy;
 use crate::testing::{Options, World, bytes};
 
 const BACKENDS: &str = "
@@ -41,6 +46,29 @@ fn coded(name: &str, erasure: &str) -> ClassChange {
     change.erasure = Some(erasure.to_owned());
     change.erasure_min_size = Some(4096);
     change
+}
+
+fn define(world: &World, class: &str) {
+    let settings = file(&format!("{BACKENDS}storage_classes: [{class}]"));
+    world.change_policy(|policy| policy.classes = settings.classes);
+}
+
+/// Changes the class of the object without moving it.
+async fn transition(world: &World, class: StorageClass) {
+    let view = world.metadata.local();
+    let (bucket, record) = queries::bucket_by_name(&view, &"bucket".parse().unwrap())
+        .unwrap()
+        .unwrap();
+    let key: ObjectKey = "a".parse().unwrap();
+    let object = queries::current(&view, bucket, &key).unwrap().unwrap();
+    let target = ExpireTarget {
+        key,
+        version: object.version,
+        is_current: true,
+        tags: Vec::new(),
+    };
+    let command = SetClass::new(bucket, record.documents_revision, class, vec![target]);
+    world.metadata.execute(Command::SetClass(command)).await.unwrap();
 }
 
 async fn list(admin: &Administrator) -> ClassList {
@@ -100,7 +128,7 @@ async fn invalid_class_is_refused() {
 #[tokio::test]
 async fn rule_preview_counts_due_objects() {
     let (world, admin) = cluster().await;
-    let buckets = raft_machine::queries::buckets_after(&world.metadata.local(), None, 1).unwrap();
+    let buckets = queries::buckets_after(&world.metadata.local(), None, 1).unwrap();
     let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Transition><Days>30</Days>\
                  <StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
     let mut query = PreviewTransitionsRequest::default();
@@ -123,12 +151,7 @@ async fn rule_preview_counts_due_objects() {
 #[tokio::test]
 async fn drain_must_leave_enough_backends_for_the_coding() {
     let (world, _) = cluster().await;
-    let mut policy = StoragePolicy::clone(&world.attached.policy());
-    policy.classes = file(&format!(
-        "{BACKENDS}storage_classes: [{{name: GLACIER, erasure: '2+1'}}]"
-    ))
-    .classes;
-    world.attached.set_policy(policy);
+    define(&world, "{name: GLACIER, erasure: '2+1'}");
     let drain = ChangeBackend {
         backend: "memory-3".to_owned(),
         action: BackendAction::Drain,
@@ -137,5 +160,92 @@ async fn drain_must_leave_enough_backends_for_the_coding() {
         .change_backend(&Admin::Local { user: None }, drain)
         .await;
     assert!(result.unwrap_err().to_string().contains("storage class GLACIER"));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn drain_needs_space_within_the_class() {
+    let (world, _) = cluster().await;
+    define(&world, "{name: STANDARD, backends: [memory-1, memory-2]}");
+    for (revision, quota, is_refused) in [(10, SIZE / 2, true), (11, 2 * SIZE, false)] {
+        world
+            .attached
+            .quotas()
+            .adopt(revision, [("memory-2".parse().unwrap(), quota)].into());
+        let drain = ChangeBackend {
+            backend: "memory-1".to_owned(),
+            action: BackendAction::Drain,
+        };
+        let result = admin_service(&world)
+            .change_backend(&Admin::Local { user: None }, drain)
+            .await;
+        assert_eq!(result.is_err(), is_refused, "{result:?}");
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn health_judges_a_blob_by_its_class() {
+    let (world, _) = cluster().await;
+    define(&world, "{name: GLACIER, replication_factor: 2}");
+    let service = admin_service(&world);
+    assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 0);
+    transition(&world, StorageClass::Glacier).await;
+    assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 1);
+    world.copy(world.blobs_of("a")[0], 1).await;
+    assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 0);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn status_reports_a_full_class() {
+    let (world, _) = cluster().await;
+    define(&world, "{name: STANDARD, backends: [memory-1]}");
+    world
+        .attached
+        .quotas()
+        .adopt(10, [("memory-1".parse().unwrap(), SIZE)].into());
+    let (status, _) = admin_service(&world).assess().await.unwrap();
+    let problems = format!("{:?}", status.problems);
+    assert!(problems.contains("storage class STANDARD"), "{problems}");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn empty_cluster_is_judged_by_its_default_class() {
+    let world = World::with(Options::two_copies()).await;
+    define(&world, "{name: GLACIER, replication_factor: 1}");
+    world.change_policy(|policy| policy.classes.default = StorageClass::Glacier);
+    let (_, health) = admin_service(&world).assess().await.unwrap();
+    assert_eq!(health.survivable_backend_failures, Some(0));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn weaker_definition_gets_a_warning() {
+    let (world, admin) = cluster().await;
+    let stronger = admin.change_class(request(coded("GLACIER", "2+1"))).await;
+    assert!(stronger.unwrap().into_inner().warnings.is_empty());
+    let mut change = ClassChange::default();
+    change.name = "GLACIER".to_owned();
+    let weaker = admin.preview_class(request(change)).await.unwrap();
+    assert!(weaker.get_ref().warnings[0].contains("from 1 to 0"));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn list_shards_checks_its_input() {
+    let (world, admin) = cluster().await;
+    let id = world.blobs_of("a")[0].to_string();
+    for (blobs, expected) in [
+        (vec![id.clone(); 500], Some(0)),
+        (vec![id; 501], None),
+        (vec!["a".to_owned()], None),
+    ] {
+        let mut query = ListShardsRequest::default();
+        query.blobs = blobs;
+        let result = admin.list_shards(request(query)).await;
+        assert_eq!(result.ok().map(|list| list.get_ref().shards.len()), expected);
+    }
     world.finish().await;
 }

@@ -12,23 +12,23 @@ use clap::{Args, Subcommand};
 use tonic::Code;
 
 use super::show::UNKNOWN;
-use super::table::{bytes, table, text};
-use super::{AdminError, OutputFormat};
+use super::table::{bytes, csv, table, text};
+use super::{AdminError, OutputFormat, consent};
 use crate::config::parse_size;
+use crate::human::printable;
 
 #[derive(Subcommand)]
 pub(super) enum ClassCommand {
     /// List the storage classes with their logical and stored bytes.
     List,
-    /// Define a class or replace its whole definition, and show what repair will move.
+    /// Define a class or replace its whole definition. Shows what repair would move, and asks for confirmation.
     Set(SetArgs),
     /// Remove the definition of a class. Only STANDARD can be removed while objects use it.
     Remove {
         /// Name of the class.
         name: String,
-        /// Show what would move and its cost, and change nothing.
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        mode: ChangeMode,
     },
     /// Show what lifecycle transitions would move in a bucket, and the cost. Changes nothing.
     Preview(PreviewArgs),
@@ -50,9 +50,18 @@ pub(super) struct SetArgs {
     /// Smaller blobs stay replicated. Defaults to 4MiB.
     #[arg(long, value_name = "SIZE", value_parser = parse_size, requires = "erasure")]
     erasure_min_size: Option<u64>,
+    #[command(flatten)]
+    mode: ChangeMode,
+}
+
+#[derive(Args)]
+pub(super) struct ChangeMode {
     /// Show what would move and its cost, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Args)]
@@ -80,11 +89,8 @@ impl ClassCommand {
     pub(super) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = ClassesClient::new(node.channel());
         let mut change = ClassChange::default();
-        let dry_run = match self {
-            Self::List => {
-                let list = client.list_classes(ListClassesRequest::default()).await?;
-                return form.write(list.get_ref(), show_list);
-            }
+        let mode = match self {
+            Self::List => return print_list(node, form, false).await,
             Self::Preview(arguments) => {
                 let preview = client.preview_transitions(arguments.request()?).await?;
                 return form.write(preview.get_ref(), show_preview);
@@ -95,18 +101,23 @@ impl ClassCommand {
                 change.replication_factor = arguments.replication_factor;
                 change.erasure = arguments.erasure;
                 change.erasure_min_size = arguments.erasure_min_size;
-                arguments.dry_run
+                arguments.mode
             }
-            Self::Remove { name, dry_run } => {
+            Self::Remove { name, mode } => {
                 change.name = name;
                 change.remove = true;
-                dry_run
+                mode
             }
         };
-        if dry_run {
+        if mode.dry_run {
             form.write(client.preview_class(change).await?.get_ref(), show_preview)?;
             eprintln!("holdfast: dry run; nothing was changed");
         } else {
+            if !mode.yes {
+                let preview = client.preview_class(change.clone()).await?;
+                eprintln!("{}", printable(&show_preview(preview.get_ref())));
+                consent::obtain("change the storage class").await?;
+            }
             form.write(client.change_class(change).await?.get_ref(), show_preview)?;
             eprintln!("holdfast: the settings are changed; `holdfast admin class list` shows the progress");
         }
@@ -137,6 +148,17 @@ impl PreviewArgs {
     }
 }
 
+pub(super) async fn print_list(
+    node: &AdminClient,
+    form: OutputFormat,
+    as_csv: bool,
+) -> Result<(), AdminError> {
+    let mut client = ClassesClient::new(node.channel());
+    let list = client.list_classes(ListClassesRequest::default()).await?;
+    let show = if as_csv { list_csv } else { show_list };
+    form.write(list.get_ref(), show)
+}
+
 /// Logical against stored bytes in one line; empty for a node of an earlier release.
 pub(super) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
     let mut client = ClassesClient::new(node.channel());
@@ -162,6 +184,26 @@ fn show_totals(list: &ClassList) -> String {
         0 => line,
         logical => format!("{line} ({:.2} times)", list.stored_bytes as f64 / logical as f64),
     }
+}
+
+/// The bytes of a class are empty while its blobs are being counted.
+fn list_csv(list: &ClassList) -> String {
+    let row = |name: &str, amounts: Option<[u64; 2]>| {
+        let cells = amounts.map(|amounts| amounts.map(|amount| amount.to_string()));
+        let [logical, stored] = cells.unwrap_or_default();
+        vec![name.to_owned(), logical, stored]
+    };
+    let classes = list.classes.iter().map(|class| {
+        row(
+            &class.name,
+            class.usage.map(|usage| [usage.logical_bytes, usage.stored_bytes]),
+        )
+    });
+    let total = row("total", Some([list.logical_bytes, list.stored_bytes]));
+    csv(
+        &["class", "logical_bytes", "stored_bytes"],
+        classes.chain([total]),
+    )
 }
 
 fn show_list(list: &ClassList) -> String {
@@ -258,4 +300,51 @@ fn sum_row(name: &str, backends: &[BackendPreview]) -> [String; 8] {
         cost(|backend| backend.monthly_cost_before),
         cost(|backend| backend.monthly_cost_after),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use api::admin::proto::ClassSummary;
+
+    use super::*;
+
+    #[test]
+    fn list_shows_logical_against_stored_bytes() {
+        let mut class = ClassSummary::default();
+        class.name = "GLACIER".to_owned();
+        class.erasure = Some("2+1".to_owned());
+        class.erasure_min_size = Some(4096);
+        let mut list = ClassList::default();
+        list.classes.push(class);
+        list.logical_bytes = 200;
+        list.stored_bytes = 300;
+        let shown = show_list(&list);
+        assert!(shown.contains("erasure 2+1 from 4.0 KiB"), "{shown}");
+        assert!(
+            shown.ends_with("200 B logical, 300 B stored (1.50 times)"),
+            "{shown}"
+        );
+        assert_eq!(
+            list_csv(&list).lines().collect::<Vec<_>>(),
+            ["class,logical_bytes,stored_bytes", "GLACIER,,", "total,200,300"]
+        );
+    }
+
+    #[test]
+    fn preview_shows_totals_and_caveats() {
+        let mut preview = MovePreview::default();
+        assert_eq!(show_preview(&preview), "no stored data moves");
+        let mut backend = BackendPreview::default();
+        backend.bytes_after = 150;
+        backend.one_off_cost = Some(0.25);
+        preview.backends = vec![backend; 2];
+        preview.survivable_before = Some(2);
+        preview.survivable_after = Some(1);
+        preview.estimated = true;
+        preview.warnings.push("full".to_owned());
+        let shown = show_preview(&preview);
+        for part in ["300 B", "0.50", "2 before, 1 after", "estimated", "warning: full"] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+    }
 }

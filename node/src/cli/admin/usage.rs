@@ -24,8 +24,8 @@ const TRAFFIC_COLUMNS: [&str; 7] = [
 
 #[derive(Args)]
 pub(super) struct UsageArgs {
-    /// Show provider traffic by backend, or client traffic by bucket or user.
-    #[arg(long, value_parser = ["backend", "bucket", "user"], default_value = "backend")]
+    /// Show provider traffic by backend, client traffic by bucket or user, or logical and stored bytes by class.
+    #[arg(long, value_parser = ["backend", "bucket", "user", "class"], default_value = "backend")]
     by: String,
     /// The month to show; 24 are kept. Defaults to the current one.
     #[arg(long, value_name = "YYYY-MM")]
@@ -37,6 +37,14 @@ pub(super) struct UsageArgs {
 
 impl UsageArgs {
     pub(super) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        if self.by == "class" {
+            if self.month.is_some() {
+                return Err(AdminError::Other(
+                    "usage by class has no history; leave out --month".to_owned(),
+                ));
+            }
+            return super::classes::print_list(node, form, self.csv).await;
+        }
         let mut client = UsageClient::new(node.channel());
         if self.by == "backend" {
             let shows_totals = !self.csv && self.month.is_none() && matches!(form, OutputFormat::Tables);
