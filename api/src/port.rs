@@ -419,6 +419,29 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         }
     }
 
+    /// Like [`list_parts`](Self::list_parts), with the upload's storage class unless that is `STANDARD`.
+    fn list_parts_with_class(
+        &self,
+        view: Self::View,
+        caller: Caller,
+        request: ListParts,
+    ) -> impl Future<Output = Result<(PartPage, Option<String>), Error>> + Send {
+        async { Ok((self.list_parts(view, caller, request).await?, None)) }
+    }
+
+    /// Like [`list_uploads`](Self::list_uploads), with the storage classes by upload id.
+    fn list_uploads_with_classes(
+        &self,
+        view: Self::View,
+        caller: Caller,
+        request: ListUploads,
+    ) -> impl Future<Output = Result<(UploadPage, StorageClasses), Error>> + Send {
+        async {
+            let page = self.list_uploads(view, caller, request).await?;
+            Ok((page, StorageClasses::new()))
+        }
+    }
+
     /// Like [`find_object`](Self::find_object), for one version.
     fn find_version(
         &self,

@@ -247,11 +247,7 @@ impl Rule {
             "Date must be an ISO 8601 time at midnight UTC."
         } else if let Some(problem) = self.transition_problem() {
             problem
-        } else if self.expiration.is_none()
-            && noncurrent.is_none()
-            && abort.is_none()
-            && self.target_classes().next().is_none()
-        {
+        } else if !self.has_action() {
             "A rule needs at least one action."
         } else if all_days.contains(&Some(0)) {
             "A number of days must be at least 1."

@@ -70,5 +70,5 @@ pub struct ObjectDescription {
     pub parts: Vec<PartInfo>,
 }
 
-/// The storage classes other than `STANDARD` in a listing, by key.
+/// The storage classes other than `STANDARD` in a listing, by key or by upload id.
 pub type StorageClasses = HashMap<String, String>;

@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_new_disk_takes_the_place_of_a_lost_one_at_the_same_path() {
         let settings = "{backends: [{name: a, type: node, node: a, path: /d, domain: rack}], \
-            buckets: [{name: pinned, backends: [a]}]}";
+            buckets: [{name: pinned, backends: [a]}], storage_classes: [{name: STANDARD, backends: [a]}]}";
         let member = Member {
             name: "a".into(),
             address: "a:1".into(),

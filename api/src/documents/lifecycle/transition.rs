@@ -1,10 +1,12 @@
 //! The lifecycle actions that change a version's storage class.
 
+use std::collections::BTreeSet;
+
 use raft_types::records::StorageClass;
 use serde::{Deserialize, Serialize};
 
 use super::{DAY_MILLIS, Lifecycle, Rule, TransitionMinimum, after};
-use crate::documents::parse_time;
+use crate::documents::{Invalid, parse_time, xml};
 
 /// Smaller objects move only under a rule with a size filter.
 const DEFAULT_MIN_SIZE: u64 = 128 << 10;
@@ -33,6 +35,32 @@ impl Lifecycle {
     /// The classes that its transitions name, also in disabled rules.
     pub fn target_classes(&self) -> impl Iterator<Item = StorageClass> {
         self.rules.iter().flat_map(Rule::target_classes)
+    }
+
+    /// Another store's document without its transitions to classes other than `usable`, and the names of those
+    /// classes. The result is not validated, and is empty if no rule is left.
+    pub fn limited_to(text: &str, usable: &[StorageClass]) -> Result<(String, BTreeSet<String>), Invalid> {
+        let mut lifecycle: Self = xml::parse(text, "LifecycleConfiguration")?;
+        let rules = lifecycle.rules.iter();
+        let dropped: BTreeSet<_> = rules
+            .flat_map(|rule| rule.current_targets().chain(rule.noncurrent_targets()))
+            .filter(|name| usable.iter().all(|class| class.name() != *name))
+            .map(str::to_owned)
+            .collect();
+        if dropped.is_empty() {
+            return Ok((text.to_owned(), dropped));
+        }
+        for rule in &mut lifecycle.rules {
+            rule.transition
+                .retain(|step| !dropped.contains(&step.storage_class));
+            rule.noncurrent_version_transition
+                .retain(|step| !dropped.contains(&step.storage_class));
+        }
+        lifecycle.rules.retain(Rule::has_action);
+        if lifecycle.rules.is_empty() {
+            return Ok((String::new(), dropped));
+        }
+        Ok((lifecycle.document(), dropped))
     }
 }
 
@@ -95,6 +123,13 @@ impl Rule {
     pub(super) fn target_classes(&self) -> impl Iterator<Item = StorageClass> {
         let names = self.current_targets().chain(self.noncurrent_targets());
         names.filter_map(StorageClass::from_name)
+    }
+
+    pub(super) fn has_action(&self) -> bool {
+        self.expiration.is_some()
+            || self.noncurrent_version_expiration.is_some()
+            || self.abort_incomplete_multipart_upload.is_some()
+            || self.target_classes().next().is_some()
     }
 
     pub(super) fn transition_problem(&self) -> Option<&'static str> {

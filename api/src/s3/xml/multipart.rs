@@ -4,7 +4,8 @@ use super::bucket::owner;
 use super::list::KeyEncoding;
 use super::write::XmlWriter;
 use crate::port::{
-    BucketName, ChecksumAlgorithm, ChecksumType, ObjectKey, PartPage, UploadId, UploadPage, UploadRef,
+    BucketName, ChecksumAlgorithm, ChecksumType, ObjectKey, PartPage, StorageClasses, UploadId, UploadPage,
+    UploadRef,
 };
 use crate::s3::checksum::encode;
 use crate::s3::time::iso8601;
@@ -28,7 +29,7 @@ pub(crate) struct PartListEcho<'a> {
 }
 
 /// `ListPartsResult`.
-pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage) -> String {
+pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage, class: Option<&str>) -> String {
     XmlWriter::document(512 + page.parts.len() * 192, "ListPartsResult", |xml| {
         xml.text("Bucket", list.upload.bucket.as_str());
         xml.text("Key", &list.encoding.key(list.upload.key.as_str()));
@@ -36,7 +37,7 @@ pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage) -> String {
         xml.text("UploadId", list.upload.upload.as_str());
         owner(xml, "Initiator", &page.initiator);
         owner(xml, "Owner", &page.owner);
-        xml.text("StorageClass", "STANDARD");
+        xml.text("StorageClass", class.unwrap_or("STANDARD"));
         checksum_kind(xml, page.checksum);
         xml.number("PartNumberMarker", list.after);
         if let Some(last) = page.parts.last().filter(|_| page.truncated) {
@@ -71,7 +72,7 @@ pub(crate) struct UploadListEcho<'a> {
 }
 
 /// `ListMultipartUploadsResult`.
-pub(crate) fn upload_list(list: &UploadListEcho<'_>, page: &UploadPage) -> String {
+pub(crate) fn upload_list(list: &UploadListEcho<'_>, page: &UploadPage, classes: &StorageClasses) -> String {
     let encoding = list.encoding;
     XmlWriter::document(
         512 + page.uploads.len() * 384,
@@ -100,7 +101,8 @@ pub(crate) fn upload_list(list: &UploadListEcho<'_>, page: &UploadPage) -> Strin
                     xml.text("UploadId", upload.upload.as_str());
                     owner(xml, "Initiator", &upload.initiator);
                     owner(xml, "Owner", &page.owner);
-                    xml.text("StorageClass", "STANDARD");
+                    let class = classes.get(upload.upload.as_str());
+                    xml.text("StorageClass", class.map_or("STANDARD", String::as_str));
                     xml.text("Initiated", &iso8601(upload.initiated));
                     checksum_kind(xml, upload.checksum);
                 });
@@ -124,7 +126,7 @@ mod tests {
     use super::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
     use crate::port::{
         BucketName, Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectKey, Owner, PartInfo, PartNumber,
-        PartPage, UnixMillis, UploadCursor, UploadId, UploadInfo, UploadPage, UploadRef,
+        PartPage, StorageClasses, UnixMillis, UploadCursor, UploadId, UploadInfo, UploadPage, UploadRef,
     };
     use crate::s3::xml::KeyEncoding;
 
@@ -181,7 +183,7 @@ mod tests {
             encoding: KeyEncoding::Plain,
         };
         assert_eq!(
-            part_list(&echo, &page),
+            part_list(&echo, &page, None),
             format!(
                 "{DECLARATION}<ListPartsResult {XMLNS}><Bucket>books</Bucket><Key>a b</Key><UploadId>u1</UploadId>\
                  <Initiator><ID>alice</ID><DisplayName>Alice</DisplayName></Initiator>\
@@ -223,7 +225,7 @@ mod tests {
             encoding: KeyEncoding::Url,
         };
         assert_eq!(
-            upload_list(&echo, &page),
+            upload_list(&echo, &page, &StorageClasses::new()),
             format!(
                 "{DECLARATION}<ListMultipartUploadsResult {XMLNS}><Bucket>books</Bucket><KeyMarker/><UploadIdMarker/>\
                  <NextKeyMarker>p/</NextKeyMarker><NextUploadIdMarker/><Prefix/><Delimiter>/</Delimiter>\

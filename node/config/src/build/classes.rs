@@ -47,7 +47,14 @@ pub(super) fn build(
         for step in bucket.lifecycle.iter().flat_map(|rule| rule.transitions.iter()) {
             required.extend(named(&step.storage_class, &classes, findings));
         }
-        check_bucket(bucket, &required, &classes, backends, findings);
+        check_bucket(
+            bucket,
+            &required,
+            &classes,
+            *root.replication.factor,
+            backends,
+            findings,
+        );
         let name = bucket.name.as_deref().and_then(|name| BucketName::new(name).ok());
         classes.bucket_defaults.extend(name.zip(own));
     }
@@ -157,24 +164,28 @@ fn domains(backends: &[&BackendSettings]) -> Vec<Domain> {
 
 /// A bucket may lack the backends of a class that is not `required`. Requests for that class are then refused.
 fn check_bucket(
-    bucket: &BucketKeys,
+    bucket: &Entry<BucketKeys>,
     required: &[StorageClass],
     classes: &ClassSettings,
+    default_factor: u32,
     backends: &[BackendSettings],
     findings: &mut Diagnostics,
 ) {
-    let Some(names) = bucket.backends.as_ref() else {
+    let names = bucket.backends.as_ref();
+    if names.is_none() && bucket.replication_factor.is_none() {
         return;
-    };
+    }
     for (class, definition) in &classes.defined {
         let shared = backends
             .iter()
             .filter(|backend| definition.allows(&backend.name))
-            .filter(|backend| names.iter().any(|name| name == backend.name.as_str()))
+            .filter(|backend| {
+                names.is_none_or(|names| names.iter().any(|name| name == backend.name.as_str()))
+            })
             .count();
         let needed = match *bucket.replication_factor {
             Some(factor) if *class == StorageClass::Standard => factor as usize,
-            factor => backends_needed(definition, factor.unwrap_or(1)),
+            factor => backends_needed(definition, factor.unwrap_or(default_factor)),
         };
         if shared == 0 && required.contains(class) {
             let message = format!("has no backend of the class {class}; add one here or to the class");
@@ -184,7 +195,7 @@ fn check_bucket(
                 "has {shared} of the {needed} backends that the class {class} needs: its objects there are not coded, \
                  and may be under-replicated"
             );
-            findings.warning(bucket.backends.path(), message);
+            findings.warning(bucket.path(), message);
         }
     }
 }

@@ -99,3 +99,17 @@ fn transitions_can_be_declared() {
         "{text}"
     );
 }
+
+#[test]
+fn a_class_too_small_for_a_bucket_warns() {
+    for (bucket, cause) in [
+        ("replication_factor: 3", "has 2 of the 3 backends"),
+        ("backends: [b, c]", "has 1 of the 2 backends"),
+    ] {
+        let found = warnings(&format!(
+            "{THREE}replication: {{factor: 2}}\nstorage_classes: [{{name: STANDARD, backends: [a, b]}}]\n\
+             buckets: [{{name: logs, {bucket}}}]"
+        ));
+        assert!(found.concat().contains(cause), "{found:?}");
+    }
+}

@@ -13,6 +13,7 @@ use api::admin::proto::{
 };
 use node_backend::meter::housekeeping;
 use node_common::audit;
+use raft_types::BucketName;
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
@@ -38,7 +39,16 @@ impl Accounts for Administrator {
         let service = self.service()?;
         let request = request.into_inner();
         service.check_bucket_name(&request.bucket)?;
-        let source = housekeeping(source::read(&*service.stores, &request.remote, &request.bucket)).await?;
+        let name = BucketName::new(request.bucket.as_str())
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let classes = service.backends.policy().usable_classes(&name);
+        let source = housekeeping(source::read(
+            &*service.stores,
+            &request.remote,
+            &request.bucket,
+            classes,
+        ))
+        .await?;
         let bucket = Box::pin(service.copy_bucket(&request, source)).await?;
         if !request.dry_run {
             audit!(INFO, "admin.bucket_copy", %admin, bucket = bucket.name, store = request.remote, allow_public = request.allow_public, "admin copied a bucket's configuration");

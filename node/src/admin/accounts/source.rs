@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use api::admin::proto::ListRemoteBucketsRequest;
-use api::documents::{BucketDocuments, parse_lock, tags_document};
+use api::documents::{BucketDocuments, Lifecycle, parse_lock, tags_document};
 use api::port::admin::Error;
 use node_backend::plain::{BucketDocument as Document, PlainStore};
-use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
+use raft_types::records::{BucketDocument, BucketLock, DocumentKind, StorageClass, Versioning};
 use raft_types::{BackendName, limits};
 
 use crate::lifecycle::chain;
@@ -17,6 +17,8 @@ const MAX_BUCKETS: usize = 10_000;
 /// The configuration of a remote's bucket.
 pub(in crate::admin) struct SourceBucket {
     name: String,
+    /// The storage classes that the bucket can use in this cluster.
+    classes: Vec<StorageClass>,
     pub(super) versioning: Versioning,
     pub(super) lock: Option<BucketLock>,
     /// Validated, each with the name of its sub-resource.
@@ -29,6 +31,7 @@ impl SourceBucket {
     pub(in crate::admin) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
+            classes: Vec::new(),
             versioning: Versioning::Off,
             lock: None,
             documents: Vec::new(),
@@ -48,7 +51,7 @@ impl SourceBucket {
             Document::ObjectLock if text.contains("Enabled<") => {
                 self.lock = Some(parse_lock(text).map_err(|error| error.message)?);
             }
-            Document::Lifecycle => self.add_stored(name, DocumentKind::Lifecycle, text)?,
+            Document::Lifecycle if !text.is_empty() => self.add_lifecycle(name, text)?,
             Document::Cors => self.add_stored(name, DocumentKind::Cors, text)?,
             Document::Tagging => self.add_stored(name, DocumentKind::Tagging, text)?,
             Document::Policy => self.add_stored(name, DocumentKind::Policy, text)?,
@@ -85,6 +88,20 @@ impl SourceBucket {
         }
     }
 
+    fn add_lifecycle(&mut self, name: &'static str, text: &str) -> Result<(), String> {
+        let (kept, dropped) = Lifecycle::limited_to(text, &self.classes).map_err(|error| error.message)?;
+        if !kept.is_empty() {
+            self.add_stored(name, DocumentKind::Lifecycle, &kept)?;
+        }
+        if !dropped.is_empty() {
+            self.left_out.push(format!(
+                "{name}: transitions to {:?}, which the bucket cannot use here; define storage classes, then put the rules again",
+                Vec::from_iter(dropped)
+            ));
+        }
+        Ok(())
+    }
+
     fn add_stored(&mut self, name: &'static str, kind: DocumentKind, text: &str) -> Result<(), String> {
         let mut document = BucketDocument {
             kind,
@@ -92,16 +109,6 @@ impl SourceBucket {
         };
         let parsed =
             BucketDocuments::parse(&self.name, vec![document.clone()]).map_err(|error| error.message)?;
-        if parsed
-            .lifecycle
-            .as_ref()
-            .is_some_and(|rules| rules.target_classes().next().is_some())
-        {
-            return Err(
-                "its transitions name the source's storage classes; define classes here, then put the rules"
-                    .to_owned(),
-            );
-        }
         if kind == DocumentKind::Tagging {
             // Sorts the tags, so that a repeated run finds the same text.
             document.text = tags_document(&parsed.tags);
@@ -132,11 +139,17 @@ pub(super) async fn buckets(
     Ok(names)
 }
 
-pub(super) async fn read(stores: &dyn Stores, remote: &str, bucket: &str) -> Result<SourceBucket, Error> {
+pub(super) async fn read(
+    stores: &dyn Stores,
+    remote: &str,
+    bucket: &str,
+    classes: Vec<StorageClass>,
+) -> Result<SourceBucket, Error> {
     let account = open(stores, remote).await?;
     let store = account.sibling(bucket).await.map_err(refused)?;
     let store = store.ok_or_else(|| no_buckets(remote))?;
     let mut source = SourceBucket::new(bucket);
+    source.classes = classes;
     for document in [
         Document::Versioning,
         Document::ObjectLock,
@@ -179,4 +192,30 @@ fn no_buckets(remote: &str) -> Error {
     Error::Refused(format!(
         "remote {remote} is a directory and has no buckets; use --bucket"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unusable_transitions_are_left_out() {
+        let rule = |class: &str, more: &str| {
+            format!(
+                "<Rule><Status>Enabled</Status><Transition><Days>1</Days><StorageClass>{class}</StorageClass>\
+                 </Transition>{more}</Rule>"
+            )
+        };
+        let expiry = "<Expiration><Days>9</Days></Expiration>";
+        let rules = [rule("WARM", expiry), rule("SNOW", ""), rule("GLACIER", "")].concat();
+        let mut source = SourceBucket::new("photos");
+        source.classes = vec![StorageClass::Glacier];
+        let text = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
+        source.add(Document::Lifecycle, &text).unwrap();
+        let kept = Lifecycle::parse(&source.documents[0].1.text).unwrap();
+        assert_eq!(kept.rules().len(), 2);
+        assert!(kept.document().contains(expiry));
+        assert_eq!(Vec::from_iter(kept.target_classes()), source.classes);
+        assert!(source.left_out[0].contains(r#"["SNOW", "WARM"]"#));
+    }
 }

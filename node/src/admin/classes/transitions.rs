@@ -37,7 +37,8 @@ pub(super) fn preview(
             "no enabled lifecycle rule applies to bucket {name}; try a rule with `--to CLASS`"
         ))
     })?;
-    scan.enable_transitions(policy.usable_classes(&name));
+    scan.enable_transitions(backends, view, policy, &name)
+        .map_err(fault)?;
     let mut rows = RelabelledRows::default();
     let is_complete = rows.add_due(view, bucket, scan).map_err(fault)?;
     let simulation = Simulation::new(view, backends, policy).map_err(fault)?;

@@ -74,12 +74,8 @@ impl Plan {
                 next: None,
             });
         }
-        let policy = service.backends.policy();
-        let own_factor = policy
-            .buckets
-            .get(&self.bucket.name)
-            .and_then(|bucket| bucket.factor);
-        let gets = u64::from(self.spec.copies_all || own_factor.unwrap_or(policy.replication.factor) > 1);
+        let factor = service.backends.policy().default_factor(&self.bucket.name);
+        let gets = u64::from(self.spec.copies_all || factor > 1);
         let is_live = queries::has_live_transfers(&service.metadata.local()).map_err(fault)?;
         let heads = u64::from(self.spec.backend.is_some() || !is_live);
         let mut estimate = TransferEstimate {

@@ -315,6 +315,15 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListParts,
     ) -> Result<PartPage, Error> {
+        Ok(self.list_parts_with_class(view, caller, request).await?.0)
+    }
+
+    async fn list_parts_with_class(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListParts,
+    ) -> Result<(PartPage, Option<String>), Error> {
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListParts)| {
             gateway.do_list_parts(view, caller, request)
@@ -328,6 +337,15 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListUploads,
     ) -> Result<UploadPage, Error> {
+        Ok(self.list_uploads_with_classes(view, caller, request).await?.0)
+    }
+
+    async fn list_uploads_with_classes(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ListUploads,
+    ) -> Result<(UploadPage, StorageClasses), Error> {
         let caller = caller.intending(Intent::List(request.delimiter.as_deref(), request.limit));
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {

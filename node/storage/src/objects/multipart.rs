@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use api::port::{
     Caller, ChecksumType, CompleteUpload, CompletedObject, CreateUpload, CreatedUpload, ETag, Encryption,
-    Error, ListParts, ListUploads, ObjectChecksum, PartInfo, PartNumber, PartPage, StoredPart, UploadCursor,
-    UploadInfo, UploadPage, UploadPart, UploadRef, VerifiedBody, WriteConditions,
+    Error, ListParts, ListUploads, ObjectChecksum, PartInfo, PartNumber, PartPage, StorageClasses,
+    StoredPart, UploadCursor, UploadInfo, UploadPage, UploadPart, UploadRef, VerifiedBody, WriteConditions,
 };
 use bytes::Bytes;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
@@ -226,7 +226,7 @@ impl Gateway {
         view: &RequestView,
         caller: &Caller,
         request: &ListParts,
-    ) -> Result<PartPage, Error> {
+    ) -> Result<(PartPage, Option<String>), Error> {
         let open = self.open_upload(
             view,
             caller,
@@ -263,13 +263,14 @@ impl Gateway {
                 })
             })
             .collect::<Result<_, Error>>()?;
-        Ok(PartPage {
+        let page = PartPage {
             owner,
             initiator,
             checksum: checksum_kind(&open.record),
             parts,
             truncated,
-        })
+        };
+        Ok((page, open.record.storage_class))
     }
 
     pub(super) fn do_list_uploads(
@@ -277,7 +278,7 @@ impl Gateway {
         view: &RequestView,
         caller: &Caller,
         request: &ListUploads,
-    ) -> Result<UploadPage, Error> {
+    ) -> Result<(UploadPage, StorageClasses), Error> {
         let UsableBucket { id, record } = self.authorize(
             view.tables(),
             caller,
@@ -292,8 +293,9 @@ impl Gateway {
             common_prefixes: Vec::new(),
             next: None,
         };
+        let mut classes = StorageClasses::new();
         if request.limit == 0 {
-            return Ok(page);
+            return Ok((page, classes));
         }
         let prefix = bytes_of(&request.prefix);
         let delimiter = request.delimiter.as_deref().map_or(Bytes::new(), bytes_of);
@@ -312,19 +314,25 @@ impl Gateway {
         for entry in found.entries {
             match entry {
                 UploadEntry::Prefix(prefix) => page.common_prefixes.push(text(&prefix)?),
-                UploadEntry::Upload(key, upload, record) => page.uploads.push(UploadInfo {
-                    key: translate::port_object_key(&key).ok_or(Error::Internal)?,
-                    upload: translate::port_upload_id(upload),
-                    initiator: record
-                        .owner
-                        .as_ref()
-                        .map_or_else(|| owner.clone(), translate::owner),
-                    initiated: translate::millis(record.initiated),
-                    checksum: checksum_kind(&record),
-                }),
+                UploadEntry::Upload(key, upload, record) => {
+                    let upload = translate::port_upload_id(upload);
+                    if let Some(class) = &record.storage_class {
+                        classes.insert(upload.as_str().to_owned(), class.clone());
+                    }
+                    page.uploads.push(UploadInfo {
+                        key: translate::port_object_key(&key).ok_or(Error::Internal)?,
+                        upload,
+                        initiator: record
+                            .owner
+                            .as_ref()
+                            .map_or_else(|| owner.clone(), translate::owner),
+                        initiated: translate::millis(record.initiated),
+                        checksum: checksum_kind(&record),
+                    });
+                }
             }
         }
-        Ok(page)
+        Ok((page, classes))
     }
 
     pub(super) async fn do_complete_upload(

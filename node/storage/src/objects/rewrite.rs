@@ -6,10 +6,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
-use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece};
+use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece, StorageClass};
 use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
-use super::body::source_memory;
+use super::body::{decoding_memory, source_memory};
 use super::copy_source::{ReadFailure, copy_source};
 use super::customer_key::Layered;
 use super::errors::{execute_failed, read_failed, state_fault, unexpected};
@@ -166,10 +166,13 @@ impl Gateway {
             .attributes()
             .and_then(|attributes| attributes.customer_key)
             .map(|_| old.etag.md5);
+        let extra_memory = decoding_memory(&reads);
         let (body, failure) = self.plaintext_of(reads, algorithm.filter(|_| counter.is_none()), throttle);
         let body = Layered::stored(body, counter);
         let version = (bucket, key, object);
-        let written = self.write_again(version, &record, part, Some(first), body).await;
+        let written = self
+            .write_again(version, &record, part, Some(first), body, extra_memory)
+            .await;
         let written = written.map_err(|error| match &failure.take() {
             Some(ReadError::Replicas { last: Some(last), .. }) if last.is_over_budget() => OVER_BUDGET,
             Some(unread) => read_failed(unread).into(),
@@ -189,7 +192,20 @@ impl Gateway {
         .await
     }
 
-    /// Writes the bytes of a version or part to new blobs, with all their replicas.
+    /// Copies share their parts, so the rewrite of a cheap copy must not take replicas from the others.
+    fn rewrite_class(&self, bucket: &BucketRecord, object: &ObjectRecord) -> Result<StorageClass, Fault> {
+        let policy = self.parts.backends.policy();
+        if !policy.classes.defined.is_empty()
+            && let Content::Manifest(upload) = object.content
+            && let Some(manifest) = queries::manifest(&self.parts.metadata.local(), upload)?
+        {
+            return Ok(policy.most_replicated(&bucket.name, manifest.classes()));
+        }
+        Ok(object.placement)
+    }
+
+    /// Writes the bytes of a version or part to new blobs, with all their replicas. `extra_memory` is the
+    /// [`decoding_memory`] of the body's source.
     pub(super) async fn write_again(
         &self,
         (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
@@ -197,12 +213,13 @@ impl Gateway {
         part: Option<(UploadId, PartNumber)>,
         replaces: Option<BlobId>,
         body: impl VerifiedBody,
+        extra_memory: u64,
     ) -> Result<WrittenBody, RewriteError> {
         let route = match Route::plan(
             &self.parts.backends,
             &self.parts.metadata.local(),
             &record.name,
-            object.placement,
+            self.rewrite_class(record, object)?,
             body.length(),
         ) {
             Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
@@ -237,7 +254,7 @@ impl Gateway {
                 time: object.modified,
             },
             computed: None,
-            source_memory: source_memory(body.length()),
+            source_memory: source_memory(body.length()) + extra_memory,
         };
         let written = self.write_body(&USER.into(), facts, body, route).await;
         let (body, _) = written.map_err(|error| match error {

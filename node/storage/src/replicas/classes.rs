@@ -1,7 +1,9 @@
 //! Combines a storage class with a bucket's settings, for both writes and repair.
 
+use std::cmp::Reverse;
+
 use node_planner::Candidate;
-use raft_types::records::{Coding, StorageClass};
+use raft_types::records::{ClassSet, Coding, StorageClass};
 use raft_types::{BackendName, BucketName};
 
 use super::policy::StoragePolicy;
@@ -49,6 +51,28 @@ impl StoragePolicy {
         })
     }
 
+    /// The number of replicas that a write in `class` stores. A class without a placement counts as `STANDARD`.
+    fn factor_of(&self, bucket: &BucketName, class: StorageClass) -> u32 {
+        let of_class = |class| Some(self.class_placement(Some(bucket), class)?.factor);
+        of_class(class)
+            .or_else(|| of_class(StorageClass::Standard))
+            .or_else(|| self.buckets.get(bucket)?.factor)
+            .unwrap_or(self.replication.factor)
+    }
+
+    /// The number of replicas in the bucket's default class.
+    pub fn default_factor(&self, bucket: &BucketName) -> u32 {
+        self.factor_of(bucket, self.classes.default_of(bucket))
+    }
+
+    /// The class whose writes store the most replicas, then the warmest.
+    pub(crate) fn most_replicated(&self, bucket: &BucketName, classes: ClassSet) -> StorageClass {
+        classes
+            .iter()
+            .min_by_key(|class| Reverse(self.factor_of(bucket, *class)))
+            .unwrap_or_default()
+    }
+
     /// The defined classes that a bucket can use. `None` stands for the buckets without overrides.
     pub fn class_placements(&self, bucket: Option<&BucketName>) -> Vec<ClassPlacement> {
         let classes = self.classes.defined.keys();
@@ -75,4 +99,34 @@ pub(crate) fn spans_domains<'a>(
     domains.sort_unstable();
     domains.dedup();
     domains.len() >= factor
+}
+
+#[cfg(test)]
+mod tests {
+    use node_common::ClassDefinition;
+    use raft_types::records::StorageClass::{Glacier, Standard};
+
+    use super::*;
+    use crate::testing::{Options, World};
+
+    #[tokio::test]
+    async fn classes_decide_the_factor() {
+        let world = World::with(Options::two_copies()).await;
+        let bucket: BucketName = "bucket".parse().unwrap();
+        let both = ClassSet::STANDARD.union(ClassSet::of(Glacier));
+        for (factor, expected) in [(1, Standard), (2, Standard), (3, Glacier)] {
+            world.change_policy(|policy| {
+                let cold = ClassDefinition {
+                    factor: Some(factor),
+                    ..ClassDefinition::default()
+                };
+                policy.classes.defined.insert(Glacier, cold);
+                policy.classes.default = Glacier;
+            });
+            let policy = world.attached.policy();
+            assert_eq!(policy.default_factor(&bucket), factor);
+            assert_eq!(policy.most_replicated(&bucket, both), expected);
+        }
+        world.finish().await;
+    }
 }

@@ -81,9 +81,9 @@ impl World {
         state
     }
 
-    /// Whether a version may be lost with one backend. After a rebuild, its class may be only a label.
+    /// Whether a version may be lost with one backend.
     pub(super) fn may_lose(&self, version: &Version) -> bool {
-        self.factor_of(version.class()) == 1 || (self.was_rebuilt && self.factor_of(STANDARD) == 1)
+        self.factor_of(version.class()) == 1
     }
 
     pub(super) fn has_classes(&self) -> bool {
@@ -194,7 +194,7 @@ pub(super) fn toggle_compression(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// Moves all versions of a key to the cold class, locked ones too.
+/// Moves all versions of a key to the cold class, except locked ones that it would weaken.
 pub(super) fn transition(world: &mut World) -> Option<()> {
     // An imported version has no class until it is copied.
     let (mut name, _) = world
@@ -212,10 +212,13 @@ pub(super) fn transition(world: &mut World) -> Option<()> {
     assert_eq!(identities(world, &name.bucket), before);
     let versions = world.model.siblings(&name).to_vec();
     for version in versions.into_iter().filter(|version| version.object.is_some()) {
+        name.id.clone_from(&version.id);
+        if version.is_locked() && !world.may_lose(&version) {
+            continue;
+        }
         if version.class() != COLD {
             world.coverage.events.insert(Event::Transitioned);
         }
-        name.id = version.id;
         let headers = &mut world.model.object(&name)?.headers;
         headers.insert(CLASS_HEADER.to_owned(), COLD.to_owned());
     }

@@ -28,7 +28,8 @@ scenarios! {
     restore_can_be_undone: (3, "put put upload_in_parts create_bucket put put undo_restore"),
     shards_are_replaced: (9, "put_coded corrupt_shard empty_backend remove_backend", Compressed, Encoded, Reconstructed),
     classes_change_and_change_back: (8, "put_coded wait change_class wait change_class toggle_standard wait toggle_standard write_with_default", Encoded, Decoded),
-    locked_versions_and_parts_transition: (9, "enable_lock put_coded:1 lock_version upload_in_parts:1 wait transition wait", Transitioned, Decoded),
+    locked_versions_keep_their_shards: (9, "enable_lock put_coded:1 lock_version wait transition wait", Encoded),
+    versions_and_parts_transition: (9, "put_coded:1 wait transition wait upload_in_parts:1 wait transition wait", Transitioned, Decoded),
     restore_finds_the_other_form: (8, "put_coded back_up_to_file wait_a_month rebuild_from_file back_up_to_file toggle_coding wait restore_file", Encoded, Decoded),
     shards_suffice_for_a_rebuild: (9, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Compressed, Reconstructed),
 }

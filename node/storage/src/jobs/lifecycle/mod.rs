@@ -1,6 +1,7 @@
 //! The `lifecycle` job: deletes what the rules of buckets and of the configuration expire, and applies transitions.
 
 mod baselines;
+mod locks;
 mod scan;
 mod transition;
 
@@ -102,7 +103,12 @@ impl Job for Lifecycle {
                 now().0,
             )?;
             if let Some(scan) = &mut next {
-                scan.enable_transitions(shared.backends.policy().usable_classes(&bucket.name));
+                scan.enable_transitions(
+                    &shared.backends,
+                    &shared.metadata.local(),
+                    &shared.backends.policy(),
+                    &bucket.name,
+                )?;
                 baselines.begin_scan(scan);
             }
             while let Some(mut scan) = next.take() {

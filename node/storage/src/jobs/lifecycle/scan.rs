@@ -6,15 +6,18 @@ use std::time::Duration;
 use api::documents::{BucketDocuments, DAY_MILLIS, Lifecycle, Rule};
 use bytes::Bytes;
 use node_common::AutomationSettings;
+use raft::View;
 use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::ExpireTarget;
 use raft_types::records::{BucketRecord, Content, DocumentKind, StorageClass, VersionEntry, VersionName};
-use raft_types::{BucketId, ObjectKey, UploadId};
+use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
 
+use super::locks::Strengths;
 use super::transition::DueTransition;
+use crate::replicas::{Backends, StoragePolicy};
 
 const PAGE: usize = 1000;
 /// The page size for a single key. It is small because the listing runs on into longer keys.
@@ -45,6 +48,7 @@ pub(super) struct RuleSources {
     day: Option<Duration>,
     /// The classes that transitions may move to.
     classes: Vec<StorageClass>,
+    strengths: Strengths,
 }
 
 /// A walk over one bucket: its versions, then its uploads.
@@ -66,6 +70,9 @@ pub struct ExpiryScan {
     /// The newest entry of the current key, if it is a delete marker that expires unless an older entry follows.
     marker: Option<Expired>,
     transitions: Vec<DueTransition>,
+    /// Transitions in the latest page that are due, but would weaken a locked version.
+    pub(super) blocked_transitions: u64,
+    lock_clock: Option<MillisUtc>,
     /// All keys up to this one have been scanned.
     pub(super) done: Bytes,
     last: Bytes,
@@ -136,6 +143,7 @@ impl ExpiryScan {
                 configured: settings.rules.clone(),
                 day: settings.day,
                 classes: Vec::new(),
+                strengths: Strengths::default(),
             },
             keys: BTreeSet::new(),
             prefix,
@@ -151,6 +159,8 @@ impl ExpiryScan {
             newer: (0, 0),
             marker: None,
             transitions: Vec::new(),
+            blocked_transitions: 0,
+            lock_clock: None,
             is_resumed: !after.is_empty(),
             next_due: u64::MAX,
             page_rows: 0,
@@ -159,9 +169,20 @@ impl ExpiryScan {
         })
     }
 
-    /// Also looks for transitions to these classes.
-    pub fn enable_transitions(&mut self, classes: Vec<StorageClass>) {
-        self.sources.classes = classes;
+    /// Also looks for transitions to the classes that the bucket can use.
+    pub fn enable_transitions(
+        &mut self,
+        backends: &Backends,
+        view: &View,
+        policy: &StoragePolicy,
+        name: &BucketName,
+    ) -> Result<(), Fault> {
+        self.sources.classes = policy.usable_classes(name);
+        if !self.sources.classes.is_empty() {
+            self.sources.strengths = Strengths::of(backends, view, policy, self.bucket)?;
+            self.lock_clock = queries::lock_clock(view)?;
+        }
+        Ok(())
     }
 
     /// The transitions that are due in the latest page.
@@ -179,6 +200,7 @@ impl ExpiryScan {
     /// What is expired among the next entries; `None` at the end.
     pub fn next_page(&mut self, tables: &impl ReadTables) -> Result<Option<Vec<Expired>>, Fault> {
         self.transitions.clear();
+        self.blocked_transitions = 0;
         if !self.keys.is_empty() {
             return self.next_keys(tables).map(Some);
         }
@@ -330,6 +352,13 @@ impl ExpiryScan {
                 }
                 if due > self.now {
                     self.next_due = self.next_due.min(due);
+                } else if let Some(end) = self
+                    .sources
+                    .strengths
+                    .blocked_until(object, class, self.lock_clock)
+                {
+                    self.next_due = self.next_due.min(end);
+                    self.blocked_transitions += 1;
                 } else {
                     coldest = class;
                     chosen = Some(rule);

@@ -20,6 +20,12 @@ pub struct DueTransition {
 }
 
 pub(super) async fn apply(shared: &Shared, scan: &mut ExpiryScan, pass: &Pass) -> Result<(), JobError> {
+    if scan.blocked_transitions > 0 {
+        pass.hold(
+            "locked, and the new class survives fewer failures",
+            scan.blocked_transitions,
+        );
+    }
     for command in commands(scan) {
         let proposed = command.targets.len() as u64;
         let changed = match shared.metadata.execute(Command::SetClass(command)).await? {

@@ -198,13 +198,7 @@ fn backend_state(shared: &Shared, row: &TransferRecord) -> Result<Option<Backend
 fn wants_copies(shared: &Shared, key: &TransferKey, row: &TransferRecord) -> Result<bool, Fault> {
     let policy = shared.backends.policy();
     let bucket = queries::bucket(&shared.metadata.local(), key.bucket)?;
-    let own = bucket.and_then(|bucket| {
-        let class = policy.classes.default_of(&bucket.name);
-        match policy.class_placement(Some(&bucket.name), class) {
-            Some(placement) => Some(placement.factor),
-            None => policy.buckets.get(&bucket.name)?.factor,
-        }
-    });
+    let own = bucket.map(|bucket| policy.default_factor(&bucket.name));
     Ok(row.spec.copies_all
         || own.unwrap_or(policy.replication.factor) > 1
         || backend_state(shared, row)? == Some(BackendState::Draining))

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use node_backend::Reply;
 use node_backend::plain::{Directory, PlainStore};
+use node_common::ClassDefinition;
 use raft_machine::queries;
 use raft_types::commands::TransferChange;
-use raft_types::records::{Content, TransferSpec};
+use raft_types::records::{ClassSet, Content, StorageClass, TransferSpec};
 use raft_types::{BackendName, ETag, ObjectKey, TransferId};
 use tempfile::TempDir;
 
@@ -77,4 +78,26 @@ async fn a_large_object_is_copied_in_parts() {
     assert!(world.get("k").await.unwrap() == content);
     drop(source);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn copies_get_the_default_class() {
+    let class = StorageClass::Glacier;
+    for size in [1, LARGEST_BODY as usize + 1] {
+        let (world, source, folder) = migration().await;
+        world.change_policy(|policy| {
+            policy.classes.defined.insert(class, ClassDefinition::default());
+            policy.classes.default = class;
+        });
+        std::fs::write(folder.path().join("k"), bytes(1, size)).unwrap();
+        assert_eq!(take_over(&source).await, TakenOver::Done(size as u64));
+        let object = world.rows().current.into_values().next().unwrap();
+        assert_eq!(object.placement, class);
+        assert_eq!(object.storage_class, class.label());
+        for blob in world.rows().blobs.values() {
+            assert_eq!(blob.classes(), ClassSet::of(class));
+        }
+        drop(source);
+        world.finish().await;
+    }
 }

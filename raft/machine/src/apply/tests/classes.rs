@@ -1,13 +1,17 @@
 //! Storage classes.
 
 use raft_types::commands::{ExpireTarget, RelabelParts, SetClass};
+use raft_types::keys::PartKey;
 use raft_types::records::StorageClass::{self, Glacier, Standard, StandardIa};
-use raft_types::records::{ObjectRecord, Versioning};
-use raft_types::{BlobId, Command, FeatureLevel, Outcome, Rejection, Released, UploadId, limits};
+use raft_types::records::{ClassSet, ObjectRecord, VersionEntry, Versioning};
+use raft_types::{BlobId, Command, FeatureLevel, Outcome, PartNumber, Rejection, Released, UploadId, limits};
 
 use super::copies::copy;
 use super::fixture::{MIB, Machine, create_upload, key, written_of};
-use crate::queries;
+use crate::apply::Undelete;
+use crate::apply::recovery::{RecoveryStep, recover};
+use crate::transaction::Transaction;
+use crate::{EntryContext, invariants, queries};
 
 fn classes(machine: &Machine, blob: BlobId) -> Vec<StorageClass> {
     machine.blob(blob).unwrap().classes().iter().collect()
@@ -147,4 +151,49 @@ fn placement_needs_level_6() {
     ] {
         assert!(matches!(machine.rejection(command), Rejection::Malformed { .. }));
     }
+}
+
+#[test]
+fn undelete_counts_the_class_again() {
+    let mut machine = Machine::ready();
+    let target = machine.create_upload("a");
+    let blob = machine.put_part(&target, 1, 1);
+    let complete = machine.complete(&target, &[1]);
+    machine.committed(Command::CompleteUpload(Box::new(complete)));
+    copy_as(&mut machine, "a", "a", Glacier);
+    let upload = target.upload;
+    assert!(relabel(&mut machine, upload, 1));
+    let number = PartNumber::MIN;
+    let part = queries::part(&machine.tables, upload, number).unwrap().unwrap();
+    let manifest = queries::manifest(&machine.tables, upload).unwrap().unwrap();
+    let version = VersionEntry::Object(Box::new(machine.current("a").unwrap()));
+    let content = machine.blob(blob).unwrap().content.unwrap();
+    let rows = [
+        Undelete::Blob(blob, content, Vec::new()),
+        Undelete::Part(PartKey { upload, number }, part),
+        Undelete::Manifest(upload, manifest),
+        Undelete::Version(machine.bucket, key("a"), version),
+    ];
+    machine.delete("a", None);
+    machine.release_all(1);
+
+    let at = EntryContext {
+        term: machine.term,
+        index: machine.index + 1,
+        position: 0,
+        now: machine.now,
+    };
+    let mut transaction = Transaction::new(&machine.tables);
+    for row in rows {
+        let outcome = recover(&mut transaction, &at, RecoveryStep::Undelete(Box::new(row)));
+        assert_eq!(outcome.unwrap(), Outcome::Done);
+    }
+    let mut tables = machine.tables.clone();
+    tables.write(transaction.into_writes());
+    let record = queries::blob(&tables, blob).unwrap().unwrap();
+    assert_eq!(record.classes(), ClassSet::of(Glacier));
+    let mut violations = invariants::violations(&tables).unwrap();
+    // References, counters and parts. The blob came back without replicas.
+    violations.retain(|violation| ["I1", "I3", "I8"].contains(&violation.id));
+    assert_eq!(violations, vec![]);
 }

@@ -1,5 +1,6 @@
 //! Violates each invariant in turn and verifies that its check detects the violation.
 
+mod classes;
 mod sound;
 
 use bytes::Bytes;

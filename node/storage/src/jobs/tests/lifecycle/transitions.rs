@@ -3,12 +3,19 @@
 use bytes::Bytes;
 use node_common::{AutomationSettings, ClassDefinition};
 use raft_machine::queries;
+use raft_types::commands::AdvanceLockClock;
 use raft_types::limits::CLASS_TARGETS;
 use raft_types::records::StorageClass::{self, Glacier, StandardIa};
+use raft_types::records::{BucketLock, ObjectAttributes, RetentionMode};
+use raft_types::{Command, MillisUtc};
 
-use super::deleting::run;
-use super::{CURRENT, bucket, midnight, put, rule, set_rules, unversioned, versioned};
+use super::deleting::{retained, run};
+use super::{
+    CURRENT, bucket, configure, execute, go_to, midnight, put, put_with, rule, set_rules, unversioned,
+    versioned,
+};
 use crate::jobs::ExpiryScan;
+use crate::replicas::StoragePolicy;
 use crate::testing::World;
 
 const ANY_SIZE: &str = "<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan>";
@@ -23,7 +30,12 @@ fn due(world: &World, day: u64) -> Vec<(u64, StorageClass)> {
     let settings = AutomationSettings::default();
     let scan = ExpiryScan::new(&settings, &view, (id, &record), Bytes::new(), midnight(day));
     let mut scan = scan.unwrap().unwrap();
-    scan.enable_transitions(vec![StandardIa, Glacier]);
+    let mut policy = StoragePolicy::clone(&world.attached.policy());
+    for class in [StandardIa, Glacier] {
+        policy.classes.defined.entry(class).or_default();
+    }
+    scan.enable_transitions(&world.attached, &view, &policy, &record.name)
+        .unwrap();
     scan.next_page(&view).unwrap();
     let found = scan.take_transitions();
     found.iter().map(|item| (item.size, item.class)).collect()
@@ -75,5 +87,31 @@ async fn the_job_changes_only_the_class() {
     run(&world).await;
     assert_eq!(current(), expected);
     assert!(due(&world, 9).is_empty());
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_locked_version_is_not_weakened() {
+    let world = versioned().await;
+    configure(&world, Vec::new(), Some(BucketLock::default())).await;
+    let held = ObjectAttributes {
+        legal_hold: true,
+        ..ObjectAttributes::default()
+    };
+    put_with(&world, "a", 1, held).await;
+    put_with(&world, "b", 2, retained(RetentionMode::Compliance, 30_000)).await;
+    put_with(&world, "c", 3, retained(RetentionMode::Compliance, 4)).await;
+    go_to(&world, 5);
+    let to = MillisUtc(midnight(5));
+    execute(&world, Command::AdvanceLockClock(AdvanceLockClock { to })).await;
+    set_rules(&world, &rule(ANY_SIZE, STEPS)).await;
+    world.change_policy(|policy| {
+        for class in [StorageClass::Standard, StandardIa] {
+            policy.classes.defined.entry(class).or_default().factor = Some(2);
+        }
+    });
+    assert_eq!(due(&world, 9), [(1, StandardIa), (2, StandardIa), (3, Glacier)]);
+    world.change_policy(|policy| policy.classes.defined.clear());
+    assert_eq!(due(&world, 9), [(1, Glacier), (2, Glacier), (3, Glacier)]);
     world.finish().await;
 }

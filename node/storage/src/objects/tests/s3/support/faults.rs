@@ -175,7 +175,9 @@ impl ObjectGateway for TestGateway {
         list_versions(request: ListVersions) -> VersionPage;
         create_upload(request: CreateUpload) -> CreatedUpload;
         list_parts(request: ListParts) -> PartPage;
+        list_parts_with_class(request: ListParts) -> (PartPage, Option<String>);
         list_uploads(request: ListUploads) -> UploadPage;
+        list_uploads_with_classes(request: ListUploads) -> (UploadPage, StorageClasses);
         complete_upload(request: CompleteUpload) -> CompletedObject;
         abort_upload(request: UploadRef) -> ();
     }
