@@ -2,14 +2,15 @@
 
 use std::num::NonZeroUsize;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::Stream;
+use parking_lot::Mutex;
 use raft_types::BackendName;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::body::Body;
 use crate::capabilities::Capabilities;
@@ -20,6 +21,24 @@ use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
+tokio::task_local! {
+    /// Cancels the [`preemptible`] work that is being polled.
+    static PREEMPT: Arc<Notify>;
+}
+
+/// Runs `work` on spare slots only, so that requests sent ahead of need cannot block the requests that precede them.
+///
+/// Drops it and returns `None` if it finds no free slot, or another request has to wait for a backend that it uses.
+#[doc(hidden)]
+pub async fn preemptible<F: Future>(work: F) -> Option<F::Output> {
+    let signal = Arc::new(Notify::new());
+    tokio::select! {
+        biased;
+        output = PREEMPT.scope(Arc::clone(&signal), work) => Some(output),
+        () = signal.notified() => None,
+    }
+}
+
 /// Limits the number of concurrent and queued requests. Excess requests fail immediately with
 /// [`Throttled`](ErrorKind::Throttled), so that a slow backend cannot tie up all of the node's requests. A get holds
 /// its slot until its body ends or is dropped.
@@ -29,6 +48,8 @@ pub struct Limit<B> {
     slots: Arc<Semaphore>,
     waiting: AtomicUsize,
     max_waiting: usize,
+    /// The signals of the [`preemptible`] work that has taken slots.
+    preemptible: Mutex<Vec<Weak<Notify>>>,
 }
 
 /// The request limits of a backend.
@@ -63,6 +84,7 @@ impl<B: Backend> Limit<B> {
             slots,
             waiting: AtomicUsize::new(0),
             max_waiting: options.waiting,
+            preemptible: Mutex::default(),
         }
     }
 
@@ -72,6 +94,14 @@ impl<B: Backend> Limit<B> {
     }
 
     async fn slot(&self, operation: Operation) -> Result<OwnedSemaphorePermit> {
+        if let Ok(signal) = PREEMPT.try_with(Arc::clone) {
+            if let Some(slot) = self.spare_slot(&signal) {
+                return Ok(slot);
+            }
+            // An error would count against the backend's health.
+            signal.notify_one();
+            return std::future::pending().await;
+        }
         if let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() {
             return Ok(slot);
         }
@@ -79,11 +109,31 @@ impl<B: Backend> Limit<B> {
         if waiting.0.fetch_add(1, Ordering::Relaxed) >= self.max_waiting {
             return Err(self.too_many(operation));
         }
+        self.preempt();
         // The semaphore is never closed; if it were, nothing could get through it any more.
         Arc::clone(&self.slots)
             .acquire_owned()
             .await
             .map_err(|_| self.too_many(operation))
+    }
+
+    fn spare_slot(&self, signal: &Arc<Notify>) -> Option<OwnedSemaphorePermit> {
+        // Under the lock, either this sees a waiter, or the waiter sees the signal.
+        let mut signals = self.preemptible.lock();
+        if self.waiting.load(Ordering::Relaxed) > 0 {
+            return None;
+        }
+        let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
+        signals.retain(|other| other.strong_count() > 0);
+        signals.push(Arc::downgrade(signal));
+        Some(slot)
+    }
+
+    fn preempt(&self) {
+        let signals = std::mem::take(&mut *self.preemptible.lock());
+        for signal in signals.iter().filter_map(Weak::upgrade) {
+            signal.notify_one();
+        }
     }
 
     fn too_many(&self, operation: Operation) -> Error {

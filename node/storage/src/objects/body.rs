@@ -13,7 +13,6 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use futures_util::{FutureExt, Stream};
 use node_backend::meter::charged_as_caller;
 use node_backend::{Taken, budget};
-use node_crypto::compression::FRAME_LEN;
 use raft_machine::{ReadTables, queries};
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
@@ -54,6 +53,8 @@ pub struct ContentSource {
     pub content: Content,
     /// A blob of it that was looked up already, on the view on which the object was found.
     pub known: Option<(BlobId, BlobRecord)>,
+    /// The first pieces of the range to be read and where they end, if they were looked up already.
+    pub(super) first: Option<(Vec<PieceRead>, u64)>,
     pub size: u64,
     /// Whether the read cache may be used. Jobs bypass it.
     pub(crate) may_cache: bool,
@@ -203,17 +204,10 @@ impl Reading {
             .map(|content| 1 << content.frame.chunk_log2.min(MOST_CHUNK_LOG2))
             .max()
             .unwrap_or(0);
-        // A compressed frame is collected whole and decompressed while the one before it is sent.
-        let frames = contents()
-            .filter(|content| content.frame.compression.is_some())
-            .map(|content| 3 * content.size.min(FRAME_LEN))
-            .max()
-            .unwrap_or(0);
         let all: u64 = contents().map(|content| content.size).sum();
         // Whole chunks are read, and opened beside what was read.
         let small = 2 * all.min(length + 2 * chunk);
-        let shards = self.pieces.iter().map(PieceRead::shard_memory).max().unwrap_or(0);
-        frames + shards + small.min(budget::streamed_get() + 2 * chunk + UNSENT)
+        decoding_memory(&self.pieces) + small.min(budget::streamed_get() + 2 * chunk + UNSENT)
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
@@ -306,15 +300,7 @@ impl Reading {
 
     /// Looks the next blobs up.
     async fn look_up(&mut self, view: &RequestView) -> Result<(), Error> {
-        let wanted = Wanted {
-            content: self.source.content.clone(),
-            known: self.source.known.take(),
-            size: self.source.size,
-            left: self.left.clone(),
-        };
-        let (_, (pieces, end)) = view
-            .decide(wanted, |view, wanted| wanted.pieces(view.tables()))
-            .await?;
+        let (pieces, end) = self.source.look_up(view, self.left.clone()).await?;
         self.pieces.extend(pieces);
         self.left.start = end;
         Ok(())
@@ -341,6 +327,27 @@ impl Reading {
 }
 
 impl ContentSource {
+    /// The first pieces of `left`, and where they end.
+    pub(super) async fn look_up(
+        &mut self,
+        view: &RequestView,
+        left: Range<u64>,
+    ) -> Result<(Vec<PieceRead>, u64), Error> {
+        if let Some(first) = self.first.take() {
+            return Ok(first);
+        }
+        let wanted = Wanted {
+            content: self.content.clone(),
+            known: self.known.take(),
+            size: self.size,
+            left,
+        };
+        let (_, found) = view
+            .decide(wanted, |view, wanted| wanted.pieces(view.tables()))
+            .await?;
+        Ok(found)
+    }
+
     /// The state as it is now, under the registration of the read that is running.
     fn local_view(&self) -> RequestView {
         self.metadata.view_now(Arc::clone(&self.guard))
@@ -398,4 +405,13 @@ impl Wanted {
 /// because copies that hold one half and wait for the other would block each other.
 pub(super) fn source_memory(length: u64) -> u64 {
     length.saturating_mul(2).min(budget::streamed_get() + UNSENT) + (2 << MOST_CHUNK_LOG2)
+}
+
+/// The memory that reading `pieces` one after the other needs in addition to [`source_memory`].
+pub(super) fn decoding_memory<'a>(pieces: impl IntoIterator<Item = &'a PieceRead>) -> u64 {
+    pieces
+        .into_iter()
+        .map(PieceRead::decoding_memory)
+        .max()
+        .unwrap_or(0)
 }

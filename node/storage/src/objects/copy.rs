@@ -15,7 +15,6 @@ use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
 use super::authorize::Guarded;
-use super::body::source_memory;
 use super::buckets::writer;
 use super::copy_source::{ReadFailure, copy_source};
 use super::errors::{execute_failed, rejected, unavailable, unexpected};
@@ -114,7 +113,7 @@ impl Gateway {
             upload.key.as_str(),
         )
         .await?;
-        let Found { info, handle } = self.find_source(&view, &caller, &request.source).await?;
+        let Found { info, mut handle } = self.find_source(&view, &caller, &request.source).await?;
         let range = request.range.unwrap_or(ByteRange {
             offset: 0,
             length: info.size,
@@ -127,10 +126,9 @@ impl Gateway {
             return Err(Error::InvalidCopyRange { size: info.size });
         }
         let last_modified = translate::millis(self.order(view.read_index()).time);
+        let memory = Box::pin(handle.prepay(range)).await?;
         let (body, failure) = self.body_of(handle, range, None);
-        let stored =
-            Box::pin(self.do_upload_part(view, caller, request.part, body, source_memory(range.length)))
-                .await;
+        let stored = Box::pin(self.do_upload_part(view, caller, request.part, body, memory)).await;
         Ok(Copied {
             stored: stored.map_err(|error| cause(error, &failure))?,
             last_modified,
@@ -242,7 +240,7 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         request: CopyObject,
-        Found { info, handle }: Found<ObjectHandle>,
+        Found { info, mut handle }: Found<ObjectHandle>,
         checksum: Option<ChecksumAlgorithm>,
     ) -> Result<Copied<StoredObject>, Error> {
         let put = PutObject {
@@ -251,17 +249,13 @@ impl Gateway {
             metadata: request.metadata.unwrap_or(info.metadata),
             conditions: request.conditions,
         };
-        let (body, failure) = self.body_of(
-            handle,
-            ByteRange {
-                offset: 0,
-                length: info.size,
-            },
-            checksum,
-        );
-        let written = self
-            .do_put_object(view, caller, put, body, source_memory(info.size))
-            .await;
+        let range = ByteRange {
+            offset: 0,
+            length: info.size,
+        };
+        let memory = Box::pin(handle.prepay(range)).await?;
+        let (body, failure) = self.body_of(handle, range, checksum);
+        let written = self.do_put_object(view, caller, put, body, memory).await;
         let (stored, last_modified) = written.map_err(|error| cause(error, &failure))?;
         Ok(Copied {
             stored,
@@ -277,7 +271,7 @@ impl Gateway {
         range: ByteRange,
         checksum: Option<ChecksumAlgorithm>,
     ) -> (impl VerifiedBody + use<>, ReadFailure<Error>) {
-        let read = stream::once(handle.prepaid().open(range)).try_flatten();
+        let read = stream::once(handle.open(range)).try_flatten();
         let (pieces, failure) = copy_source(read, None);
         (self.body_from(pieces, range.length, checksum), failure)
     }

@@ -84,7 +84,7 @@ impl ObjectCopy<'_> {
         let gateway = &self.source.gateway;
         let body = gateway.body_from(pieces, self.object.size, None);
         let version = (self.source.bucket, self.key, self.object);
-        let written = Box::pin(gateway.write_again(version, self.bucket, None, None, body)).await?;
+        let written = Box::pin(gateway.write_again(version, self.bucket, None, None, body, 0)).await?;
         let md5 = written.digests.md5;
         Ok((WrittenCopy::Body(Box::new(written)), md5))
     }

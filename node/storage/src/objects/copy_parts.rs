@@ -134,7 +134,7 @@ impl ObjectCopy<'_> {
         let body = gateway.body_from(bytes, size, None);
         let version = (target.bucket, self.key, self.object);
         let part = Some((target.upload, number));
-        let body = Box::pin(gateway.write_again(version, self.bucket, part, None, body)).await?;
+        let body = Box::pin(gateway.write_again(version, self.bucket, part, None, body, 0)).await?;
         let mut pieces = Vec::new();
         for blob in &body.written.blobs {
             pieces.push(Piece {

@@ -33,6 +33,8 @@ pub struct BodyBudget {
 /// What one user may have of it.
 #[derive(Debug, Clone)]
 pub struct UserBudget {
+    /// Whether the caller has reserved what [`take`](Self::take) would wait for. Spare memory is still counted.
+    pub(super) is_prepaid: bool,
     memory: BodyMemory,
     wait: Duration,
 }
@@ -77,6 +79,7 @@ impl BodyBudget {
             }
         };
         UserBudget {
+            is_prepaid: false,
             memory,
             wait: self.wait,
         }
@@ -96,13 +99,6 @@ fn share_of(all: u64) -> u64 {
 }
 
 impl UserBudget {
-    pub(super) fn unbounded() -> Self {
-        Self {
-            memory: BodyMemory::unbounded(),
-            wait: LONGEST_WAIT,
-        }
-    }
-
     /// Takes `bytes` only if half of this share stays free.
     pub(super) fn take_spare(&self, bytes: u64) -> Option<Taken> {
         (self.memory.in_use() + bytes <= self.memory.size() / 2).then(|| self.memory.try_take(bytes))?
@@ -113,6 +109,7 @@ impl UserBudget {
     /// # Errors
     /// [`Error::SlowDown`] when they are held for too long by others, or by other requests of this user.
     pub(super) async fn take(&self, bytes: u64) -> Result<Taken, Error> {
+        let bytes = if self.is_prepaid { 0 } else { bytes };
         if let Some(taken) = self.memory.try_take(bytes) {
             return Ok(taken);
         }

@@ -12,12 +12,11 @@ use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::access::UsableBucket;
 use super::authorize::{Basis, Guarded};
-use super::body::{ContentSource, ObjectBody};
+use super::body::{ContentSource, ObjectBody, decoding_memory, source_memory};
 use super::customer_key::{self, ContentKey, Decryptor};
 use super::errors::state_fault;
 use super::external::External;
 use super::gateway::Gateway;
-use super::memory::UserBudget;
 use super::rewrite::StoredBody;
 use super::sealed::{self, Shown};
 use super::translate;
@@ -42,10 +41,17 @@ impl ObjectHandle {
         self.external.is_none() && self.key.is_none()
     }
 
-    /// For a read whose memory the caller has reserved already.
-    pub(super) fn prepaid(mut self) -> Self {
-        self.source.budget = UserBudget::unbounded();
-        self
+    /// Returns the memory for reading `range`. The caller reserves it, and then opens exactly that range.
+    pub(super) async fn prepay(&mut self, range: ByteRange) -> Result<u64, Error> {
+        self.source.budget.is_prepaid = true;
+        let mut memory = source_memory(range.length);
+        if self.external.is_none() && range.length > 0 {
+            let bytes = range.offset..range.offset + range.length;
+            let (pieces, end) = self.source.look_up(&self.view, bytes).await?;
+            memory += decoding_memory(&pieces);
+            self.source.first = Some((pieces, end));
+        }
+        Ok(memory)
     }
 
     pub(super) fn into_record(self) -> ObjectRecord {
@@ -206,6 +212,7 @@ impl Gateway {
             guard: view.guard(),
             content: record.content.clone(),
             known,
+            first: None,
             size: record.size,
             may_cache: true,
         }

@@ -24,11 +24,11 @@ impl HedgeBudget {
         *reads = (*reads + 1).min(BURST * READS_PER_HEDGE);
     }
 
-    /// Takes one hedge, if there is one.
-    pub(super) fn withdraw(&self) -> bool {
+    /// Pays for `gets` extra requests, if it can.
+    pub(super) fn withdraw(&self, gets: u32) -> bool {
         let mut reads = self.0.lock();
         reads
-            .checked_sub(READS_PER_HEDGE)
+            .checked_sub(gets * READS_PER_HEDGE)
             .inspect(|left| *reads = *left)
             .is_some()
     }
@@ -45,8 +45,8 @@ impl ResponseTimes {
         times.push_front(time);
     }
 
-    /// Completes when a get that starts now is slower than the 95th percentile, and `budget` has paid for a hedge.
-    pub(super) async fn until_hedge(&self, budget: &HedgeBudget) {
+    /// Completes when a get that starts now is slower than the 95th percentile, and `budget` has paid for `gets` more.
+    pub(super) async fn until_hedge(&self, budget: &HedgeBudget, gets: u32) {
         let began = tokio::time::Instant::now();
         // Fast backends answer before the percentile has to be computed.
         tokio::time::sleep(MIN_DELAY).await;
@@ -55,7 +55,7 @@ impl ResponseTimes {
         };
         tokio::time::sleep_until(began + delay).await;
         // Reads that are only slightly late use up the budget, so one that has stalled keeps asking.
-        while !budget.withdraw() {
+        while !budget.withdraw(gets) {
             tokio::time::sleep(delay).await;
         }
     }
@@ -76,7 +76,7 @@ mod tests {
         let budget = HedgeBudget::default();
         let hedges_after = |reads| {
             (0..reads).for_each(|_| budget.deposit());
-            std::iter::from_fn(|| budget.withdraw().then_some(())).count()
+            std::iter::from_fn(|| budget.withdraw(1).then_some(())).count()
         };
         assert_eq!([0, 19, 41, 10_000].map(hedges_after), [0, 0, 3, BURST as usize]);
     }

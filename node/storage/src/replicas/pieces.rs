@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use node_backend::budget;
-use node_crypto::compression::FrameIndex;
+use node_crypto::compression::{FRAME_LEN, FrameIndex};
 use node_crypto::frame::{
     ChunkSize, Commitment, Decoder, EncryptionDescriptor, Layout, LayoutError, Protection,
 };
@@ -28,6 +28,18 @@ pub struct PieceRead {
 }
 
 impl PieceRead {
+    /// The memory that shards and compression may need in addition to a read of a whole, uncompressed replica.
+    pub(crate) fn decoding_memory(&self) -> u64 {
+        // A compressed frame is collected whole and decompressed while the one before it is sent.
+        3 * self.frame_len() + self.shard_memory()
+    }
+
+    /// The most client bytes in a compressed frame; zero without compression.
+    fn frame_len(&self) -> u64 {
+        let compression = self.content.frame.compression.as_ref();
+        compression.map_or(0, |_| self.content.size.min(FRAME_LEN))
+    }
+
     /// The memory that reading from shards may need in addition to one get: k gets, their blocks and a decoded block.
     pub(crate) fn shard_memory(&self) -> u64 {
         let widths = self
@@ -37,7 +49,7 @@ impl PieceRead {
             .map(|coding| u64::from(coding.data));
         widths.max().map_or(0, |data| {
             let chunk = 1_u64 << self.content.frame.chunk_log2.min(20);
-            let covered = self.range.end - self.range.start + 2 * (chunk + BLOCK_LEN);
+            let covered = self.range.end - self.range.start + 2 * (self.frame_len() + chunk + BLOCK_LEN);
             let get = covered.min(self.content.stored).min(budget::streamed_get());
             data * get + (data + 1) * get.min(BLOCK_LEN)
         })

@@ -117,7 +117,7 @@ pub struct BlobReader {
     suspicions: mpsc::Sender<Suspicion>,
     cache: Option<ReadCache>,
     /// `None` if reads are not hedged.
-    hedges: Option<HedgeBudget>,
+    pub(super) hedges: Option<HedgeBudget>,
 }
 
 /// One piece being read.
@@ -264,7 +264,7 @@ impl BlobReader {
             && let Some(attached) = self.backends.get(first)
             && second.is_some_and(|second| self.is_healthy(second))
         {
-            attached.response_times.until_hedge(budget).await;
+            attached.response_times.until_hedge(budget, 1).await;
             return metrics::counter!(names::READ_HEDGES).increment(1);
         }
         std::future::pending::<()>().await;

@@ -110,7 +110,7 @@ impl PlainStore for TestStore {
 }
 
 #[derive(Debug)]
-struct OneStore(Arc<dyn PlainStore>);
+pub(super) struct OneStore(pub(super) Arc<dyn PlainStore>);
 
 impl Stores for OneStore {
     fn open<'a>(&'a self, _name: &'a BackendName, _is_backend: bool) -> Reply<'a, Arc<dyn PlainStore>> {

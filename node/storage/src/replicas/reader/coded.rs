@@ -2,6 +2,8 @@
 //!
 //! The decoder verifies every chunk, so the blocks of data shards are checked only after a chunk has failed.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use node_crypto::shard::ShardError;
 use raft_types::records::Replica;
@@ -99,7 +101,7 @@ impl PieceStream {
             self.reader
                 .open_shards(self.piece.blob, &self.piece.content, coding, &self.shards, range)?;
         Ok(Some(Box::new(CodedSource {
-            stream: stream.unchecked(),
+            stream: stream.unchecked().hedged(Arc::clone(&self.reader)),
             buffered: Bytes::new(),
         })))
     }

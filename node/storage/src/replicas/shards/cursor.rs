@@ -4,21 +4,29 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use node_backend::limit::preemptible;
 use node_backend::meter::charged_as_caller;
 use node_backend::{ByteRange, Download, Error, ErrorKind, GetOptions, Operation, ReadBody, Result};
 use node_crypto::shard::{BLOCK_LEN, STORED_BLOCK_LEN, ShardLayout};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::ShardFile;
 
-/// Reads consecutive blocks of a shard. The get runs in its own task, so several cursors wait for their responses
-/// concurrently.
+/// Reads consecutive blocks of a shard. The get runs in its own task, so the circuit breaker learns its outcome even
+/// if the cursor is dropped.
 #[derive(Debug)]
 pub struct ShardCursor {
     layout: ShardLayout,
     file: ShardFile,
-    response: Option<JoinHandle<Result<Download>>>,
+    /// The get that has been sent. It yields `None` if it was preempted.
+    response: Option<JoinHandle<Option<Result<Download>>>>,
+    /// An early get stays preemptible until this is dropped.
+    unclaimed: Option<oneshot::Sender<()>>,
+    is_open: bool,
     body: ReadBody,
     buffered: Bytes,
     /// The offset of `buffered` in the shard.
@@ -27,26 +35,24 @@ pub struct ShardCursor {
 }
 
 impl ShardCursor {
-    /// Sends a get for `blocks`, which must not be empty.
+    /// A cursor over `blocks`, which must not be empty.
     pub fn blocks(layout: ShardLayout, file: ShardFile, blocks: Range<u64>) -> Self {
-        Self::send(layout, file, layout.stored_blocks(blocks))
+        Self::new(layout, file, layout.stored_blocks(blocks))
     }
 
-    /// Sends a get for exactly `range` of the shard's piece, for [`next_unchecked`](Self::next_unchecked).
+    /// A cursor over exactly `range` of the shard's piece, for [`next_unchecked`](Self::next_unchecked).
     pub(super) fn unchecked(layout: ShardLayout, file: ShardFile, range: Range<u64>) -> Self {
         let stored = |offset: u64| offset / BLOCK_LEN * STORED_BLOCK_LEN + offset % BLOCK_LEN;
-        Self::send(layout, file, stored(range.start)..stored(range.end - 1) + 1)
+        Self::new(layout, file, stored(range.start)..stored(range.end - 1) + 1)
     }
 
-    fn send(layout: ShardLayout, file: ShardFile, stored: Range<u64>) -> Self {
-        let backend = Arc::clone(&file.backend);
-        let key = file.key.clone();
-        let range = ByteRange::new(stored.start, stored.end - stored.start);
-        let get = async move { backend.get(&key, GetOptions { range }).await };
+    fn new(layout: ShardLayout, file: ShardFile, stored: Range<u64>) -> Self {
         Self {
             layout,
             file,
-            response: Some(tokio::spawn(charged_as_caller(get.in_current_span()))),
+            response: None,
+            unclaimed: None,
+            is_open: false,
             body: ReadBody::from_bytes(Bytes::new()),
             buffered: Bytes::new(),
             offset: stored.start,
@@ -54,18 +60,63 @@ impl ShardCursor {
         }
     }
 
-    /// Waits for the response.
-    pub(super) async fn ready(&mut self) -> Result<()> {
-        if let Some(response) = self.response.take() {
-            let download = response.await.map_err(|_| self.interrupted())??;
-            let length = download.body.length();
-            if length != self.requested {
-                return Err(self
-                    .file
-                    .corrupt(format!("received {length} bytes, requested {}", self.requested)));
+    fn get(&self) -> impl Future<Output = Result<Download>> + Send + use<> {
+        let backend = Arc::clone(&self.file.backend);
+        let attached = self.file.attached.clone();
+        let key = self.file.key.clone();
+        let range = ByteRange::new(self.offset, self.requested);
+        async move {
+            let sent = Instant::now();
+            let download = backend.get(&key, GetOptions { range }).await?;
+            if let Some(attached) = attached {
+                attached.response_times.record(sent.elapsed());
             }
-            self.body = download.body;
+            Ok(download)
         }
+    }
+
+    /// Sends the get ahead of need. Until the cursor is read, it yields its connection to any request that lacks one.
+    /// The returned channel closes when the get has a response or is preempted.
+    pub(super) fn send_early(&mut self) -> oneshot::Receiver<()> {
+        let (unclaimed, claim) = oneshot::channel::<()>();
+        let (in_flight, settled) = oneshot::channel::<()>();
+        let get = self.get();
+        let task = preemptible(async move {
+            let response = get.await;
+            drop(in_flight);
+            let _ = claim.await;
+            response
+        });
+        self.response = Some(tokio::spawn(charged_as_caller(task.in_current_span())));
+        self.unclaimed = Some(unclaimed);
+        settled
+    }
+
+    /// Sends the get if necessary, and waits for its response. Cancel safe.
+    pub(super) async fn ready(&mut self) -> Result<()> {
+        self.unclaimed = None;
+        while !self.is_open {
+            let Some(response) = &mut self.response else {
+                let task = self.get().map(Some);
+                self.response = Some(tokio::spawn(charged_as_caller(task.in_current_span())));
+                continue;
+            };
+            let joined = response.await;
+            self.response = None;
+            if let Some(download) = joined.map_err(|_| self.interrupted())? {
+                self.accept(download?.body)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self, body: ReadBody) -> Result<()> {
+        if body.length() != self.requested {
+            let what = format!("received {} bytes, requested {}", body.length(), self.requested);
+            return Err(self.file.corrupt(what));
+        }
+        self.body = body;
+        self.is_open = true;
         Ok(())
     }
 

@@ -15,6 +15,7 @@ use raft_types::BlobId;
 use raft_types::address::AttemptAddress;
 use raft_types::records::{BlobContent, Coding, Replica, ReplicaState};
 
+use super::attached::AttachedBackend;
 use super::reader::BlobReader;
 
 pub use cursor::ShardCursor;
@@ -26,6 +27,8 @@ pub struct ShardFile {
     index: usize,
     backend: Arc<dyn Backend>,
     key: BackendKey,
+    /// Where to record its response times.
+    attached: Option<Arc<AttachedBackend>>,
     /// Whether decoding from other shards is preferred to reading it.
     is_avoided: bool,
     /// Where to report it as suspect.
@@ -38,6 +41,7 @@ impl ShardFile {
             index,
             backend,
             key,
+            attached: None,
             is_avoided: false,
             reporter: None,
         }
@@ -118,6 +122,7 @@ impl BlobReader {
             index: replica.shard?.index.into(),
             backend: Arc::clone(&attached.backend),
             key,
+            attached: Some(attached),
             is_avoided: !self.is_healthy(replica),
             reporter: is_present.then(|| (Arc::clone(self), address)),
         })

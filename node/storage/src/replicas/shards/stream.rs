@@ -1,7 +1,14 @@
 //! Reads a range of stored bytes from the data shards that hold it or, failing that, from the same blocks of k others.
+//!
+//! Reads cannot deadlock over `max_connections`: a segment claims its connections in the order of the backends' names,
+//! and every get that is sent before its turn is preemptible.
+
+mod hedging;
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use node_backend::{Error, ErrorKind};
@@ -9,6 +16,7 @@ use node_crypto::shard::{BLOCK_LEN, ShardError, ShardLayout, StripeDecoder};
 use raft_types::BlobId;
 
 use super::{ShardCursor, ShardFile};
+use crate::replicas::BlobReader;
 
 /// After this many failures, a read stops using a shard. Each request is billed.
 const MAX_FAILURES: u32 = 8;
@@ -16,6 +24,9 @@ const MAX_FAILURES: u32 = 8;
 /// A data shard is requested early if at most this many bytes precede it. That hides its latency, and its connection
 /// is not idle for long.
 const READ_AHEAD_BYTES: u64 = 32 << 20;
+
+/// A prefetch is not hedged, so it leaves a slower response to the read itself.
+const PREFETCH_WAIT: Duration = Duration::from_millis(250);
 
 /// Why a range could not be read from shards.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +50,7 @@ impl ShardReadError {
     }
 }
 
-/// A range of a blob's stored bytes being read. At most k gets are open at a time.
+/// A range of a blob's stored bytes being read. At most k gets are open at a time, and k more during a hedge.
 #[derive(Debug)]
 pub struct ShardStream {
     layout: ShardLayout,
@@ -49,6 +60,8 @@ pub struct ShardStream {
     /// The requested parts of `left`, in order.
     segments: VecDeque<Segment>,
     is_checked: bool,
+    /// The owner of the hedge budget; `None` if slow shards are not hedged.
+    reader: Option<Arc<BlobReader>>,
     last: Option<Error>,
 }
 
@@ -69,6 +82,8 @@ struct Segment {
     /// Each with its position among the candidates.
     cursors: Vec<(usize, ShardCursor)>,
     method: Method,
+    /// How many of the cursors have their response.
+    opened: usize,
     /// Whether its connections may have been idle, which makes providers close them.
     may_have_idled: bool,
 }
@@ -100,6 +115,7 @@ impl ShardStream {
             left: range,
             segments: VecDeque::new(),
             is_checked: true,
+            reader: None,
             last: None,
         }
     }
@@ -127,6 +143,13 @@ impl ShardStream {
     pub async fn next(&mut self) -> Result<Option<Bytes>, ShardReadError> {
         while !self.left.is_empty() {
             let mut segment = self.take_segment()?;
+            if segment.opened < segment.cursors.len() {
+                let opened = Box::pin(self.open(&mut segment)).await;
+                if let Err((position, error)) = opened {
+                    self.note_failure(&segment, position, error);
+                    continue;
+                }
+            }
             match segment.next().await {
                 Ok(bytes) => {
                     self.left.start += bytes.len() as u64;
@@ -149,16 +172,13 @@ impl ShardStream {
         let Ok(mut segment) = self.take_segment() else {
             return;
         };
-        let position = segment.cursors[0].0;
-        let response = segment.cursors[0].1.ready().await;
-        if let Err(error) = response {
-            return self.note_failure(&segment, position, error);
-        }
+        let settled = segment.cursors[0].1.send_early();
+        let _ = tokio::time::timeout(PREFETCH_WAIT, settled).await;
         segment.may_have_idled = true;
         self.segments.push_front(segment);
     }
 
-    /// The segment at the start of `left`. Sends its gets if necessary.
+    /// The segment at the start of `left`.
     fn take_segment(&mut self) -> Result<Segment, ShardReadError> {
         if let Some(segment) = self.segments.pop_front() {
             return Ok(segment);
@@ -174,7 +194,7 @@ impl ShardStream {
             .copied()
             .find(|&position| self.index_at(position) == index);
         if let Some(position) = self.healthy(index).or(among_best) {
-            let segment = self.send_direct(position);
+            let segment = self.direct_segment(position);
             self.read_ahead(index + 1);
             return Ok(segment);
         }
@@ -184,9 +204,17 @@ impl ShardStream {
                 last: self.last.take(),
             });
         }
-        let indexes: Vec<usize> = best.iter().map(|&position| self.index_at(position)).collect();
+        Ok(self.decoded_segment(index, best)?)
+    }
+
+    fn decoded_segment(&self, index: usize, mut positions: Vec<usize>) -> Result<Segment, ShardError> {
+        positions.sort_by_key(|&position| self.candidates[position].file.backend.name());
+        let indexes: Vec<usize> = positions
+            .iter()
+            .map(|&position| self.index_at(position))
+            .collect();
         let decoder = StripeDecoder::new(&self.layout, &indexes)?;
-        Ok(self.send(index, &best, Method::Decoded(decoder)))
+        Ok(self.segment(index, &positions, Method::Decoded(decoder)))
     }
 
     /// Requests the data shards from `first` on, up to one that has to be decoded.
@@ -196,7 +224,8 @@ impl ShardStream {
         while self.layout.piece(index).start < horizon
             && let Some(position) = self.healthy(index)
         {
-            let mut segment = self.send_direct(position);
+            let mut segment = self.direct_segment(position);
+            drop(segment.cursors[0].1.send_early());
             segment.may_have_idled = true;
             self.segments.push_back(segment);
             index += 1;
@@ -237,27 +266,31 @@ impl ShardStream {
         best
     }
 
-    fn send_direct(&self, position: usize) -> Segment {
+    fn direct_segment(&self, position: usize) -> Segment {
         let method = if self.is_checked {
             Method::Checked
         } else {
             Method::Unchecked
         };
-        self.send(self.index_at(position), &[position], method)
+        self.segment(self.index_at(position), &[position], method)
     }
 
-    fn send(&self, index: usize, positions: &[usize], method: Method) -> Segment {
+    /// Sends all gets but the first, which is sent when the segment is opened.
+    fn segment(&self, index: usize, positions: &[usize], method: Method) -> Segment {
         let left = self.wanted_of(index);
         let blocks = left.start / BLOCK_LEN..left.end.div_ceil(BLOCK_LEN);
         let mut cursors = Vec::with_capacity(positions.len());
         for &position in positions {
             let file = self.candidates[position].file.clone();
-            let cursor = match method {
+            let mut cursor = match method {
                 Method::Unchecked => ShardCursor::unchecked(self.layout, file, left.clone()),
                 Method::Checked | Method::Decoded(_) => {
                     ShardCursor::blocks(self.layout, file, blocks.clone())
                 }
             };
+            if !cursors.is_empty() {
+                drop(cursor.send_early());
+            }
             cursors.push((position, cursor));
         }
         Segment {
@@ -265,6 +298,7 @@ impl ShardStream {
             left,
             cursors,
             method,
+            opened: 0,
             may_have_idled: false,
         }
     }
@@ -292,6 +326,21 @@ impl ShardStream {
 }
 
 impl Segment {
+    /// Waits for the response of the next cursor. Cancel safe.
+    async fn open_next(&mut self) -> Result<(), (usize, Error)> {
+        let (position, cursor) = &mut self.cursors[self.opened];
+        cursor.ready().await.map_err(|error| (*position, error))?;
+        self.opened += 1;
+        Ok(())
+    }
+
+    async fn open_all(&mut self) -> Result<(), (usize, Error)> {
+        while self.opened < self.cursors.len() {
+            self.open_next().await?;
+        }
+        Ok(())
+    }
+
     /// The first bytes of `left`.
     async fn next(&mut self) -> Result<Bytes, Failure> {
         if matches!(self.method, Method::Unchecked) {

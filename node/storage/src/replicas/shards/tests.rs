@@ -1,5 +1,11 @@
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::future::join_all;
 use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
+use node_backend::limit::{Limit, LimitOptions};
+use node_backend::timeout::Timeout;
 use node_crypto::shard::{STORED_BLOCK_LEN, ShardEncoder};
 use raft_types::checksum::Crc64;
 use raft_types::ids::Attempt;
@@ -162,6 +168,26 @@ impl Fixture {
         assert!(expected.starts_with(&read));
         assert_eq!(is_complete, read.len() == expected.len());
         is_complete
+    }
+
+    fn shard_files(&self) -> Vec<ShardFile> {
+        self.shards
+            .iter()
+            .map(|shard| self.reader.shard_file(self.blob, shard).unwrap())
+            .collect()
+    }
+
+    fn stream(&self, files: Vec<ShardFile>) -> ShardStream {
+        let layout = shard_layout(self.blob, &self.content, CODING).unwrap();
+        ShardStream::new(layout, files, 0..self.content.stored)
+    }
+
+    async fn check_stream(&self, mut stream: ShardStream) {
+        let mut read = Vec::<u8>::new();
+        while let Some(part) = stream.next().await.unwrap() {
+            read.extend_from_slice(&part);
+        }
+        assert!(self.stored == read);
     }
 
     fn suspects(&mut self) -> Vec<usize> {
@@ -335,5 +361,62 @@ async fn scrubbing_finds_a_corrupt_parity_shard() {
         }
         assert_eq!(fixture.suspects(), [4]);
     }
+    fixture.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_stalled_shard_is_hedged() {
+    let mut fixture = Fixture::new().await;
+    fixture.reader = Arc::new(Arc::into_inner(fixture.reader).unwrap().with_hedging(true));
+    // Fills the hedge budget and the response times of shard 1.
+    for _ in 0..400 {
+        assert!(fixture.can_read(200_000..200_001).await);
+    }
+    let stall = fixture.on_gets(&fixture.shards[1], Fault::Stall);
+    assert!(fixture.can_read(0..SIZE).await);
+    assert_eq!(fixture.world.backends[1].script.fired(stall), 1);
+    // Now it stalls as one of the k inputs.
+    fixture.lose(0);
+    assert!(fixture.can_read(0..SIZE).await);
+    assert_eq!(fixture.suspects(), [0]);
+    fixture.world.backends[1].script.release().await;
+    fixture.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_shard_that_timed_out_is_not_requested_again() {
+    let fixture = Fixture::new().await;
+    let stall = fixture.on_gets(&fixture.shards[0], Fault::Stall);
+    fixture.lose(2);
+    let mut files = fixture.shard_files();
+    let stalled = Arc::clone(&files[0].backend);
+    files[0].backend = Arc::new(Timeout::new(stalled, Duration::from_millis(10)));
+    fixture.check_stream(fixture.stream(files)).await;
+    assert_eq!(fixture.world.backends[0].script.fired(stall), 1);
+    fixture.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn reads_share_one_connection_per_backend() {
+    let fixture = Fixture::new().await;
+    let options = LimitOptions {
+        concurrent: NonZeroUsize::MIN,
+        waiting: 100,
+    };
+    let mut files = fixture.shard_files();
+    for (file, shard) in files.iter_mut().zip(&fixture.shards) {
+        // Cuts nothing off, but streams the body, so that it holds its connection.
+        fixture.on_gets(shard, Fault::Truncate { keep: SIZE as usize });
+        file.backend = Arc::new(Limit::new(Arc::clone(&file.backend), options));
+    }
+    let mut later_part = fixture.stream(files.clone());
+    later_part.prefetch().await;
+    let mut reads = Vec::new();
+    for _ in 0..10 {
+        files.rotate_left(1);
+        reads.push(fixture.check_stream(fixture.stream(files[..3].to_vec())));
+    }
+    join_all(reads).await;
+    fixture.check_stream(later_part).await;
     fixture.world.shutdown().await;
 }

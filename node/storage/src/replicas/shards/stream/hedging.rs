@@ -1,0 +1,76 @@
+//! Races a shard that is slow to respond against decoding from k others.
+
+use std::sync::Arc;
+
+use node_backend::Error;
+use node_common::names;
+use node_crypto::shard::BLOCK_LEN;
+
+use super::{Segment, ShardStream};
+use crate::replicas::BlobReader;
+
+impl ShardStream {
+    /// Hedges within the budget of `reader`, if it has one.
+    pub(crate) fn hedged(self, reader: Arc<BlobReader>) -> Self {
+        Self {
+            reader: Some(reader),
+            ..self
+        }
+    }
+
+    /// Waits for the responses of `segment`, or replaces it with a faster one. An error comes with the position of its
+    /// candidate.
+    pub(super) async fn open(&mut self, segment: &mut Segment) -> Result<(), (usize, Error)> {
+        let reader = self.reader.clone();
+        let Some(budget) = reader.as_ref().and_then(|reader| reader.hedges.as_ref()) else {
+            return segment.open_all().await;
+        };
+        budget.deposit();
+        while segment.opened < segment.cursors.len() {
+            let awaited = segment.cursors[segment.opened].0;
+            let attached = self.candidates[awaited].file.attached.clone();
+            let Some((attached, others)) = attached.zip(self.substitutes(segment, awaited)) else {
+                segment.open_next().await?;
+                continue;
+            };
+            let gets = others.len() as u32;
+            let is_slow = tokio::select! {
+                biased;
+                opened = segment.open_next() => opened.map(|()| false)?,
+                () = attached.response_times.until_hedge(budget, gets) => true,
+            };
+            if is_slow && let Ok(hedge) = self.decoded_segment(segment.index, others) {
+                metrics::counter!(names::READ_HEDGES).increment(u64::from(gets));
+                self.race(segment, hedge).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The best k healthy candidates other than `awaited`, if there are so many.
+    fn substitutes(&self, segment: &Segment, awaited: usize) -> Option<Vec<usize>> {
+        let mut others = self.best(segment.left.start / BLOCK_LEN);
+        others.retain(|&position| position != awaited && !self.candidates[position].file.is_avoided);
+        others.truncate(self.layout.data());
+        (others.len() == self.layout.data()).then_some(others)
+    }
+
+    /// Replaces `segment` if `hedge` opens before the awaited shard responds.
+    async fn race(&mut self, segment: &mut Segment, mut hedge: Segment) -> Result<(), (usize, Error)> {
+        let hedged = tokio::select! {
+            biased;
+            opened = segment.open_next() => return opened,
+            hedged = hedge.open_all() => hedged,
+        };
+        if let Err((position, error)) = hedged {
+            self.note_failure(&hedge, position, error);
+            return Ok(());
+        }
+        let slow = segment.cursors[segment.opened].0;
+        self.candidates[slow].file.is_avoided = true;
+        // Decoding needs the memory of the shards that were requested ahead.
+        self.segments.clear();
+        *segment = hedge;
+        Ok(())
+    }
+}
