@@ -188,6 +188,12 @@ fn found(summary: &Summary) -> String {
     let count = |kind: &FindingKind| format!("{:<13} {}", kind.name(), summary.record.count(*kind));
     lines.extend(FindingKind::ALL.iter().map(count));
     lines.extend(summary.undeleted.map(|count| format!("undeleted     {count}")));
+    lines.extend(
+        summary
+            .class_warning
+            .iter()
+            .map(|text| format!("warning: {text}")),
+    );
     if summary.surplus > 0 {
         lines.push(format!(
             "warning: {} blobs have more replicas than replication.factor {} {settings}; raise it with `holdfast \

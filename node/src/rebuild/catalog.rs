@@ -3,6 +3,8 @@
 //! | table | key | value | kept for the next run |
 //! |---|---|---|---|
 //! | verified | backend, size, physical key | [`Inspected`] | yes: the bytes under a key never change |
+//! | decoded | backend, size, physical key | nothing | yes |
+//! | undecoded | blob, address | backend, size, physical key | no |
 //! | listed | blob, address | nothing | no |
 //! | garbage | blob, address | the key of its garbage row | no |
 //! | originals | bucket, transfer, key | the tag at the store | no |
@@ -28,6 +30,8 @@ const FOOTERS: u8 = 4;
 const GARBAGE: u8 = 5;
 const ORIGINALS: u8 = 6;
 const SHARDS: u8 = 7;
+const UNDECODED: u8 = 8;
+const DECODED: u8 = 9;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 struct ShardRow {
@@ -57,8 +61,17 @@ impl Listed {
         }
     }
 
-    fn name(&self) -> Vec<u8> {
-        format!("{} {} {}", self.backend, self.size, self.key).into_bytes()
+    fn encode(&self) -> Vec<u8> {
+        format!("{} {} {}", self.backend.0, self.size, self.key).into_bytes()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut fields = std::str::from_utf8(bytes).ok()?.split(' ');
+        Some(Self {
+            backend: BackendId(fields.next()?.parse().ok()?),
+            size: fields.next()?.parse().ok()?,
+            key: fields.next()?.parse().ok()?,
+        })
     }
 }
 
@@ -69,19 +82,56 @@ pub(crate) struct Catalog(Scratch);
 impl Catalog {
     /// Keeps from an earlier run only the results that do not depend on its backup or options.
     pub(crate) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
-        for table in [LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS, SHARDS] {
+        for table in [LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS, SHARDS, UNDECODED] {
             scratch.clear(table)?;
         }
         Ok(Self(scratch))
     }
 
     pub(super) fn verified(&self, listed: &Listed) -> Result<Option<Inspected>, RebuildError> {
-        let row = self.0.get(VERIFIED, &listed.name())?;
+        let row = self.0.get(VERIFIED, &listed.encode())?;
         Ok(row.and_then(|row| Inspected::decode(row.as_slice()).ok()))
     }
 
     pub(super) fn add_verified(&self, listed: &Listed, inspected: &Inspected) -> Result<(), RebuildError> {
-        Ok(self.0.put(VERIFIED, &listed.name(), &inspected.encode_to_vec())?)
+        Ok(self
+            .0
+            .put(VERIFIED, &listed.encode(), &inspected.encode_to_vec())?)
+    }
+
+    /// Whether a shard has passed a trial decode.
+    pub(super) fn is_decoded(&self, listed: &Listed) -> Result<bool, RebuildError> {
+        Ok(self.0.get(DECODED, &listed.encode())?.is_some())
+    }
+
+    pub(super) fn add_decoded(&self, listed: &Listed) -> Result<(), RebuildError> {
+        Ok(self.0.put(DECODED, &listed.encode(), &[])?)
+    }
+
+    pub(super) fn add_undecoded(&self, listed: &Listed) -> Result<(), RebuildError> {
+        let key = replica_key(listed.key.blob, &listed.address());
+        Ok(self.0.put(UNDECODED, &key, &listed.encode())?)
+    }
+
+    /// The shards that await a trial decode, grouped by blob.
+    pub(super) fn undecoded(&self) -> impl Iterator<Item = Result<Vec<Listed>, RebuildError>> {
+        let rows = self.0.rows(UNDECODED, &[]);
+        let mut files = rows
+            .map(|row| Listed::decode(&row?.1).ok_or(RebuildError::Lost("a shard")))
+            .peekable();
+        std::iter::from_fn(move || {
+            let first = match files.next()? {
+                Ok(first) => first,
+                Err(error) => return Some(Err(error)),
+            };
+            let mut group = vec![first];
+            let blob = first.key.blob;
+            while let Some(Ok(file)) = files.next_if(|next| matches!(next, Ok(file) if file.key.blob == blob))
+            {
+                group.push(file);
+            }
+            Some(Ok(group))
+        })
     }
 
     pub(crate) fn is_listed(&self, blob: BlobId, address: &AttemptAddress) -> Result<bool, RebuildError> {

@@ -21,7 +21,12 @@ pub(super) type Locations = Vec<(BackendId, Option<Coding>)>;
 
 /// The configured classes, as they apply to one bucket.
 #[derive(Default)]
-pub(super) struct Classes(Vec<Class>);
+pub(super) struct Classes {
+    /// Empty, or with `STANDARD` even if that is not defined.
+    all: Vec<Class>,
+    /// The class of a write whose label names no class.
+    default: StorageClass,
+}
 
 struct Class {
     name: StorageClass,
@@ -30,59 +35,118 @@ struct Class {
     coding: Option<Coding>,
 }
 
+impl Class {
+    /// Whether every blob has a replica or a shard that the class could have stored.
+    fn matches(&self, blobs: &[Locations]) -> bool {
+        let could_store = |(backend, coding): &(BackendId, Option<Coding>)| {
+            self.backends.contains(backend) && (coding.is_none() || *coding == self.coding)
+        };
+        blobs.iter().all(|locations| locations.iter().any(could_store))
+    }
+
+    /// Whether every blob has the class's redundancy on the class's backends.
+    fn is_met_by(&self, blobs: &[Locations]) -> bool {
+        redundancy(blobs, |backend| self.backends.contains(&backend)) >= self.factor
+    }
+}
+
+/// The fewest replicas that any blob has on the backends that `counts` accepts. Shards of k+m count as m+1.
+fn redundancy(blobs: &[Locations], counts: impl Fn(BackendId) -> bool) -> u32 {
+    let of_blob = |locations: &Locations| {
+        let mut whole = 0_u32;
+        let mut coded = 0_u32;
+        for (_, coding) in locations.iter().filter(|(backend, _)| counts(*backend)) {
+            match coding {
+                Some(coding) => coded = coded.max(u32::from(coding.parity) + 1),
+                None => whole += 1,
+            }
+        }
+        whole.max(coded)
+    };
+    blobs.iter().map(of_blob).min().unwrap_or(0)
+}
+
 impl Classes {
     pub(super) fn of(view: &View, policy: &StoragePolicy, bucket: &BucketName) -> Result<Self, Fault> {
         let mut classes = Self::default();
-        if !queries::has_feature_v2(view, FeatureV2::StorageClasses)? {
+        if policy.classes.defined.is_empty() {
             return Ok(classes);
         }
+        classes.default = policy.classes.default_of(bucket);
         for placement in policy.class_placements(Some(bucket)) {
             let mut backends = Vec::new();
             for name in &placement.backends {
                 backends.extend(queries::backend_by_name(view, name)?.map(|(id, _)| id));
             }
-            classes.0.push(Class {
+            classes.all.push(Class {
                 name: placement.class,
                 backends,
                 factor: placement.factor,
                 coding: placement.coding,
             });
         }
+        if classes.get(StorageClass::Standard).is_none() {
+            let own_factor = policy.buckets.get(bucket).and_then(|own| own.factor);
+            classes.all.push(Class {
+                name: StorageClass::Standard,
+                backends: queries::backends(view)?.into_iter().map(|(id, _)| id).collect(),
+                factor: own_factor.unwrap_or(policy.replication.factor),
+                coding: None,
+            });
+        }
         Ok(classes)
+    }
+
+    /// The class that a write with this label would get now.
+    pub(super) fn selected_by(&self, label: Option<&str>) -> StorageClass {
+        match label.and_then(StorageClass::from_name) {
+            Some(name) if self.get(name).is_some() => name,
+            Some(_) => self.default,
+            None => StorageClass::Standard,
+        }
     }
 
     /// The class of a write whose footer has this label.
     pub(super) fn infer(&self, label: Option<&str>, blobs: &[Locations]) -> StorageClass {
-        let labelled = label
-            .and_then(StorageClass::from_name)
-            .filter(|name| self.get(*name).is_some());
-        let labelled = labelled.unwrap_or_default();
-        if self.matches(labelled, blobs) {
-            return labelled;
-        }
-        // The label may be older than its class.
-        if self.matches(StorageClass::Standard, blobs) {
+        let Some(own) = self.get(self.selected_by(label)) else {
             return StorageClass::Standard;
+        };
+        // Classes can share backends, and repair would delete the additional redundancy.
+        let stronger = self
+            .all
+            .iter()
+            .filter(|class| class.factor > own.factor && class.is_met_by(blobs));
+        let strongest =
+            stronger.min_by_key(|class| (Reverse(class.factor), !class.matches(blobs), class.name));
+        if let Some(class) = strongest {
+            return class.name;
         }
-        self.best_match(blobs).unwrap_or(labelled)
+        if own.matches(blobs) {
+            return own.name;
+        }
+        // Either the label is older than its class, or the class was redefined. The more durable one is safe for both.
+        match self
+            .get(StorageClass::Standard)
+            .filter(|class| class.matches(blobs))
+        {
+            Some(standard) if standard.factor > own.factor => standard.name,
+            Some(_) => own.name,
+            None => self.destination(own, blobs).unwrap_or(own.name),
+        }
     }
 
     fn get(&self, name: StorageClass) -> Option<&Class> {
-        self.0.iter().find(|class| class.name == name)
+        self.all.iter().find(|class| class.name == name)
     }
 
-    /// Whether every blob has a replica or a shard that the class could have stored.
-    fn matches(&self, name: StorageClass, blobs: &[Locations]) -> bool {
-        let could_store = |(backend, coding): &(BackendId, Option<Coding>)| match self.get(name) {
-            Some(class) => class.backends.contains(backend) && (coding.is_none() || *coding == class.coding),
-            None => coding.is_none(),
-        };
-        blobs.iter().all(|locations| locations.iter().any(could_store))
-    }
-
-    /// The most durable class that matches, and of those the warmest.
-    fn best_match(&self, blobs: &[Locations]) -> Option<StorageClass> {
-        let matching = self.0.iter().filter(|class| self.matches(class.name, blobs));
+    /// The most durable class that matches, and of those the warmest. It is less durable than `own` only if it keeps
+    /// every replica that was found.
+    fn destination(&self, own: &Class, blobs: &[Locations]) -> Option<StorageClass> {
+        let needed = own.factor.min(redundancy(blobs, |_| true));
+        let matching = self
+            .all
+            .iter()
+            .filter(|class| class.factor >= needed && class.matches(blobs));
         matching
             .min_by_key(|class| (Reverse(class.factor), class.name))
             .map(|class| class.name)
@@ -95,15 +159,18 @@ impl Classes {
         now: &View,
         object: &ObjectRecord,
     ) -> Result<Option<StorageClass>, Fault> {
+        let Some(own) = self.get(object.placement) else {
+            return Ok(None);
+        };
         let blobs = blobs_of(now, object)?;
         let found = locations(now, &blobs)?;
         // Data that was elsewhere already is shared with a copy, or was still being moved.
-        if self.matches(object.placement, &found)
-            || !self.matches(object.placement, &locations(before, &blobs)?)
-        {
+        if own.matches(&found) || !own.matches(&locations(before, &blobs)?) {
             return Ok(None);
         }
-        Ok(self.best_match(&found).filter(|class| *class > object.placement))
+        Ok(self
+            .destination(own, &found)
+            .filter(|class| *class > object.placement))
     }
 }
 
@@ -123,6 +190,21 @@ fn locations(view: &View, blobs: &[BlobId]) -> Result<Vec<Locations>, Fault> {
     Ok(all)
 }
 
+/// Adds the classes that only the node's file defines to a backup's policy. If there are any, returns a warning.
+pub(crate) fn add_later_classes(policy: &mut StoragePolicy, file: &StoragePolicy) -> Option<String> {
+    let mut later = file.classes.defined.clone();
+    later.retain(|class, _| !policy.classes.defined.contains_key(class));
+    let names: Vec<_> = later.keys().map(ToString::to_string).collect();
+    policy.classes.defined.append(&mut later);
+    (!names.is_empty()).then(|| {
+        format!(
+            "the backup's settings do not define the storage classes {}; run `holdfast admin settings apply` as \
+             soon as the node is up, or repair stores their data like the backup's STANDARD",
+            names.join(", ")
+        )
+    })
+}
+
 /// Repeats the transitions that came after the backup. Returns how many versions it has changed.
 pub(crate) fn repeat_transitions(
     draft: &mut Draft,
@@ -133,7 +215,7 @@ pub(crate) fn repeat_transitions(
     let mut changed = 0;
     for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
         let classes = Classes::of(&view, policy, &record.name)?;
-        if classes.0.is_empty() {
+        if classes.all.is_empty() {
             continue;
         }
         for row in rows::versions(&view, bucket, VersionStart::Beginning) {
@@ -151,6 +233,7 @@ pub(crate) fn repeat_transitions(
                 tags: object.tags().to_vec(),
             };
             let command = SetClass::new(bucket, record.documents_revision, class, vec![target]);
+            draft.enable(FeatureV2::StorageClasses)?;
             draft.apply(RecoveryStep::SetClass(command), "a storage class")?;
             changed += 1;
         }
@@ -160,7 +243,7 @@ pub(crate) fn repeat_transitions(
 
 #[cfg(test)]
 mod tests {
-    use StorageClass::{DeepArchive, Glacier, Standard, StandardIa};
+    use StorageClass::{DeepArchive, Glacier, GlacierIr, Snow, Standard, StandardIa};
 
     use super::*;
 
@@ -173,12 +256,18 @@ mod tests {
             factor,
             coding,
         };
-        let classes = Classes(vec![
+        let all = vec![
             class(Standard, &[1, 2], 2, None),
             class(StandardIa, &[3], 1, None),
             class(Glacier, &[3, 4], 2, None),
             class(DeepArchive, &[2, 3, 4], 2, CODING),
-        ]);
+            class(GlacierIr, &[2, 5, 6], 3, None),
+            class(Snow, &[7, 8], 1, None),
+        ];
+        let classes = Classes {
+            all,
+            default: DeepArchive,
+        };
         classes.infer(
             label,
             &[backends.iter().map(|id| (BackendId(*id), coding)).collect()],
@@ -186,11 +275,25 @@ mod tests {
     }
 
     #[test]
-    fn a_label_counts_unless_the_data_is_in_another_class() {
+    fn a_label_yields_only_to_a_more_durable_standard() {
         assert_eq!(infer(Some("STANDARD_IA"), &[3], None), StandardIa);
         assert_eq!(infer(Some("GLACIER"), &[9], None), Glacier);
-        assert_eq!(infer(Some("GLACIER"), &[1, 2], None), Standard);
-        assert_eq!(infer(Some("ONEZONE_IA"), &[1], None), Standard);
+        assert_eq!(infer(Some("GLACIER"), &[1, 2], None), Glacier);
+        assert_eq!(infer(Some("GLACIER_IR"), &[1], None), GlacierIr);
+        assert_eq!(infer(Some("STANDARD_IA"), &[1], None), Standard);
+    }
+
+    #[test]
+    fn an_undefined_label_selects_the_default() {
+        assert_eq!(infer(Some("ONEZONE_IA"), &[2], None), DeepArchive);
+    }
+
+    #[test]
+    fn found_redundancy_is_kept() {
+        assert_eq!(infer(None, &[2, 5, 6], None), GlacierIr);
+        assert_eq!(infer(Some("STANDARD_IA"), &[3, 4], CODING), DeepArchive);
+        assert_eq!(infer(None, &[7, 8], None), Standard);
+        assert_eq!(infer(None, &[7], None), Snow);
     }
 
     #[test]

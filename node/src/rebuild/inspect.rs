@@ -2,7 +2,7 @@
 //!
 //! Every replica is read in full before it is adopted. The blob record needs the checksum of the stored bytes, which is
 //! not in the footer, and repair deletes other replicas on the assumption that a present one is intact.
-//! A shard is compared with the checksum in its trailer. It is not decoded, which would read the blob a second time.
+//! A shard is compared with the checksum in its trailer, and decoded once all backends are listed.
 
 use bytes::Bytes;
 use node_backend::{Backend, BackendKey, ByteRange, Class, GetOptions, ReadBody};

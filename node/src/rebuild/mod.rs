@@ -26,6 +26,7 @@ pub(crate) mod source;
 mod survivors;
 #[cfg(test)]
 pub(crate) mod tests;
+mod trial;
 mod undelete;
 mod write;
 mod writes;
@@ -36,6 +37,7 @@ use std::io::Read;
 use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
 use raft::{Beginning, CopyAbout, NewLife, Store, View};
 use raft_machine::queries;
+use raft_types::commands::BeginRebuild;
 use raft_types::records::{RebuildRecord, SettingsRecord};
 use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 
@@ -110,6 +112,8 @@ pub(crate) struct Summary {
     pub(crate) factor: u32,
     /// Blobs with more copies than that. Those beyond it are deleted once the rebuild is accepted.
     pub(crate) surplus: u64,
+    /// Names the storage classes that those settings lack.
+    pub(crate) class_warning: Option<String>,
 }
 
 /// One run.
@@ -146,6 +150,15 @@ impl Rebuild<'_> {
     ) -> Result<Rebuilt, RebuildError> {
         let (about, copy) = backup.unzip();
         let begin = self.remains.begin(about)?;
+        self.run_from(store, copy, begin).await
+    }
+
+    async fn run_from(
+        &self,
+        store: Store,
+        copy: Option<&mut dyn Read>,
+        begin: BeginRebuild,
+    ) -> Result<Rebuilt, RebuildError> {
         let beginning = Beginning {
             address: self.address.clone(),
             above: begin.incarnation.counter,
@@ -177,10 +190,11 @@ impl Rebuild<'_> {
         let settings = queries::settings(&draft.view())?;
         let keeps_settings = settings.is_some();
         self.remove_unconfigured(draft)?;
-        let (factor, policy) = match &settings {
+        let (factor, mut policy) = match &settings {
             Some(row) => (self.open_settings)(row)?,
             None => (self.factor, self.policy.clone()),
         };
+        let class_warning = classes::add_later_classes(&mut policy, &self.policy);
         if let Some(keyring) = &self.remains.keyring {
             buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
         }
@@ -198,6 +212,7 @@ impl Rebuild<'_> {
             earlier: earlier.as_ref(),
         };
         scan.read_backends(draft).await?;
+        scan.decode_shards(draft).await?;
         backup::update_replicas(draft, &catalog, self.remains)?;
         classes::repeat_transitions(draft, &backup, &policy)?;
         let undeleted = earlier
@@ -220,6 +235,7 @@ impl Rebuild<'_> {
             keeps_settings,
             factor,
             surplus,
+            class_warning,
         })
     }
 

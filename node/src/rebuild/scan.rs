@@ -18,13 +18,15 @@ use super::draft::Draft;
 use super::inspect::{Flaw, Inspected, inspect, open_footer};
 use super::shards::shard_of;
 use super::write::{describe, frame_of};
-use super::{Progress, Rebuild, RebuildError, Source, Unencrypted, buckets};
+use super::{Progress, Rebuild, RebuildError, Source, Unencrypted, buckets, trial};
 use crate::config::EncryptionMode;
 use crate::lifecycle::chain;
 use crate::replicas::StoragePolicy;
 
 /// Copies that are read at once: hides the latency of a provider, and holds a few MiB for each at most.
 const READS_AT_ONCE: usize = 32;
+/// Blobs that are decoded at once, each from k backends.
+const DECODES_AT_ONCE: usize = 8;
 
 /// What the backends are read with.
 pub(super) struct Scan<'a> {
@@ -88,6 +90,28 @@ impl Scan<'_> {
                     let (inspected, flaw) = read?;
                     self.enter(draft, seen, &inspected, flaw.as_ref())?;
                     count(&seen.listed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Enters the shards that were read, except those that fail a trial decode.
+    pub(super) async fn decode_shards(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        let blobs = self.catalog.undecoded();
+        let trials = blobs.map(|files| async move { trial::check(self, files?).await });
+        let mut trials = stream::iter(trials).buffer_unordered(DECODES_AT_ONCE);
+        while let Some(shards) = trials.next().await {
+            for shard in shards? {
+                let seen = Sighting {
+                    source: shard.source,
+                    listed: shard.listed,
+                };
+                let opened = open_footer(&shard.inspected.footer, self.keyring);
+                let (footer, _) = opened.map_err(|_| RebuildError::Lost("a footer"))?;
+                match shard.flaw {
+                    Some(why) => draft.note(FindingKind::Unreadable, seen.finding(Some(&footer), why))?,
+                    None => self.add_intact(draft, &seen, &shard.inspected, &footer)?,
                 }
             }
         }
@@ -185,6 +209,9 @@ impl Scan<'_> {
         }
         if flaw.is_some() {
             return Ok(());
+        }
+        if !inspected.shard_trailer.is_empty() {
+            return self.catalog.add_undecoded(&seen.listed);
         }
         self.add_intact(draft, seen, inspected, &footer)
     }

@@ -181,9 +181,11 @@ impl Write {
             whole.chain(shards).collect()
         };
         let blobs: Vec<_> = self.blobs.iter().map(locations).collect();
-        let class = classes.infer(self.object.storage_class.as_deref(), &blobs);
+        let label = self.object.storage_class.as_deref();
+        let class = classes.infer(label, &blobs);
         self.object.placement = class;
-        if class != StorageClass::Standard {
+        // `STANDARD` replaces only a less durable class, so the label does not promise too much.
+        if class != StorageClass::Standard && class != classes.selected_by(label) {
             self.object.storage_class = class.label();
         }
     }

@@ -13,8 +13,8 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewObject, UploadTarget};
-use raft_types::records::{BucketLock, FindingKind, Versioning};
-use raft_types::{BlobId, BucketId, Rejection, limits};
+use raft_types::records::{BucketLock, FindingKind, StorageClass, Versioning};
+use raft_types::{BlobId, BucketId, FeatureV2, Rejection, limits};
 
 use super::classes::Classes;
 use super::draft::Draft;
@@ -239,6 +239,9 @@ impl Walk<'_> {
         let record = queries::bucket(&self.draft.view(), bucket)?;
         if let Some(record) = record {
             write.infer_class(&Classes::of(&self.draft.view(), self.scan.policy, &record.name)?);
+        }
+        if write.object.placement != StorageClass::Standard {
+            self.draft.enable(FeatureV2::StorageClasses)?;
         }
         let (kind, mut verdict) = match part {
             Some((upload, _)) => (

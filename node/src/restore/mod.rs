@@ -17,7 +17,7 @@ use crate::lifecycle::chain;
 use crate::rebuild::RebuildError;
 use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
-use crate::rebuild::classes::repeat_transitions;
+use crate::rebuild::classes::{add_later_classes, repeat_transitions};
 use crate::rebuild::draft::Draft;
 use crate::recovery::incarnation::{Restore, beginning, newest_incarnation};
 use crate::settings::{agreement, storage_policy};
@@ -94,7 +94,11 @@ fn update_classes(
     let stored = stored
         .transpose()
         .map_err(|error| RebuildError::Settings(chain(&error)))?;
-    let policy = storage_policy(stored.as_ref().unwrap_or(&config.cluster), &config.node.name);
+    let mut policy = storage_policy(stored.as_ref().unwrap_or(&config.cluster), &config.node.name);
+    if let Some(warning) = add_later_classes(&mut policy, &storage_policy(&config.cluster, &config.node.name))
+    {
+        (report.warn)(warning);
+    }
     let changed = repeat_transitions(draft, backup, &policy)?;
     if changed > 0 {
         (report.warn)(format!(

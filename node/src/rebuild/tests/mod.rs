@@ -21,7 +21,7 @@ use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::{AcceptRebuild, EndQuarantine};
 use raft_types::records::FindingKind;
-use raft_types::{BackendName, Command, Outcome};
+use raft_types::{BackendName, Command, FeatureLevel, Outcome};
 use tempfile::TempDir;
 
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};
@@ -38,6 +38,8 @@ struct Site {
     backup: Option<(CopyAbout, Vec<u8>)>,
     configured: BTreeSet<BackendName>,
     choices: Choices,
+    /// The feature level of an empty state to start from.
+    level: Option<FeatureLevel>,
 }
 
 impl Site {
@@ -54,6 +56,7 @@ impl Site {
             folder: tempfile::tempdir().unwrap(),
             backup: None,
             choices: Choices::default(),
+            level: None,
         }
     }
 
@@ -122,6 +125,11 @@ impl Site {
             address: String::new(),
             progress: &|_| {},
         };
+        if let Some(level) = self.level {
+            let mut begin = rebuild.remains.begin(None)?;
+            begin.feature_level = level;
+            return rebuild.run_from(open_store(&self.folder), None, begin).await;
+        }
         let (about, mut copy) = self
             .backup
             .as_ref()

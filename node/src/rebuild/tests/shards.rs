@@ -1,9 +1,10 @@
 //! Rebuilds of erasure-coded blobs. The tests write the shards themselves, to choose where each one is stored.
 
 use bytes::Bytes;
-use node_crypto::shard::ShardEncoder;
+use node_crypto::Crc64Nvme;
+use node_crypto::shard::{ShardEncoder, ShardLayout};
 use raft_types::records::{Coding, ReplicaState};
-use raft_types::{Attempt, PhysicalKey};
+use raft_types::{Attempt, FeatureV2, PhysicalKey};
 
 use super::*;
 use crate::replicas::shard_layout;
@@ -12,6 +13,7 @@ use crate::replicas::shard_layout;
 pub(crate) struct Encoded {
     key: PhysicalKey,
     whole: Bytes,
+    layout: ShardLayout,
     pub(crate) shards: Vec<Bytes>,
 }
 
@@ -36,18 +38,7 @@ impl Encoded {
             );
         }
         let layout = shard_layout(blob, content, Coding { data: 2, parity: 1 }).unwrap();
-        let mut encoder = ShardEncoder::new(layout, content.crc.0).unwrap();
-        let mut shards = vec![Vec::<u8>::new(); 3];
-        for block in 0..layout.blocks() {
-            let ranges = [0, 1].map(|index| layout.block_in_blob(index, block));
-            let stripe = ranges.map(|range| whole.slice(range.start as usize..range.end as usize));
-            for (shard, stored) in shards.iter_mut().zip(encoder.push(&stripe).unwrap()) {
-                shard.extend_from_slice(&stored);
-            }
-        }
-        for (shard, end) in shards.iter_mut().zip(encoder.finish().unwrap()) {
-            shard.extend_from_slice(&end.tail);
-        }
+        let shards = encode(layout, &whole);
         let key = PhysicalKey {
             attempt: Attempt(20),
             ..key.parse::<PhysicalKey>().unwrap()
@@ -55,7 +46,8 @@ impl Encoded {
         Self {
             key,
             whole,
-            shards: shards.into_iter().map(Bytes::from).collect(),
+            layout,
+            shards,
         }
     }
 
@@ -66,10 +58,37 @@ impl Encoded {
         }
     }
 
+    /// The shards of other bytes with the same CRC.
+    fn altered(&self) -> Vec<Bytes> {
+        let polynomial = [0x80_u8, 0xb5, 0xc9, 0x4b, 0xac, 0x29, 0x93, 0x6c, 0x9a];
+        let mut whole = self.whole.to_vec();
+        for (byte, mask) in whole[500..].iter_mut().zip(polynomial) {
+            *byte ^= mask;
+        }
+        assert_eq!(Crc64Nvme::of(&whole), Crc64Nvme::of(&self.whole));
+        encode(self.layout, &Bytes::from(whole))
+    }
+
     fn store_file(&mut self, world: &World, backend: usize, file: Bytes) {
         self.key.attempt.0 += 1;
         world.backends[backend].memory.plant(&self.key.to_string(), file);
     }
+}
+
+fn encode(layout: ShardLayout, whole: &Bytes) -> Vec<Bytes> {
+    let mut encoder = ShardEncoder::new(layout, Crc64Nvme::of(whole)).unwrap();
+    let mut shards = vec![Vec::<u8>::new(); 3];
+    for block in 0..layout.blocks() {
+        let ranges = [0, 1].map(|index| layout.block_in_blob(index, block));
+        let stripe = ranges.map(|range| whole.slice(range.start as usize..range.end as usize));
+        for (shard, stored) in shards.iter_mut().zip(encoder.push(&stripe).unwrap()) {
+            shard.extend_from_slice(&stored);
+        }
+    }
+    for (shard, end) in shards.iter_mut().zip(encoder.finish().unwrap()) {
+        shard.extend_from_slice(&end.tail);
+    }
+    shards.into_iter().map(Bytes::from).collect()
 }
 
 pub(crate) const ALL: &[(usize, usize)] = &[(0, 0), (1, 1), (2, 2)];
@@ -193,4 +212,46 @@ async fn refuses_settings_that_would_drop_the_parity() {
         Err(RebuildError::Surplus { blobs: 1, factor: 1 })
     ));
     site.old.shutdown().await;
+}
+
+#[tokio::test]
+async fn decoding_finds_a_wrong_shard() {
+    for (wrong, kept) in [(0, [1, 2]), (2, [0, 1])] {
+        let (site, mut encoded) = encoded_site().await;
+        encoded.shards[wrong] = encoded.altered().remove(wrong);
+        encoded.store(&site.old, ALL);
+        let world = site.rebuild().await;
+        assert_eq!(indexes(&world), kept.map(Some));
+        assert_eq!(found(&world, FindingKind::Unreadable), ["key"]);
+        assert_holds(&world, "key", 1).await;
+        finish(world).await;
+    }
+}
+
+#[tokio::test]
+async fn consistent_shards_are_authenticated() {
+    let (site, mut encoded) = encoded_site().await;
+    encoded.shards = encoded.altered();
+    encoded.store(&site.old, ALL);
+    let world = site.rebuild().await;
+    assert_absent(&world, "key").await;
+    assert_eq!(found(&world, FindingKind::Incomplete), ["key"]);
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn shards_raise_the_level_and_replicas_do_not() {
+    for is_coded in [false, true] {
+        let mut site = Site::new(options()).await;
+        site.put("key", 1).await;
+        if is_coded {
+            Encoded::take(&site.old, "key").store(&site.old, ALL);
+        }
+        site.level = Some(FeatureLevel(5));
+        let world = site.rebuild().await;
+        let is_raised = queries::has_feature_v2(&world.metadata.local(), FeatureV2::ErasureCoding);
+        assert_eq!(is_raised.unwrap(), is_coded);
+        assert_holds(&world, "key", 1).await;
+        world.shutdown().await;
+    }
 }

@@ -10,6 +10,7 @@ mod accidents;
 mod audit;
 mod classes;
 mod clients;
+mod coded_recoveries;
 mod coverage;
 mod declarations;
 mod history;

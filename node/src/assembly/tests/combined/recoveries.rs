@@ -135,7 +135,6 @@ impl World {
     /// Goes on with what a rebuild has found, which may include deleted objects, but no wrong bytes.
     fn accept_observed(&mut self) {
         self.model = self.observe();
-        self.was_rebuilt = true;
         for (name, version) in self.model.versions() {
             assert!(
                 version

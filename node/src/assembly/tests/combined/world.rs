@@ -49,8 +49,6 @@ pub(super) struct World {
     pub(super) bodies: BTreeMap<String, BTreeSet<String>>,
     /// Every body that was ever in the cold class.
     pub(super) cold_bodies: BTreeSet<String>,
-    /// Whether some versions may have come from footers.
-    pub(super) was_rebuilt: bool,
 
     pub(super) bucket_names: Vec<String>,
     pub(super) access_keys: BTreeMap<String, (String, String)>,
@@ -94,7 +92,6 @@ impl World {
             puts: Vec::new(),
             bodies: BTreeMap::new(),
             cold_bodies: BTreeSet::new(),
-            was_rebuilt: false,
 
             bucket_names: Vec::new(),
             access_keys: BTreeMap::new(),
