@@ -16,9 +16,9 @@ fn stored(yaml: &str) -> ClusterSettings {
 
 #[test]
 fn every_class_can_be_coded() {
-    for class in StorageClass::ALL.iter().copied() {
+    for class in StorageClass::ALL {
         let settings = stored(&format!("storage_classes: [{{name: {class}, erasure: 2+1}}]"));
-        let definition = &settings.classes.defined[&class];
+        let definition = &settings.classes.defined[class];
         assert_eq!(definition.coding, Some(Coding { data: 2, parity: 1 }));
         assert_eq!(definition.min_size, 4 << 20);
         assert_eq!(settings.largest_factor(), 2);

@@ -43,7 +43,7 @@ async fn start(config: Config) -> Arc<dyn Lifecycle> {
     let assembly = NodeAssembly {
         observer: RequestLog::new(),
     };
-    assembly.assemble(config).await.unwrap().lifecycle
+    Box::pin(assembly.assemble(config)).await.unwrap().lifecycle
 }
 
 #[tokio::test]

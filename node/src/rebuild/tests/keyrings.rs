@@ -45,7 +45,7 @@ async fn second_life_without_the_key() -> Site {
 
 #[tokio::test]
 async fn the_keyring_of_a_life_in_quarantine_opens_what_the_newest_does_not() {
-    let mut site = second_life_without_the_key().await;
+    let mut site = Box::pin(second_life_without_the_key()).await;
     site.choices.keyring_of = Some(1);
     site.back_up().await;
     assert!(matches!(
@@ -60,7 +60,7 @@ async fn the_keyring_of_a_life_in_quarantine_opens_what_the_newest_does_not() {
 
 #[tokio::test]
 async fn the_keyring_of_a_life_goes_with_its_quarantine() {
-    let mut site = second_life_without_the_key().await;
+    let mut site = Box::pin(second_life_without_the_key()).await;
     let end = Command::EndQuarantine(EndQuarantine {
         incarnation: IncarnationCounter::FIRST,
     });
@@ -86,7 +86,7 @@ async fn second_life_with_a_destroyed_key() -> Site {
 
 #[tokio::test]
 async fn a_keyring_that_an_earlier_life_recorded_is_written_anew() {
-    let site = second_life_with_a_destroyed_key().await;
+    let site = Box::pin(second_life_with_a_destroyed_key()).await;
     site.old.keys.keep_keyring().await.unwrap();
     let world = site.rebuild().await;
     assert_holds(&world, "key", 1).await;
@@ -95,7 +95,7 @@ async fn a_keyring_that_an_earlier_life_recorded_is_written_anew() {
 
 #[tokio::test]
 async fn the_first_write_of_a_life_waits_for_its_keyring() {
-    let site = second_life_with_a_destroyed_key().await;
+    let site = Box::pin(second_life_with_a_destroyed_key()).await;
     site.put("new", 2).await;
     let world = site.rebuild().await;
     assert_holds(&world, "new", 2).await;

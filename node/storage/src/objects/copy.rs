@@ -255,7 +255,7 @@ impl Gateway {
         };
         let memory = Box::pin(handle.prepay(range)).await?;
         let (body, failure) = self.body_of(handle, range, checksum);
-        let written = self.do_put_object(view, caller, put, body, memory).await;
+        let written = Box::pin(self.do_put_object(view, caller, put, body, memory)).await;
         let (stored, last_modified) = written.map_err(|error| cause(error, &failure))?;
         Ok(Copied {
             stored,

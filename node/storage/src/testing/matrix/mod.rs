@@ -26,7 +26,7 @@ async fn column(backends: u32, scenario: impl AsyncFn(&mut Cell)) {
                 None => reach.world(backends).await,
             };
             let run = Box::pin(async {
-                let mut cell = Cell::new(world, row.clone(), reach).await;
+                let mut cell = Box::pin(Cell::new(world, row.clone(), reach)).await;
                 scenario(&mut cell).await;
                 cell.finish().await
             });
