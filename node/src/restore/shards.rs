@@ -62,7 +62,6 @@ pub(super) async fn identify(
             Some(Ok(_)) => leave_out("it is a shard of other data"),
             Some(Err(ShardError::NotAShard)) if listed.size == content.stored => {
                 catalog.add_listed(listed)?;
-
             }
             Some(Err(error)) => leave_out(&error.to_string()),
             None => leave_out("it is damaged, or was deleted after the listing"),
