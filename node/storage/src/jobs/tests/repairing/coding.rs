@@ -31,11 +31,18 @@ fn set_coding(world: &World, coding: Coding) {
     define(world, StorageClass::Standard, None, factor, Some(coding));
 }
 
+/// A PUT returns after two replicas; this also waits for the others.
+async fn put_all_replicas(world: &World, key: &str, length: usize) -> BlobId {
+    let blob = put(world, key, length).await;
+    world.until_under_way(0).await;
+    blob
+}
+
 /// A blob of a coded class, as a client has written it.
 async fn written(backends: u32) -> (World, BlobId) {
     let world = world(backends, 1).await;
     set_coding(&world, CODING);
-    let blob = put(&world, "k", LENGTH).await;
+    let blob = put_all_replicas(&world, "k", LENGTH).await;
     assert_replicated(&world, blob, 3);
     (world, blob)
 }
@@ -146,8 +153,8 @@ async fn encodes_once() {
 #[tokio::test]
 async fn small_blobs_stay_replicated() {
     let (world, _) = written(5).await;
-    let below = put(&world, "below", MIN_SIZE - 1).await;
-    let smallest = put(&world, "smallest", MIN_SIZE).await;
+    let below = put_all_replicas(&world, "below", MIN_SIZE - 1).await;
+    let smallest = put_all_replicas(&world, "smallest", MIN_SIZE).await;
     world.jobs.replicate().await;
     assert_replicated(&world, below, 3);
     assert_coded(&world, smallest, CODING);
@@ -398,7 +405,7 @@ async fn scrub_finds_damaged_parity() {
 #[tokio::test]
 async fn concurrent_shards_share_a_quota() {
     let (world, first) = written(5).await;
-    let second = put(&world, "second", LENGTH).await;
+    let second = put_all_replicas(&world, "second", LENGTH).await;
     let name = world.attached.policy().backends[4].name.clone();
     // Enough for one shard, but not for two or for a whole replica.
     world.attached.quotas().adopt(0, [(name, 150_000)].into());
@@ -444,7 +451,7 @@ async fn encodes_within_max_connections() {
         set_coding(&world, wide);
         let mut blobs = Vec::new();
         for (number, length) in lengths.into_iter().enumerate() {
-            blobs.push(put(&world, &format!("k{number}"), length).await);
+            blobs.push(put_all_replicas(&world, &format!("k{number}"), length).await);
         }
         limit_connections(&world, limit).await;
         world.jobs.replicate().await;
