@@ -41,6 +41,13 @@ pub enum Action {
         /// Where the replica goes.
         target: BackendId,
     },
+    /// Write a whole replica of a blob that its present files cannot recover.
+    Salvage {
+        /// One whole replica that is being removed, or the shards of one coding in any state.
+        sources: Vec<Replica>,
+        /// Where the replica goes.
+        target: BackendId,
+    },
     /// Remove a replica or shard.
     Remove {
         /// The replica or shard.
@@ -66,6 +73,7 @@ impl Action {
             Self::Reconstruct { shards, .. } | Self::TrialDecode(shards) | Self::Decode { shards, .. } => {
                 shards.iter().map(read).collect()
             }
+            Self::Salvage { sources, .. } => sources.iter().map(read).collect(),
             Self::Step(_) | Self::Remove { .. } => Vec::new(),
         }
     }
@@ -83,7 +91,7 @@ impl Action {
                 let length = shard_length(record, *coding);
                 targets.iter().map(|(_, target)| (*target, length)).collect()
             }
-            Self::Decode { target, .. } => record
+            Self::Decode { target, .. } | Self::Salvage { target, .. } => record
                 .content
                 .iter()
                 .map(|content| (*target, content.stored))

@@ -5,6 +5,7 @@
 use raft_types::BackendId;
 use raft_types::records::{BlobRecord, Coding, Replica, ReplicaState};
 
+use super::salvage::salvage;
 use super::shards::{ShardSet, coding_of, codings, has_shards, index_of, live};
 use super::step::Copies;
 use super::{Action, Finding, Findings, Goal, Hold, Lane, Obstacle, Policy, Step, next_step};
@@ -21,11 +22,24 @@ pub fn next_action(
     pending: &[BackendId],
     findings: &Findings,
 ) -> Result<Option<Action>, Hold> {
+    regular_action(goal, record, pending, findings).or_else(|hold| {
+        salvage(goal.policy, record, pending, findings)
+            .map(Some)
+            .ok_or(hold)
+    })
+}
+
+fn regular_action(
+    goal: Goal<'_>,
+    record: &BlobRecord,
+    pending: &[BackendId],
+    findings: &Findings,
+) -> Planned {
     let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
         return Ok(None);
     };
     let policy = goal.policy;
-    let wanted = goal.coding_for(content.size);
+    let wanted = goal.coding_for(content.stored);
     // Missing and suspect replicas are repaired before the blob is encoded.
     if !has_shards(record) && (wanted.is_none() || Lane::of(record) != Lane::Walk) {
         return Ok(next_step(policy, record, pending, findings)?.map(Action::Step));

@@ -26,6 +26,8 @@ pub struct Findings {
     pub(super) removed: usize,
     /// The shards that took part in a successful trial decode.
     pub(super) decoded: Vec<AttemptAddress>,
+    /// The sources of failed salvages.
+    pub(super) unsalvageable: Vec<AttemptAddress>,
 }
 
 impl Findings {
@@ -40,6 +42,11 @@ impl Findings {
             self.note(shard.address(), Finding::Sound);
             self.decoded.push(shard.address());
         }
+    }
+
+    /// Notes that the blob could not be read from these files.
+    pub fn note_failed_salvage(&mut self, sources: &[Replica]) {
+        self.unsalvageable.extend(sources.iter().map(Replica::address));
     }
 
     /// Notes that a backend did not take a copy.

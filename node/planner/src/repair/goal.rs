@@ -16,12 +16,12 @@ use crate::{Domain, fits_coding};
 pub struct Erasure {
     /// The numbers of data and parity shards.
     pub coding: Coding,
-    /// Blobs with fewer client bytes stay replicated.
+    /// Blobs with fewer stored bytes stay replicated.
     pub min_size: u64,
 }
 
 impl Erasure {
-    /// Encodes blobs of at least `min_size` bytes.
+    /// Encodes blobs of at least `min_size` stored bytes.
     pub fn new(coding: Coding, min_size: u64) -> Self {
         Self { coding, min_size }
     }
@@ -63,7 +63,7 @@ impl<'a> Goal<'a> {
         Self { policy, ..self }
     }
 
-    /// The coding that the class sets for a blob of `size` client bytes.
+    /// The coding that the class sets for a blob of `size` stored bytes.
     pub fn coding_for(self, size: u64) -> Option<Coding> {
         let erasure = self.erasure.filter(|erasure| size >= erasure.min_size)?;
         Some(erasure.coding)
@@ -123,7 +123,7 @@ impl<'a> Goal<'a> {
     /// Why a replicated blob that its class would encode cannot be encoded now.
     pub fn stays_replicated(self, record: &BlobRecord) -> Option<Hold> {
         let content = record.content.as_ref().filter(|_| record.present() > 0)?;
-        let coding = self.coding_for(content.size)?;
+        let coding = self.coding_for(content.stored)?;
         if !self.fits(coding) {
             return Some(Hold::TooFewDomains);
         }
@@ -200,7 +200,7 @@ impl Goals {
     /// The goal of a blob.
     pub fn of(&self, record: &BlobRecord) -> Goal<'_> {
         match record.content.as_ref().filter(|_| self.has_classes()) {
-            Some(content) => self.of_classes(content.bucket, record.classes(), content.size),
+            Some(content) => self.of_classes(content.bucket, record.classes(), content.stored),
             None => Goal::without_class(self.policies.of(record)),
         }
     }

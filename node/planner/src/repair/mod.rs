@@ -14,6 +14,7 @@ mod page;
 mod policy;
 mod preview;
 mod rebalance;
+mod salvage;
 mod shards;
 mod step;
 mod suspicions;

@@ -92,7 +92,7 @@ impl Preview {
                 }
             }
             Action::TrialDecode(shards) => self.findings.note_decoded(shards),
-            Action::Decode { target, .. } => self.add(*target, None),
+            Action::Decode { target, .. } | Action::Salvage { target, .. } => self.add(*target, None),
             Action::Step(Step::Remove { address, .. }) | Action::Remove { address, .. } => {
                 self.remove(*address);
             }

@@ -8,7 +8,7 @@ use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_gar
 use raft_machine::queries;
 use raft_types::commands::{ConfirmDeleted, ExpireCompletions, GarbageRow, Release};
 use raft_types::keys::GarbageKey;
-use raft_types::records::{BackendRecord, BackendState, GarbageRecord};
+use raft_types::records::{BackendRecord, BackendState, BlobRecord, DeathCause, GarbageRecord};
 use raft_types::{BackendId, Command, Incarnation, Outcome, PhysicalKey, Rejection};
 use tokio::sync::watch;
 
@@ -218,6 +218,7 @@ impl Shared {
         show_held(pass, held, due - batch.len());
         let waiting = queries::backend_counters(&view, attached.id)?.garbage;
         pass.set_remaining(waiting);
+        self.spare_for_salvage(&mut batch, pass)?;
         if batch.is_empty() {
             return Ok(next);
         }
@@ -225,6 +226,11 @@ impl Shared {
         if batch.is_empty() {
             // Later rows are younger.
             return Ok(None);
+        }
+        // Waiting for a backup can take minutes.
+        self.spare_for_salvage(&mut batch, pass)?;
+        if batch.is_empty() {
+            return Ok(next);
         }
         let mut targets = Vec::with_capacity(batch.len());
         for (key, record) in &batch {
@@ -251,6 +257,29 @@ impl Shared {
             self.confirm(attached.id, rows).await?;
         }
         Ok(next)
+    }
+
+    /// Keeps the removed files of live blobs that their present files cannot recover. Other garbage costs no lookup.
+    fn spare_for_salvage(
+        &self,
+        batch: &mut Vec<(GarbageKey, GarbageRecord)>,
+        pass: &Pass,
+    ) -> Result<(), JobError> {
+        let view = self.metadata.local();
+        let needs_salvage = |blob: BlobRecord| blob.is_live() && blob.redundancy() == 0;
+        let due = batch.len();
+        for (key, record) in std::mem::take(batch) {
+            let is_needed = record.cause == DeathCause::Removed
+                && queries::blob(&view, key.blob)?.is_some_and(needs_salvage);
+            if !is_needed {
+                batch.push((key, record));
+            }
+        }
+        if batch.len() < due {
+            let reason = "may be the last copy of a damaged object; kept until it is repaired or deleted";
+            pass.hold(reason, (due - batch.len()) as u64);
+        }
+        Ok(())
     }
 
     /// Confirms all of a batch but what cannot be.

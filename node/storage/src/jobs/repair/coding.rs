@@ -148,7 +148,7 @@ impl Transfer<'_> {
         let destination = self.begin(target, stored).await.map_err(refused)?;
         let (writer, body) = Body::channel(stored);
         let (fed, put) = tokio::join!(
-            Box::pin(self.feed_replica(shards, writer)),
+            Box::pin(self.feed_replica(shards, Some(writer))),
             destination.put(body, crc)
         );
         fed?;
@@ -229,25 +229,45 @@ impl Transfer<'_> {
     }
 
     /// The reader reports damaged shards itself. A put that stops reading returns its own error.
-    async fn feed_replica(&self, shards: Vec<Replica>, mut writer: BodyWriter) -> Result<(), CodingError> {
-        let mut left = self.content.stored;
+    /// Without a `writer`, only checks that the shards give the blob.
+    pub(super) async fn feed_replica(
+        &self,
+        shards: Vec<Replica>,
+        mut writer: Option<BodyWriter>,
+    ) -> Result<(), CodingError> {
+        let stored = self.content.stored;
+        let mut left = stored;
         let mut crc = Crc64Nvme::new();
         let coding = shards
             .iter()
             .find_map(Replica::coding)
             .ok_or(ShardError::NotAShard)?;
-        let mut source = self
-            .shared
-            .reader
-            .open_shards(self.blob, self.content, coding, &shards, 0..left)?;
-        while let Some(piece) = source.next().await.map_err(read_failed)? {
+        let reader = &self.shared.reader;
+        let open = |start: u64| reader.open_shards(self.blob, self.content, coding, &shards, start..stored);
+        let mut source = open(0)?;
+        let mut has_advanced = false;
+        loop {
+            let piece = match source.next().await {
+                Ok(Some(piece)) => piece,
+                Ok(None) => break,
+                // A stream stops using a shard after a few corrupt blocks. Resume as a client would.
+                Err(_) if has_advanced => {
+                    source = open(stored - left)?;
+                    has_advanced = false;
+                    continue;
+                }
+                Err(error) => return Err(read_failed(error)),
+            };
+            has_advanced = true;
             crc.update(&piece);
             left = left.saturating_sub(piece.len() as u64);
             if left == 0 && crc.value() != self.content.crc.0 {
                 return Err(CodingError::Undecodable("checksum mismatch".to_owned()));
             }
             self.admit(piece.len()).await?;
-            if writer.write(piece).await.is_err() {
+            if let Some(writer) = &mut writer
+                && writer.write(piece).await.is_err()
+            {
                 break;
             }
         }

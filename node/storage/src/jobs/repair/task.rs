@@ -1,6 +1,7 @@
 //! The repair task for one blob: executes steps until the blob matches the policy or no step is possible.
 
 mod coded;
+mod salvage;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -104,7 +105,8 @@ impl RepairTask {
         };
         self.urgent = goal.is_at_risk(&record).then(|| context.urgent.begin());
         let uses_codec = !matches!(action, Action::Step(_) | Action::Remove { .. });
-        let is_optional = goal.is_class && self.is_optional(&goals.policies.default, &record);
+        let is_salvage = matches!(action, Action::Salvage { .. });
+        let is_optional = goal.is_class && !is_salvage && self.is_optional(&goals.policies.default, &record);
         // A change of form is left to `replicate`, so that it does not delay repairs.
         if uses_codec && (moving.is_some() || (is_optional && self.lane != Lane::Walk)) {
             return Ok(Flow::Break(None));
@@ -162,6 +164,7 @@ impl RepairTask {
             Action::Decode { shards, target } => {
                 Box::pin(self.decode(transfer, record, &shards, target)).await
             }
+            Action::Salvage { sources, target } => Box::pin(self.salvage(transfer, &sources, target)).await,
             Action::Remove { address, keep } => {
                 let command = Command::RetireReplica(RetireReplica { blob, address, keep });
                 self.remove(command, address.backend, transfer.content.stored)
@@ -210,15 +213,11 @@ impl RepairTask {
         sources: &[Replica],
         target: BackendId,
     ) -> Result<Flow, JobError> {
-        let backends = &self.context.shared.backends;
         let Some(source) = sources.first().map(Replica::address) else {
             return Ok(held(Obstacle::NoSource));
         };
         if self.may_delegate
-            && let Some(node) = transfer
-                .shared
-                .workers
-                .select(backends, &[target, source.backend])
+            && let Some((node, source)) = self.select_worker(sources, target)
         {
             return self.copy_on(&node, transfer, source, target).await;
         }
@@ -234,6 +233,18 @@ impl RepairTask {
             self.count_copy(transfer.content.stored);
         }
         Ok(flow)
+    }
+
+    /// The node that should copy, and its source. If the best source would keep the copy on the leader, a source on
+    /// another node's disk is preferred.
+    fn select_worker(&self, sources: &[Replica], target: BackendId) -> Option<(NodeName, AttemptAddress)> {
+        let shared = &self.context.shared;
+        let select = |involved: &[BackendId]| shared.workers.select(&shared.backends, involved);
+        let (best, others) = sources.split_first()?;
+        let on_followers = others.iter().filter(|source| select(&[source.backend]).is_some());
+        std::iter::once(best)
+            .chain(on_followers)
+            .find_map(|source| Some((select(&[target, source.backend])?, source.address())))
     }
 
     /// Handles a target that did not take a file of `stored` bytes.

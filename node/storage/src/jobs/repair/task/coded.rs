@@ -194,7 +194,10 @@ pub(super) fn open_requests(action: &Action, record: &BlobRecord) -> Vec<Backend
             let sources = siblings(record, shards).into_iter();
             sources.map(|shard| shard.backend).chain([*target]).collect()
         }
-        Action::Encode { .. } | Action::Reconstruct { .. } | Action::TrialDecode(_) => {
+        Action::Encode { .. }
+        | Action::Reconstruct { .. }
+        | Action::TrialDecode(_)
+        | Action::Salvage { .. } => {
             let requests = action.reads(record).into_iter().chain(action.writes(record));
             requests.map(|(backend, _)| backend).collect()
         }

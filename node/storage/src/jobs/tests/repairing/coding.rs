@@ -153,7 +153,7 @@ async fn encodes_once() {
 #[tokio::test]
 async fn small_blobs_stay_replicated() {
     let (world, _) = written(5).await;
-    let below = put_all_replicas(&world, "below", MIN_SIZE - 1).await;
+    let below = put_all_replicas(&world, "below", MIN_SIZE / 4).await;
     let smallest = put_all_replicas(&world, "smallest", MIN_SIZE).await;
     world.jobs.replicate().await;
     assert_replicated(&world, below, 3);

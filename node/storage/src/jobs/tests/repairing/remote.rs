@@ -107,6 +107,22 @@ async fn a_drain_bypasses_the_leader() {
 }
 
 #[tokio::test]
+async fn prefers_a_source_on_a_follower() {
+    let mut world = world(3, 2).await;
+    let _worker = Worker::start(&mut world).await;
+    let blob = put(&world, "k", SMALL).await;
+    assert_eq!(present(&world, blob), [0, 1]);
+    world.change_policy(|policy| policy.backends[0].is_local = true);
+    let reads = on_reads(&world, blob, 0, UNREACHABLE);
+    set_factor(&world, 3);
+    world.jobs.replicate().await;
+    assert_eq!(present(&world, blob), [0, 1, 2]);
+    assert_eq!(world.backends[0].script.fired(reads), 0);
+    world.backends[0].script.end(reads);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn verification_and_scrubbing_bypass_the_leader() {
     let mut world = world(2, 2).await;
     let _worker = Worker::start(&mut world).await;
