@@ -43,6 +43,8 @@ pub(super) async fn open_store(config: &Config, fatal: Fatal) -> Result<Store, A
     .await??;
     if let Some(size) = config.cluster.file.block_cache_size {
         store.set_block_cache_size(size);
+        // RocksDB's own LOG has only the size at which the database was opened.
+        tracing::info!(bytes = size, "applied metadata.block_cache_size");
     }
     Ok(store)
 }

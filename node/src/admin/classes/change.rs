@@ -8,7 +8,7 @@ use raft_types::records::{SettingsRecord, StorageClass};
 use raft_types::{BackendName, FeatureV2};
 use serde_json::{Value as Json, json};
 
-use super::simulation::{MAX_BLOBS, Simulation};
+use super::simulation::{MAX_BLOBS, Simulation, warn_of_peak};
 use crate::admin::service::{AdminService, fault, require_v2};
 use crate::admin::settings::refused;
 use crate::config::ClusterSettings;
@@ -40,6 +40,7 @@ impl AdminService {
         });
         let mut preview = preview.await?;
         preview.warnings.extend(warnings);
+        warn_of_peak(&mut preview, settings.garbage.min_age);
         Ok(ClassPlan {
             seen,
             settings,

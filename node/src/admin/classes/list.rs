@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::admin::proto::{ClassList, ClassSummary};
 use api::port::admin::Error;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::records::StorageClass;
+use raft_types::records::{BackendState, StorageClass};
 
 use crate::admin::health::Caller;
 use crate::admin::service::{AdminService, fault};
@@ -23,7 +23,13 @@ impl AdminService {
             .get(&self.metadata, Caller::Operator)
             .await
             .map_err(fault)?;
+        let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
         for (class, mut summary) in summaries(&policy) {
+            // The settings keep a removed backend until the operator deletes it there.
+            summary.backends.retain(|name| {
+                let latest = rows.iter().rfind(|(_, row)| row.name.as_str() == name.as_str());
+                latest.is_none_or(|(_, row)| row.state != BackendState::Removed)
+            });
             summary.name = class.to_string();
             summary.usage = census
                 .as_ref()

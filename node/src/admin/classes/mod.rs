@@ -59,7 +59,9 @@ impl Classes for Administrator {
         let policy = service.committed_policy().await?;
         let backends = Arc::clone(&service.backends);
         let preview = service.query(move |view| transitions::preview(view, &backends, &policy, &request));
-        Ok(Response::new(preview.await?))
+        let mut preview = preview.await?;
+        simulation::warn_of_peak(&mut preview, service.current_settings()?.garbage.min_age);
+        Ok(Response::new(preview))
     }
 
     async fn list_shards(&self, request: Request<ListShardsRequest>) -> Result<Response<ShardList>, Status> {

@@ -12,6 +12,7 @@ use raft_types::records::{BackendState, BlobRecord, Counts, ReplicaState};
 use raft_types::{BackendId, BackendName};
 
 use crate::admin::health::Layout;
+use crate::human::{bytes, span};
 use crate::jobs::goals;
 use crate::replicas::{Backends, StoragePolicy};
 
@@ -37,6 +38,10 @@ pub(super) struct Simulation<'a> {
     goals: Goals,
     tallies: BTreeMap<BackendId, Tally>,
     holds: BTreeMap<Hold, u64>,
+    /// Blobs that their sound replicas and shards cannot recover.
+    lost: u64,
+    /// Blobs that survive fewer failures after the move.
+    weakened: u64,
     result: MovePreview,
     began: Instant,
 }
@@ -49,6 +54,8 @@ impl<'a> Simulation<'a> {
             goals: goals(backends, view, policy)?,
             tallies: BTreeMap::new(),
             holds: BTreeMap::new(),
+            lost: 0,
+            weakened: 0,
             result: MovePreview::default(),
             began: Instant::now(),
         })
@@ -104,6 +111,11 @@ impl<'a> Simulation<'a> {
                 self.tallies.entry(replica.backend).or_default().examined += replica.stored(content);
             }
         }
+        // The planner's preview assumes that every suspect replica turns out to be sound.
+        if record.redundancy() == 0 {
+            self.lost += 1;
+            return;
+        }
         let planned = preview(self.goals.of(record), record);
         if let Some(hold) = planned.hold {
             *self.holds.entry(hold).or_default() += 1;
@@ -114,6 +126,7 @@ impl<'a> Simulation<'a> {
         self.goals.account(&planned);
         self.add_traffic(&planned);
         self.result.moved_blobs += 1;
+        self.weakened += u64::from(self.weakest(None, &planned.after) < self.weakest(None, record));
         self.result.survivable_before = Some(self.weakest(self.result.survivable_before, record));
         self.result.survivable_after = Some(self.weakest(self.result.survivable_after, &planned.after));
     }
@@ -179,6 +192,19 @@ impl<'a> Simulation<'a> {
                 self.result.warnings.push(warning);
             }
         }
+        if self.lost > 0 {
+            self.result.warnings.push(format!(
+                "{} blobs have no sound replica and too few sound shards, so they cannot move and are not counted \
+                 as moving; `holdfast admin backends lost` lists their objects",
+                scaled(self.lost)
+            ));
+        }
+        if self.weakened > 0 {
+            self.result.warnings.push(format!(
+                "{} blobs would survive fewer failures than they do now",
+                scaled(self.weakened)
+            ));
+        }
         for (hold, blobs) in &self.holds {
             self.result
                 .warnings
@@ -206,6 +232,21 @@ impl<'a> Simulation<'a> {
         backend.monthly_cost_before = price.map(|price| price.of_storage(before));
         backend.monthly_cost_after = price.map(|price| price.of_storage(after));
         backend
+    }
+}
+
+/// Warns if the move needs more space than its result. The peak assumes that no garbage is collected meanwhile.
+pub(super) fn warn_of_peak(preview: &mut MovePreview, min_age: Duration) {
+    let sum = |field: fn(&BackendPreview) -> u64| preview.backends.iter().map(field).sum::<u64>();
+    let written = sum(|backend| backend.ingress_bytes);
+    let peak = sum(|backend| backend.bytes_before) + written;
+    if written > 0 && peak > sum(|backend| backend.bytes_after) {
+        preview.warnings.push(format!(
+            "the backends hold up to {} at the peak: replaced data stays for garbage.min_age ({}) after its move, \
+             and until the backups allow its collection; see `holdfast admin garbage`",
+            bytes(peak),
+            span(min_age.as_millis() as u64)
+        ));
     }
 }
 

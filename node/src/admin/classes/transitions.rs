@@ -7,9 +7,11 @@ use api::admin::proto::{MovePreview, PreviewTransitionsRequest};
 use api::documents::Lifecycle;
 use api::port::admin::Error;
 use bytes::Bytes;
+use node_planner::repair::Goals;
 use raft::{Clock, SystemClock, View};
 use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
+use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{
     BlobRecord, BucketRecord, ClassCount, ClassSet, Content, ManifestRecord, ObjectRecord, StorageClass,
 };
@@ -17,7 +19,7 @@ use raft_types::{BlobId, BucketId, BucketName, FeatureV2, UploadId};
 
 use super::simulation::{MAX_BLOBS, MAX_TIME, Simulation};
 use crate::admin::service::{fault, require_v2};
-use crate::jobs::ExpiryScan;
+use crate::jobs::{ExpiryScan, goals};
 use crate::replicas::{Backends, StoragePolicy};
 
 const MAX_LIFECYCLE_BYTES: usize = 1 << 20;
@@ -44,7 +46,40 @@ pub(super) fn preview(
     let simulation = Simulation::new(view, backends, policy).map_err(fault)?;
     let mut preview = simulation.run_on(rows.blobs.into_values()).map_err(fault)?;
     preview.partial |= !is_complete;
+    if record.lock.is_some() {
+        let goals = goals(backends, view, policy).map_err(fault)?;
+        preview
+            .warnings
+            .extend(lock_warning(&goals, bucket, &policy.usable_classes(&name)));
+    }
     Ok(preview)
+}
+
+/// Names the transitions that the lifecycle job skips for locked versions.
+fn lock_warning(goals: &Goals, bucket: BucketId, usable: &[StorageClass]) -> Option<String> {
+    let strength = |class: StorageClass| {
+        goals
+            .of_classes(bucket, ClassSet::of(class), BLOB_SIZE)
+            .strength(BLOB_SIZE)
+    };
+    let sources = StorageClass::ALL
+        .iter()
+        .filter(|&class| *class == StorageClass::Standard || usable.contains(class));
+    let mut skipped = Vec::new();
+    for &from in sources {
+        for &to in usable {
+            if to > from && strength(to) < strength(from) {
+                skipped.push(format!("from {from} to {to}"));
+            }
+        }
+    }
+    (!skipped.is_empty()).then(|| {
+        format!(
+            "this bucket has Object Lock: versions under retention or legal hold do not move {} until their lock \
+             ends, because they would survive fewer failures",
+            skipped.join(" or ")
+        )
+    })
 }
 
 fn open_scan(
@@ -150,6 +185,21 @@ fn move_reference(counts: &mut Vec<ClassCount>, from: ClassSet, to: ClassSet) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{Options, World};
+
+    #[tokio::test]
+    async fn lock_warning_names_only_weaker_classes() {
+        let world = World::with(Options::two_copies()).await;
+        let mut goals = goals(&world.attached, &world.metadata.local(), &world.attached.policy()).unwrap();
+        let usable = [StorageClass::Glacier];
+        assert_eq!(lock_warning(&goals, BucketId(1), &usable), None);
+        let mut weaker = goals.policies.default.clone();
+        weaker.factor = 1;
+        goals.set_class(None, StorageClass::Glacier, weaker, None);
+        let warning = lock_warning(&goals, BucketId(1), &usable).unwrap();
+        assert!(warning.contains("from STANDARD to GLACIER"), "{warning}");
+        world.finish().await;
+    }
 
     #[test]
     fn shared_blob_moves_with_its_last_reference() {

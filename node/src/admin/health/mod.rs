@@ -1,6 +1,7 @@
 //! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
 
 mod census;
+mod coding;
 mod holders;
 mod layout;
 mod monitor;
@@ -66,6 +67,7 @@ impl<'a> Findings<'a> {
             findings.space().map_err(fault)?;
         }
         findings.overdue()?;
+        findings.blocked_coding().map_err(fault)?;
         findings.policies().map_err(fault)?;
         findings.restorable().map_err(fault)?;
         findings.recovery_kit(changed_since_kit);
@@ -182,12 +184,14 @@ impl<'a> Findings<'a> {
             .facts
             .backends
             .iter()
-            .filter(|(_, row)| row.state == BackendState::Active)
+            .filter(|(_, row)| matches!(row.state, BackendState::Active | BackendState::Draining))
         {
             let name = row.name.as_str();
             let counters = queries::backend_counters(self.view, *id)?;
             let used = counters.used();
+            let is_active = row.state == BackendState::Active;
             match self.service.backends.quotas().limit(&row.name) {
+                _ if !is_active => {}
                 Some(quota) if used >= quota - quota / 20 => at_quota.push(name),
                 _ => below_quota.push(row.name.clone()),
             }
@@ -199,7 +203,7 @@ impl<'a> Findings<'a> {
                 continue;
             };
             let is_short = disk.is_short(counters.garbage_bytes);
-            if is_short || disk.is_low(used) {
+            if is_active && (is_short || disk.is_low(used)) {
                 let effect = if is_short {
                     ". Until then, deleted data is freed within a minute, and no backup can restore it"
                 } else {

@@ -2,7 +2,7 @@
 
 use api::port::admin::Error;
 use node_crypto::Purpose;
-use node_planner::repair::{Hold, Obstacle};
+use node_planner::repair::Obstacle;
 use raft::TOLERANCE;
 use raft_machine::{Fault, queries};
 use raft_types::records::BackendState;
@@ -74,12 +74,6 @@ impl Findings<'_> {
                     "job {} keeps failing{place}. The last pass {why}",
                     job.job
                 ));
-            }
-            for hold in [Hold::TooFewDomains, Hold::NoShardTarget, Hold::Undecodable] {
-                if job.job == JobId::Replicate.name() && job.held.contains_key(&hold.to_string()) {
-                    self.problems
-                        .push(format!("erasure coding of some data is blocked: {hold}"));
-                }
             }
             for obstacle in [Obstacle::NoTarget, Obstacle::NoSource] {
                 if has_drain

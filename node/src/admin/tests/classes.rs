@@ -6,14 +6,20 @@ use api::admin::proto::{
 };
 use api::documents::DAY_MILLIS;
 use api::port::admin::{Admin, BackendAction, ChangeBackend};
+use node_planner::repair::Hold;
 use raft_machine::queries;
-use raft_types::commands::{ExpireTarget, SetClass};
-use raft_types::records::StorageClass;
+use raft_types::commands::{ExpireTarget, MarkSuspect, SetClass};
+use raft_types::records::{BackendState, StorageClass};
 use raft_types::{Command, ObjectKey};
 
+use super::status::received;
 use super::users::request;
 use super::{admin_service, file};
 use crate::admin::Administrator;
+use crate::admin::health::Findings;
+use crate::admin::status::Facts;
+use crate::jobs::JobId;
+use crate::node_report::About;
 use crate::testing::{Options, World, bytes};
 
 const BACKENDS: &str = "
@@ -91,6 +97,9 @@ async fn dry_run_shows_the_effect_and_changes_nothing() {
             "{backend:?}"
         );
     }
+    let warnings = preview.warnings.concat();
+    assert!(warnings.contains("MiB at the peak"), "{warnings}");
+    assert!(warnings.contains("garbage.min_age (5"), "{warnings}");
     let priced = &preview.backends[0];
     assert!(priced.monthly_cost_after < priced.monthly_cost_before);
     assert!(priced.egress_bytes >= SIZE);
@@ -246,6 +255,103 @@ async fn list_shards_checks_its_input() {
         query.blobs = blobs;
         let result = admin.list_shards(request(query)).await;
         assert_eq!(result.ok().map(|list| list.get_ref().shards.len()), expected);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn dry_run_does_not_move_lost_blobs() {
+    let (world, admin) = cluster().await;
+    let blob = world.blobs_of("a")[0];
+    let address = world.blob(blob).replicas[0].address();
+    world
+        .metadata
+        .execute(Command::MarkSuspect(MarkSuspect { blob, address }))
+        .await
+        .unwrap();
+    let preview = admin.preview_class(request(coded("STANDARD", "2+1"))).await;
+    let preview = preview.unwrap().into_inner();
+    assert_eq!((preview.moved_blobs, preview.survivable_after), (0, None));
+    assert!(preview.warnings[0].contains("backends lost"), "{preview:?}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn weakening_rule_gets_a_warning() {
+    let (world, admin) = cluster().await;
+    world.copy(world.blobs_of("a")[0], 1).await;
+    let mut change = ClassChange::default();
+    change.name = "GLACIER".to_owned();
+    change.backends = vec!["memory-3".to_owned()];
+    admin.change_class(request(change)).await.unwrap();
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Transition><Days>1</Days>\
+                 <StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
+    let mut query = PreviewTransitionsRequest::default();
+    query.bucket = "bucket".to_owned();
+    query.lifecycle = Some(rules.to_owned());
+    query.ahead_ms = 3 * DAY_MILLIS;
+    let preview = admin.preview_transitions(request(query)).await.unwrap();
+    let warnings = preview.get_ref().warnings.concat();
+    assert!(warnings.contains("survive fewer failures"), "{warnings}");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn list_omits_removed_backends() {
+    let (world, admin) = cluster().await;
+    admin
+        .change_class(request(coded("GLACIER", "2+1")))
+        .await
+        .unwrap();
+    world.take_down(2).await;
+    for action in [BackendAction::Fence, BackendAction::Abandon] {
+        let change = ChangeBackend {
+            backend: "memory-3".to_owned(),
+            action,
+        };
+        admin_service(&world)
+            .change_backend(&Admin::Local { user: None }, change)
+            .await
+            .unwrap();
+    }
+    world.jobs.drain().await;
+    assert_eq!(list(&admin).await.classes[1].backends, ["memory-1", "memory-2"]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn status_shows_a_draining_disk_and_the_class_it_blocks() {
+    let (world, _) = cluster().await;
+    define(&world, "{name: GLACIER, erasure: '2+1'}");
+    let service = admin_service(&world);
+    let mut about = About::default();
+    about.disks.entry("memory-3".to_owned()).or_default().usable = 1;
+    about.jobs.resize_with(1, Default::default);
+    about.jobs[0].job = JobId::Replicate.name().to_owned();
+    about.jobs[0].held.insert(Hold::TooFewDomains.to_string(), 1);
+    let overview = service.settled_overview().await;
+    {
+        let view = world.metadata.local();
+        let mut facts = Facts {
+            identity: &world.identity,
+            leadership: world.metadata.leadership(),
+            own: (service.agreement.node, about.clone()),
+            overview,
+            received: [(service.agreement.node, received(about))].into(),
+            nodes: queries::nodes(&view).unwrap(),
+            backends: queries::backends(&view).unwrap(),
+            incidents: 0,
+            now_ms: 0,
+        };
+        facts.backends[2].1.state = BackendState::Draining;
+        let findings = Findings::of(&service, &view, &facts, None, None).unwrap();
+        assert_eq!(findings.health.disks[0].backend, "memory-3");
+        let problems = findings.problems.join("\n");
+        assert!(
+            problems.contains("GLACIER stores 2+1 on memory-1, memory-2, memory-3 (draining)"),
+            "{problems}"
+        );
+        assert!(!problems.contains("nearly full"), "{problems}");
     }
     world.finish().await;
 }

@@ -234,7 +234,18 @@ fn show_list(list: &ClassList) -> String {
         let definition = [class.name.clone(), redundancy, class.backends.join(",")];
         table.add_row(definition.into_iter().chain(usage));
     }
-    format!("{}\n\n{}", text(&table), show_totals(list))
+    let in_rows: Option<u64> = list
+        .classes
+        .iter()
+        .map(|class| class.usage.map(|usage| usage.logical_bytes))
+        .sum();
+    let note = if in_rows.is_some_and(|logical| logical != list.logical_bytes) {
+        "\nnote: the rows count each blob once, even if copies share it; the total counts every version and uploaded \
+         part, also those without a blob"
+    } else {
+        ""
+    };
+    format!("{}\n\n{}{note}", text(&table), show_totals(list))
 }
 
 fn show_preview(preview: &MovePreview) -> String {
@@ -328,6 +339,18 @@ mod tests {
             list_csv(&list).lines().collect::<Vec<_>>(),
             ["class,logical_bytes,stored_bytes", "GLACIER,,", "total,200,300"]
         );
+    }
+
+    #[test]
+    fn list_explains_a_different_total() {
+        let mut class = ClassSummary::default();
+        class.usage.get_or_insert_default().logical_bytes = 10;
+        let mut list = ClassList::default();
+        list.classes.push(class);
+        for (total, has_note) in [(10, false), (11, true)] {
+            list.logical_bytes = total;
+            assert_eq!(show_list(&list).contains("copies share"), has_note);
+        }
     }
 
     #[test]
