@@ -34,7 +34,8 @@ async fn three_machines_go_to_shards_and_back() {
 
     let lines = b"{\"level\":\"info\",\"status\":200}\n".iter().copied().cycle();
     put(&s3, &mut objects, lines.take(LENGTH).collect()).await;
-    let stored = until_stored(&machines[2], 3 * objects.len(), about(3 * LENGTH)).await;
+    // Compressed, this object is too small for shards and keeps two replicas.
+    let stored = until_stored(&machines[2], 3 * objects.len() - 1, about(3 * LENGTH)).await;
     let totals = machines[2].admin("usage --by class --json").expect(0).json();
     assert_eq!(totals["logical_bytes"], objects.len() * LENGTH);
     assert_eq!(totals["stored_bytes"], stored);
@@ -53,7 +54,7 @@ async fn three_machines_go_to_shards_and_back() {
         machine.serve();
         machine.until_healthy().await;
     }
-    until_stored(&machines[2], 3 * objects.len(), about(6 * LENGTH)).await;
+    until_stored(&machines[2], 3 * objects.len() - 1, about(6 * LENGTH)).await;
     machines[0].until_status("can survive 1 node failure").await;
 
     machines[0]

@@ -1,6 +1,6 @@
 //! A file tree at 3+2 on five backends survives the loss of two of them, and then the loss of the metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -17,8 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// An inventory checks every invariant, so frequent polls would slow the node down.
 const POLL: Duration = Duration::from_millis(250);
 const CONCURRENCY: usize = 8;
-/// Smaller files keep three replicas.
-const MIN_CODED: usize = 8 << 10;
+/// Files that are smaller once compressed keep three replicas.
+const MIN_CODED: u64 = 8 << 10;
 /// Folders of this repository: text that compresses, and archives that do not.
 const FOLDERS: [&str; 2] = ["docs", "cluster-tests/golden"];
 
@@ -138,11 +138,13 @@ async fn replace(cluster: &mut Cluster, dead: &[&Store], new: &[&Store]) {
 
 /// Waits until each file has five shards or, if it is small, three replicas, and everything else is deleted.
 async fn until_stored(cluster: &Cluster, tree: &Objects) -> Stored {
-    let large = tree.values().filter(|body| body.len() >= MIN_CODED).count();
-    let small = tree.len() - large;
     wait::until_every("full redundancy", TIMEOUT, POLL, || async {
         let state = cluster.node(0).hooks().inventory().await?;
+        let small = count_small_blobs(&state);
+        let large = tree.len() - small;
+        assert!(large >= 10, "only {large} files are large enough to be coded");
         let coded = state.count(&Layout::new(0, 5));
+
         let replicated = state.count(&Layout::new(3, 0));
         let work = state.garbage + state.repairs;
         if coded == large && replicated == small && work == 0 {
@@ -153,6 +155,13 @@ async fn until_stored(cluster: &Cluster, tree: &Objects) -> Stored {
         ))
     })
     .await
+}
+
+fn count_small_blobs(state: &Inventory) -> usize {
+    let references = state.references();
+    let small = references.filter(|reference| reference.shard.is_none() && reference.size < MIN_CODED);
+    let blobs: BTreeSet<_> = small.map(|reference| &reference.blob).collect();
+    blobs.len()
 }
 
 fn by_location(state: Inventory) -> Stored {

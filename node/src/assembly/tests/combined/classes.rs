@@ -132,8 +132,8 @@ pub(super) fn check_placement(world: &World, rows: &Rows, blob: &BlobRecord) {
         .iter()
         .min_by_key(|class| Reverse(world.factor_of(class.name())));
     let class = safest.unwrap().name();
-    let size = blob.content.as_ref().unwrap().size;
-    let expected = if world.is_coded(class) && size >= MIN_SIZE {
+    let stored = blob.content.as_ref().unwrap().stored;
+    let expected = if world.is_coded(class) && stored >= MIN_SIZE {
         (0, vec![0, 1, 2])
     } else {
         (world.factor_of(class), Vec::new())

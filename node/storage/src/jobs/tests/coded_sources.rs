@@ -40,7 +40,7 @@ fn unthrottled() -> Throttle {
 
 async fn compressed() -> World {
     let world = World::with(Options {
-                backends: 5,
+        backends: 5,
         copies: 3,
 
         ..Options::default()

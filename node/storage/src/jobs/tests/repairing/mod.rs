@@ -39,7 +39,7 @@ async fn world(backends: u32, copies: usize) -> World {
 }
 
 async fn put(world: &World, key: &str, length: usize) -> BlobId {
-        world.put(key, &bytes(1, length)).await.unwrap();
+    world.put(key, &bytes(1, length)).await.unwrap();
 
     world.blobs_of(key)[0]
 }
