@@ -4,18 +4,21 @@ use std::collections::VecDeque;
 
 use api::port::{BodyError, Checksum, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::Bytes;
+use md5::Md5;
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 
 /// Bytes of one piece of a body that is there as a whole.
 const PIECE: usize = 10_000;
 
-/// A body. Its MD5 is no MD5, which nobody here checks, but the same for the same bytes.
+/// A request body whose pieces and outcome a test controls.
 #[derive(Debug)]
 pub struct TestBody {
     length: u64,
     pieces: Pieces,
-    taken: Sha256,
+        taken: Sha256,
+    md5: Md5,
+
     declared: Option<ChecksumAlgorithm>,
     computed: Option<ChecksumAlgorithm>,
     at_end: Option<BodyError>,
@@ -55,6 +58,8 @@ impl TestBody {
             length,
             pieces,
             taken: Sha256::new(),
+            md5: Md5::new(),
+
             declared: None,
             computed: None,
             at_end: None,
@@ -72,11 +77,7 @@ fn cut(bytes: &Bytes) -> VecDeque<Bytes> {
     bytes.chunks(PIECE).map(Bytes::copy_from_slice).collect()
 }
 
-fn md5_of(digest: &[u8]) -> [u8; 16] {
-    let mut md5 = [0; 16];
-    md5.copy_from_slice(&digest[..16]);
-    md5
-}
+
 
 impl Feeder {
     /// Hands a piece over. Nobody may be left to take it.
@@ -124,6 +125,8 @@ impl VerifiedBody for TestBody {
         };
         if let Some(piece) = &piece {
             self.taken.update(piece);
+            self.md5.update(piece);
+
         }
         Ok(piece)
     }
@@ -136,7 +139,7 @@ impl VerifiedBody for TestBody {
         let algorithm = self.declared.or(self.computed);
         Ok(Digests {
             length: self.length,
-            md5: md5_of(digest.as_slice()),
+            md5: self.md5.finalize().into(),
             checksum: algorithm.and_then(|algorithm| Checksum::new(algorithm, digest.as_slice())),
         })
     }
