@@ -104,7 +104,7 @@ async fn upload_tree(s3: &Client) -> Objects {
     let mut tree = Objects::new();
     for folder in FOLDERS {
         let files = backend::all_files(&root.join(folder));
-        assert!(files.iter().any(|file| file.size >= MIN_CODED as u64), "{folder}");
+        assert!(files.iter().any(|file| file.size >= MIN_CODED), "{folder}");
         for file in files {
             let name = file.path.strip_prefix(root).unwrap().display();
             tree.insert(format!("/tree/{name}"), fs::read(&file.path).unwrap());

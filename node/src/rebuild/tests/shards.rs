@@ -101,7 +101,7 @@ pub(crate) fn options() -> Options {
 }
 
 async fn encoded_site() -> (Site, Encoded) {
-    let site = Site::new(options()).await;
+    let site = Box::pin(Site::new(options())).await;
     site.put("key", 1).await;
     let encoded = Encoded::take(&site.old, "key");
     (site, encoded)

@@ -16,7 +16,7 @@ const PIECE: usize = 10_000;
 pub struct TestBody {
     length: u64,
     pieces: Pieces,
-        taken: Sha256,
+    taken: Sha256,
     md5: Md5,
 
     declared: Option<ChecksumAlgorithm>,
@@ -77,8 +77,6 @@ fn cut(bytes: &Bytes) -> VecDeque<Bytes> {
     bytes.chunks(PIECE).map(Bytes::copy_from_slice).collect()
 }
 
-
-
 impl Feeder {
     /// Hands a piece over. Nobody may be left to take it.
     pub fn send(&self, piece: impl Into<Bytes>) {
@@ -126,7 +124,6 @@ impl VerifiedBody for TestBody {
         if let Some(piece) = &piece {
             self.taken.update(piece);
             self.md5.update(piece);
-
         }
         Ok(piece)
     }

@@ -118,14 +118,9 @@ impl World {
         body: TestBody,
         conditions: WriteConditions,
     ) -> Result<StoredObject, Error> {
-        self.gateway
-            .put_object(
-                self.view().await,
-                self.caller(),
-                put_object(key, conditions),
-                body,
-            )
-            .await
+        let view = self.view().await;
+        let request = put_object(key, conditions);
+        Box::pin(self.gateway.put_object(view, self.caller(), request, body)).await
     }
 
     /// Begins an attempt on the first backend and drops its ticket, as a write does that breaks off.
