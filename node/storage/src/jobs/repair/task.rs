@@ -112,7 +112,7 @@ impl RepairTask {
             return Ok(Flow::Break(None));
         }
         if self.permit.is_none() && !action.reads(&record).is_empty() {
-            // The semaphore is never closed. After the wait the step is planned anew.
+            // The semaphore is never closed. The task plans its step again after the wait.
             self.permit = Arc::clone(&self.transfers).acquire_owned().await.ok();
             return Ok(Flow::Continue(()));
         }
