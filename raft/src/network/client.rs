@@ -24,6 +24,7 @@ use super::gate::Gate;
 use super::heartbeat::Heartbeats;
 use super::links::{Lane, Link, Links};
 use super::outgoing::Outgoing;
+use super::pacing::Pacer;
 use super::wire::{self, Header};
 use super::{append, snapshot_sender};
 use crate::consensus::{Peer, RaftId, Snapshot, TypeConfig, Vote};
@@ -43,6 +44,7 @@ pub(crate) struct Network {
     /// `None` in a cluster of one: every target is unknown.
     peers: Option<(Arc<Gate>, Arc<Links>)>,
     demand: Arc<CommitDemand>,
+    pacer: Arc<Pacer>,
 }
 
 impl Network {
@@ -50,7 +52,12 @@ impl Network {
         Self {
             peers: Some((gate, links)),
             demand,
+            pacer: Arc::default(),
         }
+    }
+
+    pub(crate) fn pacer(&self) -> Arc<Pacer> {
+        Arc::clone(&self.pacer)
     }
 
     fn client(&self, target: RaftId, peer: &Peer, lane: Lane, appends: Appends) -> Client {
@@ -61,6 +68,7 @@ impl Network {
             appends,
             heartbeats: Heartbeats::default(),
             demand: Arc::clone(&self.demand),
+            pacer: self.pacer(),
         }
     }
 
@@ -106,6 +114,7 @@ pub(crate) struct Client {
     appends: Appends,
     heartbeats: Heartbeats,
     demand: Arc<CommitDemand>,
+    pacer: Arc<Pacer>,
 }
 
 impl Client {
@@ -130,6 +139,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let from_the_beginning = request.prev_log_id.is_none();
         let (link, header) = self.way()?;
+        self.pacer.before_send(self.target).await;
         let exchange = self
             .heartbeats
             .exchange(request, |requests| append::open(link, header, requests));
@@ -139,6 +149,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
             // openraft would panic.
             let error = wire::Malformed("conflict reported at the start of the log");
             return Err(CallFailed::from(error).into());
+        }
+        if result.is_ok() {
+            self.pacer.note_ack(self.target);
         }
         Ok(result.into())
     }

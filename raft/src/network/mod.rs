@@ -25,6 +25,8 @@ mod joining;
 mod links;
 mod member;
 mod outgoing;
+mod pacing;
+
 mod peer_resolver;
 mod peering;
 mod server;

@@ -65,9 +65,11 @@ pub(super) async fn start(store: &Store, network: Network) -> Result<RaftCore, E
         Arc::clone(&store.snapshots),
         store.fatal.clone(),
     )?;
+    let pacer = network.pacer();
     let raft = RaftCore::new(id, config, network, store.log.clone(), machine)
         .await
         .map_err(|error| Error::Core(error.to_string()))?;
+    pacer.watch(raft.server_metrics());
     if is_only_voter(&raft, id) {
         // There are no peers to wait for.
         raft.trigger()
