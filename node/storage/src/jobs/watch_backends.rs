@@ -2,9 +2,10 @@
 //! clock readings. Runs on every node and sends no requests to a backend with no sign of failure.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use raft::Report;
+use raft::{Overview, Report};
+use raft_machine::queries;
 use raft_types::{BackendId, SessionId};
 
 use super::per_backend::PerBackend;
@@ -21,6 +22,9 @@ const HINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An older report is that of a node which has gone, and says nothing of the present.
 const HINT_KEPT: Duration = Duration::from_secs(10);
+
+/// A node that has not responded to the leader for this long is silent.
+const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Probes the backends whose circuit is open.
 #[derive(Default)]
@@ -46,9 +50,10 @@ impl Job for ProbeBackends {
     }
 }
 
-/// Learns which backends fail for other nodes, how full their disks are, and whether they have clients.
+/// Learns which nodes are silent, which backends fail for the others, how full their disks are, and whether they have
+/// clients.
 #[derive(Default)]
-pub(super) struct FollowHints(Option<Vec<Report>>);
+pub(super) struct FollowHints(Option<Overview>);
 
 impl Job for FollowHints {
     const SCOPE: Scope = Scope::EveryNode("hints");
@@ -56,28 +61,39 @@ impl Job for FollowHints {
     /// Fetches the reports here, so that an unresponsive leader does not delay shutdown.
     async fn wait(&mut self, shared: &Shared) {
         next_tick(HINT_INTERVAL).await;
-        self.0 = shared
-            .metadata
-            .handle()
-            .overview()
-            .await
-            .ok()
-            .map(|overview| overview.reports);
+        self.0 = shared.metadata.handle().overview().await.ok();
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
-        if let Some(reports) = self.0.take() {
+        if let Some(overview) = self.0.take() {
+            follow_silence(shared, &overview)?;
+            let reports = overview.reports;
             let recent = reports.iter().filter(|report| report.age < HINT_KEPT);
             let nodes: Vec<_> = recent
                 .map(|report| NodeReport::decode(report.content.clone()).about)
                 .collect();
-            shared
-                .backends
-                .take_hints(&failing_elsewhere(reports, shared.metadata.session().id()));
+            let mut hints = failing_elsewhere(reports, shared.metadata.session().id());
+            hints.extend(shared.backends.long_silent(Instant::now()));
+            shared.backends.take_hints(&hints);
             shared.follow_load(&nodes)?;
         }
         Ok(())
     }
+}
+
+fn follow_silence(shared: &Shared, overview: &Overview) -> Result<(), JobError> {
+    let view = shared.metadata.local();
+    let mut silent = BTreeSet::new();
+    for member in &overview.members {
+        // A new leader has had no response at all from a frozen predecessor.
+        if member.heard.is_none_or(|heard| heard >= SILENT_AFTER)
+            && let Some(record) = queries::node(&view, member.node)?
+        {
+            silent.insert(record.name);
+        }
+    }
+    shared.backends.set_silent_nodes(&silent, Instant::now());
+    Ok(())
 }
 
 fn failing_elsewhere(reports: Vec<Report>, own: SessionId) -> BTreeSet<BackendId> {

@@ -138,6 +138,8 @@ pub struct Backends {
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
     pub(super) connections: ConnectionShares,
+    /// The disks of silent nodes, and when this node learned of the silence.
+    pub(super) silent_since: ArcSwap<BTreeMap<BackendId, Instant>>,
     pace: Arc<Pace>,
     usage: Usage,
     /// Serializes the configuration of circuit breakers, so that none keeps outdated settings.

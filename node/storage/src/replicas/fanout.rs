@@ -30,6 +30,9 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
 
+/// How often a write that waits for its quorum checks whether it depends on a silent node.
+const HEDGE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The attempts of one blob. Dropping this discards them all.
 #[derive(Debug)]
 pub(super) struct FanOut<'a> {
@@ -145,9 +148,15 @@ impl<'a> FanOut<'a> {
     /// Waits until enough replicas are verified.
     pub(super) async fn finish(mut self) -> Result<Finished, WriteError> {
         while !self.lanes.is_empty() && !self.route.is_quorum(&self.holders, |id| self.is_verified(id)) {
-            let (put, ended) = self.next_end().await;
+            let Ok((put, ended)) = timeout(HEDGE_INTERVAL, self.next_end()).await else {
+                Box::pin(self.hedge()).await;
+                continue;
+            };
             self.note_end(&put.backend, ended).await?;
         }
+        // Abandon a put that hedging has made surplus. Its task discards the attempt when it ends.
+        let missing = self.route.factor().saturating_sub(self.finished.verified.len());
+        self.lanes.truncate(missing);
         self.route.readmit(&self.holders);
         let Self {
             holders,
@@ -188,6 +197,32 @@ impl<'a> FanOut<'a> {
         self.replace(&slow).await
     }
 
+    /// Starts one put beyond the replication factor if the quorum depends on a silent node. The put to that node
+    /// continues, because the node may be merely busy and the spare may fail.
+    async fn hedge(&mut self) {
+        let can_replay = self.replay.as_ref().is_some_and(Replay::is_complete);
+        if !can_replay || self.holders.len() > self.route.factor() {
+            return;
+        }
+        let Some(spare) = self
+            .route
+            .spare_for_silent(&self.holders, |id| self.is_verified(id))
+        else {
+            return;
+        };
+        let id = spare.id;
+        match self.route.begin(self.epochs, spare, self.blob, self.stored).await {
+            Ok(destination) => {
+                self.holders.push(id);
+                self.unstarted.0.push(destination);
+                self.start_puts();
+            }
+            Err(error) if error.is_of_the_backend() => self.route.exclude(id),
+            Err(error) => tracing::debug!(blob = %self.blob, %error, "failed to start a hedged put"),
+        }
+    }
+
+    /// Waits for a put to end. Cancel safe.
     async fn next_end(&mut self) -> (PutTask, Ended) {
         let (index, ended) = poll_fn(|cx| {
             for (index, lane) in self.lanes.iter_mut().enumerate() {

@@ -34,6 +34,7 @@ mod reservations;
 mod retry_budget;
 mod route;
 mod shards;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod ticket;

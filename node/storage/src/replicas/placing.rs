@@ -29,9 +29,17 @@ impl Backends {
         }
         let reading = attached.circuit.reading();
         Health {
-            availability: availability(reading.reads),
+            availability: self.availability_of(id, reading.reads),
             away_for: reading.open_for,
             latency: reading.latency,
+        }
+    }
+
+    /// The circuit's outlook, except that the disk of a silent node is at best doubted.
+    fn availability_of(&self, id: BackendId, outlook: Outlook) -> Availability {
+        match availability(outlook) {
+            Availability::Up if self.is_silent(id) => Availability::Doubted,
+            other => other,
         }
     }
 
@@ -159,14 +167,14 @@ impl Backends {
             }
             let unlisted = u32::MAX - backend.0;
             let (rank, domain) = policy.locate(&row.name).unwrap_or((unlisted, Domain(unlisted)));
-            let outlook = self
+            let for_writes = self
                 .writable(backend)
-                .map(|attached| attached.circuit.reading().writes);
+                .map(|attached| self.availability_of(backend, attached.circuit.reading().writes));
             let counters = queries::backend_counters(tables, backend)?;
             let candidate = Candidate {
                 backend,
                 state: row.state,
-                availability: outlook.map_or(Availability::Down, availability),
+                availability: for_writes.unwrap_or(Availability::Down),
                 rank,
                 domain,
                 used: counters.used(),

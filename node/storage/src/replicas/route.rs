@@ -254,6 +254,23 @@ impl Route {
         None
     }
 
+    /// A spare backend that would complete a quorum which now depends on the disk of a silent node.
+    pub(super) fn spare_for_silent(
+        &self,
+        holders: &[BackendId],
+        is_verified: impl Fn(BackendId) -> bool,
+    ) -> Option<Arc<AttachedBackend>> {
+        let responds = |id: BackendId| is_verified(id) || !self.backends.is_silent(id);
+        let suffice = |ids: &[BackendId]| self.is_quorum(ids, |id| ids.contains(&id) && responds(id));
+        if suffice(holders) {
+            return None;
+        }
+        let spare = self.place(1, holders).pop()?;
+        let mut widened = holders.to_vec();
+        widened.push(spare);
+        self.backends.get(spare).filter(|_| suffice(&widened))
+    }
+
     /// Notes a transient failure. Only providers are retried: a disk that fails once fails again.
     pub(super) fn allow_retry(&mut self, failed: &AttachedBackend) {
         let policy = self.backends.policy();

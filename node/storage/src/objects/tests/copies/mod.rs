@@ -3,6 +3,7 @@
 mod failing;
 mod placing;
 mod running_on;
+mod silent;
 
 use api::port::{Error, StoredObject};
 use node_backend::fault::{Fault, RuleId, When};
