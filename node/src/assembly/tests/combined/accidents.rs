@@ -1,12 +1,13 @@
 //! Restarts, and faults of one backend at a time.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use node_crypto::Crc64Nvme;
 use raft_machine::invariants::World as Rows;
 use raft_machine::queries;
-use raft_types::records::ReplicaState;
+use raft_types::BlobId;
+use raft_types::records::{Replica, ReplicaState};
 use serde_json::json;
 
 use super::audit::stored_attempts;
@@ -133,11 +134,8 @@ pub(super) fn corrupt_shard(world: &mut World) -> Option<()> {
     row.replicas
         .retain(|replica| replica.state == ReplicaState::Present);
     let damaged = world.rng.choice(row.replicas)?;
-    let backend = queries::backend(&world.node().view(), damaged.backend).unwrap()?;
-    for (blob, path) in stored_attempts(&world.path(backend.name.as_str())) {
-        if blob == key.blob && Crc64Nvme::of(&fs::read(&path).unwrap()) == damaged.shard?.crc.0 {
-            flip_bit(world, &path);
-        }
+    for path in shard_files(world, key.blob, &damaged) {
+        flip_bit(world, &path);
     }
     world.check();
     scrub_all(world);
@@ -147,13 +145,27 @@ pub(super) fn corrupt_shard(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// The first run may begin in the middle of the table.
+/// The files on a shard's backend that have its checksum.
+pub(super) fn shard_files(world: &World, blob: BlobId, replica: &Replica) -> Vec<PathBuf> {
+    let view = world.node().view();
+    let backend = queries::backend(&view, replica.backend).unwrap().unwrap();
+    let crc = replica.shard.unwrap().crc.0;
+    let mut files = stored_attempts(&world.path(backend.name.as_str()));
+    files.retain(|(found, path)| *found == blob && Crc64Nvme::of(&fs::read(path).unwrap()) == crc);
+    files.into_iter().map(|(_, path)| path).collect()
+}
+
 fn scrub_all(world: &mut World) {
+    run_scrub(world);
+    world.settle();
+}
+
+/// The first run may begin in the middle of the table.
+pub(super) fn run_scrub(world: &mut World) {
     for _ in 0..2 {
         world.admin("jobs run scrub");
         world.node().run_job("scrub");
     }
-    world.settle();
 }
 
 fn flip_bit(world: &mut World, path: &Path) {

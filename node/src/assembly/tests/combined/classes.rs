@@ -95,7 +95,7 @@ impl World {
         classes.iter().find(|defined| defined["name"] == class)
     }
 
-    fn is_coded(&self, class: &str) -> bool {
+    pub(super) fn is_coded(&self, class: &str) -> bool {
         self.definition(class)
             .is_some_and(|defined| defined["erasure"].is_string())
     }

@@ -110,9 +110,13 @@ pub(super) fn put(world: &mut World) -> Option<()> {
 
 /// Puts a body that is long enough to be compressed and encoded.
 pub(super) fn put_coded(world: &mut World) -> Option<()> {
+    put_coded_text(world, 20_000)
+}
+
+pub(super) fn put_coded_text(world: &mut World, length: usize) -> Option<()> {
     let mut write = Write::new(world)?;
     write.headers = vec![(CLASS_HEADER, CODED)];
-    let body = world.new_text(20_000);
+    let body = world.new_text(length);
     put_body(world, write, &body)
 }
 

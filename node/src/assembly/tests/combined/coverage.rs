@@ -17,6 +17,10 @@ pub(super) enum Event {
     Decoded,
     /// A damaged shard was replaced.
     Reconstructed,
+    /// The collector kept a removed replica that was due, because a salvage needed it.
+    Spared,
+    /// A blob with too few intact shards got all of them back.
+    Salvaged,
     Transitioned,
 }
 

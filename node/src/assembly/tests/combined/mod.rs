@@ -22,6 +22,7 @@ mod observe;
 mod operators;
 mod recoveries;
 mod rules;
+mod salvages;
 mod scenarios;
 mod tenants;
 mod transfer_rules;
@@ -102,6 +103,8 @@ const CLASS_ACTIONS: &[Action] = actions! {
     3 classes::toggle_standard,
     1 classes::toggle_compression,
     4 accidents::corrupt_shard,
+    1 salvages::salvage_from_replica,
+    1 salvages::salvage_from_blocks,
 };
 
 #[test]

@@ -31,5 +31,7 @@ scenarios! {
     locked_versions_keep_their_shards: (9, "enable_lock put_coded:1 lock_version wait transition wait", Encoded),
     versions_and_parts_transition: (9, "put_coded:1 wait transition wait upload_in_parts:1 wait transition wait", Transitioned, Decoded),
     restore_finds_the_other_form: (8, "put_coded back_up_to_file wait_a_month rebuild_from_file back_up_to_file toggle_coding wait restore_file", Encoded, Decoded),
+    removed_replicas_are_salvaged: (9, "enable_lock salvage_from_replica lock_version rotate_bucket_keys restore_after_crash", Compressed, Spared, Salvaged),
+    intact_blocks_are_salvaged: (10, "salvage_from_blocks remove_backend rebuild_without_backup", Compressed, Salvaged),
     shards_suffice_for_a_rebuild: (9, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Compressed, Reconstructed),
 }
