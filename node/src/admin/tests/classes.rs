@@ -8,9 +8,9 @@ use api::documents::DAY_MILLIS;
 use api::port::admin::{Admin, BackendAction, ChangeBackend};
 use node_planner::repair::Hold;
 use raft_machine::queries;
-use raft_types::commands::{ExpireTarget, MarkSuspect, SetClass};
+use raft_types::Command;
+use raft_types::commands::MarkSuspect;
 use raft_types::records::{BackendState, StorageClass};
-use raft_types::{Command, ObjectKey};
 
 use super::status::received;
 use super::users::request;
@@ -57,24 +57,6 @@ fn coded(name: &str, erasure: &str) -> ClassChange {
 fn define(world: &World, class: &str) {
     let settings = file(&format!("{BACKENDS}storage_classes: [{class}]"));
     world.change_policy(|policy| policy.classes = settings.classes);
-}
-
-/// Changes the class of the object without moving it.
-async fn transition(world: &World, class: StorageClass) {
-    let view = world.metadata.local();
-    let (bucket, record) = queries::bucket_by_name(&view, &"bucket".parse().unwrap())
-        .unwrap()
-        .unwrap();
-    let key: ObjectKey = "a".parse().unwrap();
-    let object = queries::current(&view, bucket, &key).unwrap().unwrap();
-    let target = ExpireTarget {
-        key,
-        version: object.version,
-        is_current: true,
-        tags: Vec::new(),
-    };
-    let command = SetClass::new(bucket, record.documents_revision, class, vec![target]);
-    world.metadata.execute(Command::SetClass(command)).await.unwrap();
 }
 
 async fn list(admin: &Administrator) -> ClassList {
@@ -199,7 +181,7 @@ async fn health_judges_a_blob_by_its_class() {
     define(&world, "{name: GLACIER, replication_factor: 2}");
     let service = admin_service(&world);
     assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 0);
-    transition(&world, StorageClass::Glacier).await;
+    world.set_class("a", StorageClass::Glacier).await;
     assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 1);
     world.copy(world.blobs_of("a")[0], 1).await;
     assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 0);

@@ -8,9 +8,9 @@ use api::port::{
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
-use raft_types::commands::AddReplica;
-use raft_types::records::{BlobRecord, Content, Replica, ReplicaState};
-use raft_types::{BlobId, Command, Outcome, PhysicalKey};
+use raft_types::commands::{AddReplica, ExpireTarget, SetClass};
+use raft_types::records::{BlobRecord, BucketRecord, Content, Replica, ReplicaState, StorageClass};
+use raft_types::{BlobId, BucketId, Command, Outcome, PhysicalKey};
 
 use super::world::caller_named;
 use super::{TestBody, World};
@@ -42,6 +42,12 @@ pub async fn collect(mut body: ObjectBody) -> Result<Bytes, (Bytes, Error)> {
         }
     }
     Ok(all.into())
+}
+
+fn bucket_row(view: &raft::View) -> (BucketId, BucketRecord) {
+    let name = raft_types::BucketName::new(BUCKET).unwrap();
+    let row = raft_machine::queries::bucket_by_name(view, &name);
+    row.unwrap().unwrap()
 }
 
 fn bucket() -> BucketName {
@@ -206,6 +212,23 @@ impl World {
         copied.await.unwrap().stored
     }
 
+    /// Changes the class of a key's current version without moving its data.
+    pub async fn set_class(&self, key: &str, class: StorageClass) {
+        let view = self.metadata.local();
+        let (bucket, record) = bucket_row(&view);
+        let key: raft_types::ObjectKey = key.parse().unwrap();
+        let object = raft_machine::queries::current(&view, bucket, &key).unwrap();
+        let target = ExpireTarget {
+            key,
+            version: object.unwrap().version,
+            is_current: true,
+            tags: Vec::new(),
+        };
+        let command = SetClass::new(bucket, record.documents_revision, class, vec![target]);
+        let outcome = self.metadata.execute(Command::SetClass(command)).await;
+        assert!(matches!(outcome, Ok(Outcome::Released(changed)) if changed.after == 1));
+    }
+
     /// Begins a multipart upload.
     pub async fn create_upload(
         &self,
@@ -293,10 +316,7 @@ impl World {
     /// The blobs of an object that is not made of parts.
     pub fn blobs_of(&self, key: &str) -> Vec<BlobId> {
         let view = self.metadata.local();
-        let name = raft_types::BucketName::new(BUCKET).unwrap();
-        let (bucket, _) = raft_machine::queries::bucket_by_name(&view, &name)
-            .unwrap()
-            .unwrap();
+        let (bucket, _) = bucket_row(&view);
         let key = raft_types::ObjectKey::new(Bytes::copy_from_slice(key.as_bytes())).unwrap();
         let object = raft_machine::queries::current(&view, bucket, &key)
             .unwrap()

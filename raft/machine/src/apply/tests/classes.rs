@@ -9,9 +9,8 @@ use raft_types::{BlobId, Command, FeatureLevel, Outcome, PartNumber, Rejection, 
 use super::copies::copy;
 use super::fixture::{MIB, Machine, create_upload, key, written_of};
 use crate::apply::Undelete;
-use crate::apply::recovery::{RecoveryStep, recover};
-use crate::transaction::Transaction;
-use crate::{EntryContext, invariants, queries};
+use crate::apply::recovery::RecoveryStep;
+use crate::{invariants, queries};
 
 fn classes(machine: &Machine, blob: BlobId) -> Vec<StorageClass> {
     machine.blob(blob).unwrap().classes().iter().collect()
@@ -177,19 +176,9 @@ fn undelete_counts_the_class_again() {
     machine.delete("a", None);
     machine.release_all(1);
 
-    let at = EntryContext {
-        term: machine.term,
-        index: machine.index + 1,
-        position: 0,
-        now: machine.now,
-    };
-    let mut transaction = Transaction::new(&machine.tables);
-    for row in rows {
-        let outcome = recover(&mut transaction, &at, RecoveryStep::Undelete(Box::new(row)));
-        assert_eq!(outcome.unwrap(), Outcome::Done);
-    }
-    let mut tables = machine.tables.clone();
-    tables.write(transaction.into_writes());
+    let steps = rows.map(|row| RecoveryStep::Undelete(Box::new(row)));
+    let (outcomes, tables) = machine.recover_copy(steps);
+    assert_eq!(outcomes, [const { Outcome::Done }; 4]);
     let record = queries::blob(&tables, blob).unwrap().unwrap();
     assert_eq!(record.classes(), ClassSet::of(Glacier));
     let mut violations = invariants::violations(&tables).unwrap();

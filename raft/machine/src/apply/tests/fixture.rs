@@ -19,6 +19,7 @@ use raft_types::{
     Rejection, Released, RowId, SessionId, UploadId,
 };
 
+use crate::apply::recovery::{RecoveryStep, recover};
 use crate::effect::Applied;
 use crate::invariants;
 use crate::memory::MemoryTables;
@@ -132,6 +133,24 @@ impl Machine {
         let violations = invariants::violations(&self.tables).unwrap();
         assert_eq!(violations, vec![], "after {envelope:?}");
         Ok(applied)
+    }
+
+    /// Applies recovery steps to a copy of the tables, in one transaction. Checks no invariants.
+    pub(super) fn recover_copy<const N: usize>(
+        &self,
+        steps: [RecoveryStep; N],
+    ) -> ([Outcome; N], MemoryTables) {
+        let at = EntryContext {
+            term: self.term,
+            index: self.index + 1,
+            position: 0,
+            now: self.now,
+        };
+        let mut transaction = Transaction::new(&self.tables);
+        let outcomes = steps.map(|step| recover(&mut transaction, &at, step).unwrap());
+        let mut tables = self.tables.clone();
+        tables.write(transaction.into_writes());
+        (outcomes, tables)
     }
 
     pub(super) fn propose(&mut self, proposal: Proposal) -> Outcome {

@@ -12,10 +12,9 @@ use raft_types::{
 
 use super::fixture::{Machine, key, replica, written_of};
 use super::lives::begin;
-use crate::apply::recovery::{RecoveryStep, recover};
+use crate::apply::recovery::RecoveryStep;
 use crate::memory::MemoryTables;
-use crate::transaction::Transaction;
-use crate::{EntryContext, invariants, queries};
+use crate::{invariants, queries};
 
 const CODING: Coding = Coding { data: 2, parity: 1 };
 /// The fixture's first epoch.
@@ -102,16 +101,7 @@ fn abandon(machine: &mut Machine, backend: BackendId, blob: BlobId) {
 
 /// Applies a step to a copy of the tables.
 fn recovered(machine: &Machine, step: RecoveryStep) -> (Outcome, MemoryTables) {
-    let at = EntryContext {
-        term: machine.term,
-        index: machine.index + 1,
-        position: 0,
-        now: machine.now,
-    };
-    let mut transaction = Transaction::new(&machine.tables);
-    let outcome = recover(&mut transaction, &at, step).unwrap();
-    let mut tables = machine.tables.clone();
-    tables.write(transaction.into_writes());
+    let ([outcome], tables) = machine.recover_copy([step]);
     assert_eq!(invariants::violations(&tables).unwrap(), vec![]);
     (outcome, tables)
 }

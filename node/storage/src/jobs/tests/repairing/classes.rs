@@ -6,9 +6,8 @@ use futures_util::future::BoxFuture;
 use node_common::ClassDefinition;
 use node_planner::RoutingStrategy;
 use raft::View;
-use raft_types::commands::{ExpireTarget, SetClass};
+use raft_types::BackendId;
 use raft_types::records::{ClassSet, Coding, StorageClass};
-use raft_types::{BackendId, BucketName, ObjectKey};
 use tokio::sync::watch;
 
 use super::*;
@@ -48,23 +47,6 @@ async fn tiered() -> World {
     world
 }
 
-async fn set_class(world: &World, key: &'static str, class: StorageClass) {
-    let view = world.metadata.local();
-    let name = BucketName::new("bucket").unwrap();
-    let (bucket, record) = queries::bucket_by_name(&view, &name).unwrap().unwrap();
-    let key = ObjectKey::new(Bytes::from_static(key.as_bytes())).unwrap();
-    let object = queries::current(&view, bucket, &key).unwrap().unwrap();
-    let target = ExpireTarget {
-        key,
-        version: object.version,
-        is_current: true,
-        tags: Vec::new(),
-    };
-    let command = SetClass::new(bucket, record.documents_revision, class, vec![target]);
-    let outcome = world.metadata.execute(Command::SetClass(command)).await;
-    assert!(matches!(outcome, Ok(Outcome::Released(changed)) if changed.after == 1));
-}
-
 #[tokio::test]
 async fn idle_job_notices_a_changed_class() {
     let world = tiered().await;
@@ -72,7 +54,7 @@ async fn idle_job_notices_a_changed_class() {
     let (_stop, stopped) = watch::channel(false);
     let mut walk = Walk::new(&world.jobs.shared, &Claims::default(), &stopped);
     Box::pin(walk.turn(false)).await.unwrap();
-    set_class(&world, "k", COLD).await;
+    world.set_class("k", COLD).await;
     Box::pin(walk.round()).await.unwrap();
     walk.finish().await;
     assert_eq!(present(&world, blob), [2]);
@@ -84,7 +66,7 @@ async fn cold_copy_does_not_weaken_its_source() {
     let world = tiered().await;
     let blob = put(&world, "source", SMALL).await;
     world.copy_object("source", "copy").await;
-    set_class(&world, "copy", COLD).await;
+    world.set_class("copy", COLD).await;
     world.jobs.replicate().await;
     assert_eq!(present(&world, blob), [0, 1]);
     world.delete("source").await.unwrap();
@@ -109,8 +91,8 @@ async fn parts_follow_their_object() {
             .is_some()
     };
     for (class, backends) in [(COLD, vec![2]), (StorageClass::Standard, vec![0, 1])] {
-        set_class(&world, "a", class).await;
-        set_class(&world, "b", class).await;
+        world.set_class("a", class).await;
+        world.set_class("b", class).await;
         let pause = JobChange::Pause("test".to_owned());
         execute(&world, JobId::Release.control(pause)).await;
         world.jobs.release().await;
@@ -150,7 +132,7 @@ async fn rebalancing_stays_within_a_tier() {
     define(&world, COLD, Some(&[2]), 1, None);
     let hot = put(&world, "hot", SMALL).await;
     put(&world, "cold", 10 * SMALL).await;
-    set_class(&world, "cold", COLD).await;
+    world.set_class("cold", COLD).await;
     world.jobs.replicate().await;
     let plan = RebalancePlan::new(&world.attached, &world.metadata.local()).unwrap();
     let flows = plan.balance.flows();
