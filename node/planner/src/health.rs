@@ -8,7 +8,7 @@ pub enum Availability {
     /// No recent failures.
     #[default]
     Up,
-    /// It has just failed, here or on another node. It is used after the others.
+    /// It has just failed, here or on another node, or its node is silent. It is used after the others.
     Doubted,
     /// It keeps failing, or cannot be used from here.
     Down,

@@ -26,7 +26,6 @@ mod links;
 mod member;
 mod outgoing;
 mod pacing;
-
 mod peer_resolver;
 mod peering;
 mod server;

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use cluster_tests::machine::{Machine, PATIENCE, grown, refusal};
 use cluster_tests::{Client, backend, tools, wait};
+use cluster_tests_kit::process::signal;
 use serde_json::json;
 
 const OBJECTS: u8 = 18;
@@ -72,6 +73,27 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
     );
     read_all(&s3).await;
     assert!(!second.log().contains("no address is known"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_do_not_wait_for_a_frozen_machine() {
+    let ([first, mut second, third], key) = grown().await;
+    first
+        .change_settings(|settings| settings["server"]["backend_timeout"] = json!("1h"))
+        .expect(0);
+    let s3 = first.client(&key);
+    // Opens the connections to the disks, so that no connect timeout ends a put.
+    fill(&s3).await;
+
+    let frozen = third.process.as_ref().unwrap().0.id();
+    signal(frozen, "STOP").unwrap();
+    wait::within("the writes", PATIENCE, fill(&s3)).await;
+    signal(frozen, "CONT").unwrap();
+    first.until_healthy().await;
+
+    second.process = None;
+    first.until_status("can survive 0 node failures").await;
+    read_all(&third.client(&key)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

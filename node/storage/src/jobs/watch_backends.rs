@@ -1,12 +1,12 @@
 //! Backend health monitor: probes failed backends, takes other nodes' reports into account, and forwards provider
 //! clock readings. Runs on every node and sends no requests to a backend with no sign of failure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use raft::{Overview, Report};
+use raft::{Member, Overview, Report};
 use raft_machine::queries;
-use raft_types::{BackendId, SessionId};
+use raft_types::{BackendId, NodeId, SessionId};
 
 use super::per_backend::PerBackend;
 use super::runner::{Job, Scope, Turn};
@@ -53,7 +53,10 @@ impl Job for ProbeBackends {
 /// Learns which nodes are silent, which backends fail for the others, how full their disks are, and whether they have
 /// clients.
 #[derive(Default)]
-pub(super) struct FollowHints(Option<Overview>);
+pub(super) struct FollowHints {
+    overview: Option<Overview>,
+    silence: SilenceDetector,
+}
 
 impl Job for FollowHints {
     const SCOPE: Scope = Scope::EveryNode("hints");
@@ -61,12 +64,13 @@ impl Job for FollowHints {
     /// Fetches the reports here, so that an unresponsive leader does not delay shutdown.
     async fn wait(&mut self, shared: &Shared) {
         next_tick(HINT_INTERVAL).await;
-        self.0 = shared.metadata.handle().overview().await.ok();
+        self.overview = shared.metadata.handle().overview().await.ok();
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
-        if let Some(overview) = self.0.take() {
-            follow_silence(shared, &overview)?;
+        if let Some(overview) = self.overview.take() {
+            let silent = self.silence.observe(&overview.members, Instant::now());
+            mark_silent(shared, &silent)?;
             let reports = overview.reports;
             let recent = reports.iter().filter(|report| report.age < HINT_KEPT);
             let nodes: Vec<_> = recent
@@ -81,18 +85,38 @@ impl Job for FollowHints {
     }
 }
 
-fn follow_silence(shared: &Shared, overview: &Overview) -> Result<(), JobError> {
-    let view = shared.metadata.local();
-    let mut silent = BTreeSet::new();
-    for member in &overview.members {
-        // A new leader has had no response at all from a frozen predecessor.
-        if member.heard.is_none_or(|heard| heard >= SILENT_AFTER)
-            && let Some(record) = queries::node(&view, member.node)?
-        {
-            silent.insert(record.name);
+#[derive(Default)]
+struct SilenceDetector {
+    /// When each member was first seen without any response, as after an election or a join.
+    unheard_since: BTreeMap<NodeId, Instant>,
+}
+
+impl SilenceDetector {
+    /// Returns the silent members.
+    fn observe(&mut self, members: &[Member], now: Instant) -> Vec<NodeId> {
+        let before = std::mem::take(&mut self.unheard_since);
+        let mut silent = Vec::new();
+        for member in members {
+            let silence = member.heard.unwrap_or_else(|| {
+                let since = before.get(&member.node).copied().unwrap_or(now);
+                self.unheard_since.insert(member.node, since);
+                now - since
+            });
+            if silence >= SILENT_AFTER {
+                silent.push(member.node);
+            }
         }
+        silent
     }
-    shared.backends.set_silent_nodes(&silent, Instant::now());
+}
+
+fn mark_silent(shared: &Shared, nodes: &[NodeId]) -> Result<(), JobError> {
+    let view = shared.metadata.local();
+    let mut names = BTreeSet::new();
+    for &node in nodes {
+        names.extend(queries::node(&view, node)?.map(|record| record.name));
+    }
+    shared.backends.set_silent_nodes(&names, Instant::now());
     Ok(())
 }
 
@@ -130,6 +154,30 @@ mod tests {
         assert_eq!(
             failing_elsewhere(reports, SessionId(1)),
             BTreeSet::from([BackendId(2)])
+        );
+    }
+
+    #[test]
+    fn a_node_without_any_response_is_not_silent_at_once() {
+        let member = |node, heard| Member {
+            node: NodeId(node),
+            name: String::new(),
+            address: String::new(),
+            role: raft::MemberRole::Voter,
+            matched: None,
+            heard,
+        };
+        let members = [
+            member(1, Some(Duration::ZERO)),
+            member(2, Some(SILENT_AFTER)),
+            member(3, None),
+        ];
+        let mut detector = SilenceDetector::default();
+        let start = Instant::now();
+        assert_eq!(detector.observe(&members, start), [NodeId(2)]);
+        assert_eq!(
+            detector.observe(&members, start + SILENT_AFTER),
+            [NodeId(2), NodeId(3)]
         );
     }
 }

@@ -156,6 +156,8 @@ impl<'a> FanOut<'a> {
         }
         // Abandon a put that hedging has made surplus. Its task discards the attempt when it ends.
         let missing = self.route.factor().saturating_sub(self.finished.verified.len());
+        self.lanes
+            .sort_by_cached_key(|lane| self.route.is_silent(lane.put.backend.id));
         self.lanes.truncate(missing);
         self.route.readmit(&self.holders);
         let Self {
@@ -204,10 +206,9 @@ impl<'a> FanOut<'a> {
         if !can_replay || self.holders.len() > self.route.factor() {
             return;
         }
-        let Some(spare) = self
-            .route
-            .spare_for_silent(&self.holders, |id| self.is_verified(id))
-        else {
+        let mut verified = self.holders.clone();
+        verified.retain(|id| self.is_verified(*id));
+        let Some(spare) = self.route.spare_for_silent(&self.holders, &verified) else {
             return;
         };
         let id = spare.id;

@@ -188,7 +188,17 @@ impl Route {
                 candidate.availability = Availability::Up;
             }
         }
+        self.doubt_silent();
         self
+    }
+
+    /// Updates the snapshot with the disks whose nodes are silent now.
+    fn doubt_silent(&mut self) {
+        for candidate in &mut self.candidates {
+            if self.backends.is_silent(candidate.backend) {
+                candidate.availability = candidate.availability.max(Availability::Doubted);
+            }
+        }
     }
 
     /// Makes the write fail unless every replica is stored. `None` if too few backends can take one now.
@@ -254,13 +264,19 @@ impl Route {
         None
     }
 
+    /// Whether a backend is the disk of a silent node.
+    pub(super) fn is_silent(&self, id: BackendId) -> bool {
+        self.backends.is_silent(id)
+    }
+
     /// A spare backend that would complete a quorum which now depends on the disk of a silent node.
     pub(super) fn spare_for_silent(
-        &self,
+        &mut self,
         holders: &[BackendId],
-        is_verified: impl Fn(BackendId) -> bool,
+        verified: &[BackendId],
     ) -> Option<Arc<AttachedBackend>> {
-        let responds = |id: BackendId| is_verified(id) || !self.backends.is_silent(id);
+        self.doubt_silent();
+        let responds = |id: BackendId| verified.contains(&id) || !self.is_silent(id);
         let suffice = |ids: &[BackendId]| self.is_quorum(ids, |id| ids.contains(&id) && responds(id));
         if suffice(holders) {
             return None;
@@ -293,6 +309,7 @@ impl Route {
     pub(super) fn announce_blob(&mut self, stored: u64, to_come: u64) {
         self.longest_put = self.longest_put.max(stored);
         self.to_come = to_come;
+        self.doubt_silent();
     }
 
     /// Starts an attempt. Under a quota it also claims capacity for the remaining blobs, so that a body that does not

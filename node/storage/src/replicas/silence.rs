@@ -1,7 +1,7 @@
 //! Tracks the disks of nodes that have stopped responding to the Raft leader.
 //!
 //! The kernel of a frozen process still acknowledges TCP segments, so a request to its disk fails only at the backend
-//! timeout. A silent node may also be merely busy, so its disks rank last but stay eligible.
+//! timeout. A silent node may also be merely busy, so its disks are doubted but stay eligible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,12 +40,13 @@ impl Backends {
     }
 
     /// The silent disks to probe. An avoided disk fails no request, so its circuit would otherwise stay closed, and
-    /// repair would never replace its replicas.
+    /// repair would never replace its replicas. A hint causes only one probe, so it is withdrawn in every second period.
     pub(crate) fn long_silent(&self, now: Instant) -> BTreeSet<BackendId> {
+        let periods = |since: Instant| now.saturating_duration_since(since).as_secs() / PROBE_AFTER.as_secs();
         let silent = self.silent_since.load();
         silent
             .iter()
-            .filter(|(_, since)| now.saturating_duration_since(**since) >= PROBE_AFTER)
+            .filter(|(_, since)| periods(**since) % 2 == 1)
             .map(|(id, _)| *id)
             .collect()
     }

@@ -43,6 +43,13 @@ async fn long_silence_calls_for_a_probe() {
     silence(&world, later);
     let due = world.attached.long_silent(later);
     assert_eq!(due, BTreeSet::from([world.backends[0].id]));
+    assert!(
+        world
+            .attached
+            .long_silent(start + Duration::from_secs(20))
+            .is_empty()
+    );
+    assert_eq!(world.attached.long_silent(start + Duration::from_secs(30)), due);
     world.finish().await;
 }
 
@@ -77,5 +84,21 @@ async fn silent_disk_still_counts_if_the_spare_fails() {
     world.backends[0].script.release().await;
     put.await.unwrap().unwrap();
     assert_eq!(holders(&world, "k"), [0, 1]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_upload_leaves_its_silent_disk() {
+    let world = world(3, 2, 2).await;
+    let upload = world.create_upload("k", None).await;
+    silence(&world, Instant::now());
+    let body = TestBody::of(&bytes(1, SMALL));
+    world.part("k", &upload, 1, body).await.unwrap();
+    // The first two also hold the object of the set-up.
+    assert_eq!(
+        [0, 1, 2].map(|backend| world.attempts_on(backend).len()),
+        [1, 2, 1]
+    );
+    world.abort("k", &upload).await.unwrap();
     world.finish().await;
 }
