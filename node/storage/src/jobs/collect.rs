@@ -8,7 +8,9 @@ use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_gar
 use raft_machine::queries;
 use raft_types::commands::{ConfirmDeleted, ExpireCompletions, GarbageRow, Release};
 use raft_types::keys::GarbageKey;
-use raft_types::records::{BackendRecord, BackendState, BlobRecord, DeathCause, GarbageRecord};
+use raft_types::records::{
+    BackendRecord, BackendState, BlobRecord, DeathCause, GarbageRecord, Replica, ReplicaState,
+};
 use raft_types::{BackendId, Command, Incarnation, Outcome, PhysicalKey, Rejection};
 use tokio::sync::watch;
 
@@ -259,14 +261,18 @@ impl Shared {
         Ok(next)
     }
 
-    /// Keeps the removed files of live blobs that their present files cannot recover. Other garbage costs no lookup.
+    /// Keeps the removed files of live blobs that cannot be recovered from present files on reachable backends. Other
+    /// garbage costs no lookup.
     fn spare_for_salvage(
         &self,
         batch: &mut Vec<(GarbageKey, GarbageRecord)>,
         pass: &Pass,
     ) -> Result<(), JobError> {
         let view = self.metadata.local();
-        let needs_salvage = |blob: BlobRecord| blob.is_live() && blob.redundancy() == 0;
+        // A backend that is down may never return, however short its outage has been so far.
+        let is_readable =
+            |file: &Replica| file.state == ReplicaState::Present && self.backends.is_usable(file.backend);
+        let needs_salvage = |blob: BlobRecord| blob.is_live() && !blob.is_recoverable(is_readable);
         let due = batch.len();
         for (key, record) in std::mem::take(batch) {
             let is_needed = record.cause == DeathCause::Removed
@@ -276,7 +282,7 @@ impl Shared {
             }
         }
         if batch.len() < due {
-            let reason = "may be the last copy of a damaged object; kept until it is repaired or deleted";
+            let reason = "may be the last copy of a damaged object; kept until its backends return, or it is repaired or deleted";
             pass.hold(reason, (due - batch.len()) as u64);
         }
         Ok(())

@@ -79,6 +79,36 @@ async fn drained_replica_is_kept_and_copied() {
 }
 
 #[tokio::test]
+async fn replica_is_kept_while_shards_are_down() {
+    let (world, blob) = just_encoded(NARROW, LENGTH).await;
+    world.take_down(1).await;
+    world.take_down(2).await;
+    world.jobs.collect().await;
+    assert_eq!(holders(&world, blob, ReplicaState::Removing), [0, 1]);
+    assert!(world.get("k").await.unwrap() == bytes(1, LENGTH));
+    world.bring_up(2).await;
+    world.jobs.collect().await;
+    assert_eq!(holders(&world, blob, ReplicaState::Removing), [1]);
+    world.bring_up(1).await;
+    assert_heals(world, blob, NARROW, LENGTH).await;
+}
+
+#[tokio::test]
+async fn drained_replica_is_kept_while_its_target_is_down() {
+    let world = world(2, 1).await;
+    let blob = put(&world, "k", SMALL).await;
+    set_state(&world, 0, Active, Draining).await;
+    world.jobs.replicate().await;
+    world.take_down(1).await;
+    world.jobs.collect().await;
+    assert_eq!(holders(&world, blob, ReplicaState::Removing), [0]);
+    world.bring_up(1).await;
+    world.jobs.collect().await;
+    assert_eq!(world.blob(blob).replicas.len(), 1);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn intact_blocks_restore_shards() {
     let (world, blob) = just_encoded(CODING, LENGTH).await;
     world.jobs.collect().await;
