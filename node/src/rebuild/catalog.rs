@@ -4,6 +4,7 @@
 //! |---|---|---|---|
 //! | verified | backend, size, physical key | [`Inspected`] | yes: the bytes under a key never change |
 //! | decoded | backend, size, physical key | nothing | yes |
+//! | corrupt | backend, size, physical key | [`Inspected`] | no |
 //! | undecoded | blob, address | backend, size, physical key | no |
 //! | listed | blob, address | nothing | no |
 //! | garbage | blob, address | the key of its garbage row | no |
@@ -32,6 +33,7 @@ const ORIGINALS: u8 = 6;
 const SHARDS: u8 = 7;
 const UNDECODED: u8 = 8;
 const DECODED: u8 = 9;
+const CORRUPT: u8 = 10;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 struct ShardRow {
@@ -82,7 +84,9 @@ pub(crate) struct Catalog(Scratch);
 impl Catalog {
     /// Keeps from an earlier run only the results that do not depend on its backup or options.
     pub(crate) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
-        for table in [LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS, SHARDS, UNDECODED] {
+        for table in [
+            LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS, SHARDS, UNDECODED, CORRUPT,
+        ] {
             scratch.clear(table)?;
         }
         Ok(Self(scratch))
@@ -97,6 +101,23 @@ impl Catalog {
         Ok(self
             .0
             .put(VERIFIED, &listed.encode(), &inspected.encode_to_vec())?)
+    }
+
+    /// A shard whose footer and trailer are intact, but whose checksum is wrong.
+    pub(super) fn corrupt(&self, listed: &Listed) -> Result<Option<Inspected>, RebuildError> {
+        let row = self.0.get(CORRUPT, &listed.encode())?;
+        Ok(row.and_then(|row| Inspected::decode(row.as_slice()).ok()))
+    }
+
+    pub(super) fn add_corrupt(&self, listed: &Listed, inspected: &Inspected) -> Result<(), RebuildError> {
+        Ok(self
+            .0
+            .put(CORRUPT, &listed.encode(), &inspected.encode_to_vec())?)
+    }
+
+    pub(super) fn corrupt_shards(&self) -> impl Iterator<Item = Result<Listed, RebuildError>> {
+        let rows = self.0.rows(CORRUPT, &[]);
+        rows.map(|row| Listed::decode(&row?.0).ok_or(RebuildError::Lost("a shard")))
     }
 
     /// Whether a shard has passed a trial decode.

@@ -51,6 +51,8 @@ pub(super) enum Flaw {
     Shard(#[from] ShardError),
     #[error("the shard does not have the {0} that its trailer records")]
     ShardMismatch(&'static str),
+    #[error("the shard does not have the checksum that its trailer records")]
+    ShardChecksum,
 }
 
 /// Reads a replica of `size` bytes. A flawed read is retried once, in case the damage happened in transit.
@@ -151,7 +153,7 @@ async fn verify_shard(
         crc.update(&piece?);
     }
     if crc.value() != shard.shard_crc() {
-        return Err(Flaw::ShardMismatch("checksum"));
+        return Err(Flaw::ShardChecksum);
     }
     Ok(())
 }

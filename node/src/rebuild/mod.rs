@@ -20,6 +20,7 @@ pub(crate) mod offline;
 mod remains;
 mod rewrites;
 pub(crate) mod rows;
+mod salvage;
 mod scan;
 pub(crate) mod shards;
 pub(crate) mod source;
@@ -229,6 +230,7 @@ impl Rebuild<'_> {
                 factor,
             });
         }
+        salvage::mark_suspects(draft, &catalog)?;
         Ok(Summary {
             undeleted,
             record: queries::rebuild(&draft.view())?.ok_or(RebuildError::Lost("its own record"))?,

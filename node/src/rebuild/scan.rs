@@ -111,7 +111,7 @@ impl Scan<'_> {
                 let (footer, _) = opened.map_err(|_| RebuildError::Lost("a footer"))?;
                 match shard.flaw {
                     Some(why) => draft.note(FindingKind::Unreadable, seen.finding(Some(&footer), why))?,
-                    None => self.add_intact(draft, &seen, &shard.inspected, &footer)?,
+                    None => self.add_usable(draft, &seen, &shard.inspected, &footer)?,
                 }
             }
         }
@@ -207,16 +207,18 @@ impl Scan<'_> {
             self.catalog
                 .add_footer(bucket, footer.facts(), &inspected.footer)?;
         }
-        if flaw.is_some() {
+        if matches!(flaw, Some(Flaw::ShardChecksum)) {
+            self.catalog.add_corrupt(&seen.listed, inspected)?;
+        } else if flaw.is_some() {
             return Ok(());
         }
         if !inspected.shard_trailer.is_empty() {
             return self.catalog.add_undecoded(&seen.listed);
         }
-        self.add_intact(draft, seen, inspected, &footer)
+        self.add_usable(draft, seen, inspected, &footer)
     }
 
-    fn add_intact(
+    fn add_usable(
         &self,
         draft: &mut Draft,
         seen: &Sighting<'_>,

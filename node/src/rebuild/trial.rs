@@ -1,6 +1,7 @@
 //! Decodes the shards that a rebuild has found. A shard's own checksum does not show that it belongs with the others.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use super::catalog::Listed;
 use super::inspect::{Flaw, Inspected, open_footer};
 use super::scan::Scan;
 use super::source::retried;
-use super::{RebuildError, Source};
+use super::{RebuildError, Source, salvage};
 use crate::replicas::{ShardCursor, ShardFile};
 
 /// Choices of k shards that are tried for one blob. Enough to avoid any two of twelve.
@@ -21,14 +22,15 @@ const CHOICES: usize = 66;
 /// Files that the choices are made from.
 const FILES: usize = 16;
 
-/// A shard that has the checksum in its trailer.
+/// A shard whose footer and trailer are intact.
 pub(super) struct FoundShard<'a> {
     pub(super) source: &'a Source,
     pub(super) listed: Listed,
     pub(super) inspected: Inspected,
     /// Why it must not be recorded.
     pub(super) flaw: Option<&'static str>,
-    trailer: ShardTrailer,
+    pub(super) trailer: ShardTrailer,
+    is_corrupt: bool,
     key: BackendKey,
 }
 
@@ -39,7 +41,10 @@ impl<'a> FoundShard<'a> {
         let source = sources
             .find(|source| source.identity.backend == listed.backend)
             .ok_or_else(lost)?;
-        let inspected = scan.catalog.verified(&listed)?.ok_or_else(lost)?;
+        let corrupt = scan.catalog.corrupt(&listed)?;
+        let is_corrupt = corrupt.is_some();
+        let verified = scan.catalog.verified(&listed)?;
+        let inspected = corrupt.or(verified).ok_or_else(lost)?;
         let trailer = ShardTrailer::parse(&inspected.shard_trailer).map_err(|_| lost())?;
         Ok(Self {
             source,
@@ -47,22 +52,27 @@ impl<'a> FoundShard<'a> {
             inspected,
             flaw: None,
             trailer,
+            is_corrupt,
             key: BackendKey::attempt(&source.prefix, &listed.key)?,
         })
     }
 
     fn open(&self) -> ShardCursor {
+        self.open_blocks(0..self.trailer.layout().blocks())
+    }
+
+    pub(super) fn open_blocks(&self, blocks: Range<u64>) -> ShardCursor {
         let layout = self.trailer.layout();
         let file = ShardFile::new(
             self.trailer.index(),
             Arc::clone(&self.source.backend),
             self.key.clone(),
         );
-        ShardCursor::blocks(layout, file, 0..layout.blocks())
+        ShardCursor::blocks(layout, file, blocks)
     }
 }
 
-/// Checks the shards of one blob against each other.
+/// Checks the shards of one blob against each other. Returns corrupt shards only if they make it decodable.
 ///
 /// # Errors
 /// A backend fails, so that nothing is known of them.
@@ -77,9 +87,21 @@ pub(super) async fn check<'a>(
         groups.entry(group).or_default().push(shard);
     }
     for group in groups.values_mut() {
-        check_group(scan, group).await?;
+        if needs_salvage(group) && salvage::select(group, scan.keyring).await? {
+            continue;
+        }
+        group.retain(|shard| !shard.is_corrupt);
+        if !group.is_empty() {
+            check_group(scan, group).await?;
+        }
     }
     Ok(groups.into_values().flatten().collect())
+}
+
+fn needs_salvage(group: &[FoundShard<'_>]) -> bool {
+    let data = group[0].trailer.layout().data();
+    let intact = group.iter().filter(|shard| !shard.is_corrupt);
+    distinct_indexes(intact) < data && distinct_indexes(group.iter()) >= data
 }
 
 async fn check_group(scan: &Scan<'_>, group: &mut [FoundShard<'_>]) -> Result<(), RebuildError> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use node_crypto::Crc64Nvme;
-use node_crypto::shard::{ShardEncoder, ShardLayout};
+use node_crypto::shard::{STORED_BLOCK_LEN, ShardEncoder, ShardLayout};
 use raft_types::records::{Coding, ReplicaState};
 use raft_types::{Attempt, FeatureV2, PhysicalKey};
 
@@ -69,6 +69,12 @@ impl Encoded {
         encode(self.layout, &Bytes::from(whole))
     }
 
+    fn corrupt(&mut self, index: usize, block: usize) {
+        let mut damaged = self.shards[index].to_vec();
+        damaged[block * STORED_BLOCK_LEN as usize + 100] ^= 1;
+        self.shards[index] = damaged.into();
+    }
+
     fn store_file(&mut self, world: &World, backend: usize, file: Bytes) {
         self.key.attempt.0 += 1;
         world.backends[backend].memory.plant(&self.key.to_string(), file);
@@ -129,14 +135,69 @@ async fn k_intact_shards_are_enough() {
         let site = Site::new(options()).await;
         site.old.put("key", &bytes(1, length)).await.unwrap();
         let mut encoded = Encoded::take(&site.old, "key");
-        let mut damaged = encoded.shards[0].to_vec();
-        damaged[100] ^= 1;
-        encoded.shards[0] = damaged.into();
+        encoded.corrupt(0, 0);
         encoded.store(&site.old, ALL);
         let world = site.rebuild().await;
         assert!(world.get("key").await.unwrap() == bytes(1, length));
         assert_eq!(indexes(&world), [Some(1), Some(2)]);
         assert_eq!(found(&world, FindingKind::Unreadable), ["key"]);
+        finish(world).await;
+    }
+}
+
+const THREE_STRIPES: usize = 300_000;
+
+async fn striped_site() -> (Site, Encoded) {
+    let site = Box::pin(Site::new(options())).await;
+    site.old.put("key", &bytes(1, THREE_STRIPES)).await.unwrap();
+    let encoded = Encoded::take(&site.old, "key");
+    (site, encoded)
+}
+
+#[tokio::test]
+async fn intact_blocks_are_salvaged() {
+    for has_backup in [false, true] {
+        let (mut site, mut encoded) = striped_site().await;
+        if has_backup {
+            site.back_up().await;
+        }
+        encoded.corrupt(0, 0);
+        encoded.corrupt(1, 1);
+        encoded.store(&site.old, ALL);
+        let world = site.rebuild().await;
+        assert_eq!(found(&world, FindingKind::Unreadable), ["key", "key"]);
+        let kind = if has_backup {
+            FindingKind::Restored
+        } else {
+            FindingKind::Object
+        };
+        assert_eq!(found(&world, kind), ["key"]);
+        let blob = world.blobs_of("key")[0];
+        let files = world.blob(blob).replicas;
+        let suspects = files.iter().filter(|file| file.state == ReplicaState::Suspect);
+        assert_eq!(suspects.count(), 2);
+        assert!(world.get("key").await.unwrap() == bytes(1, THREE_STRIPES));
+        accept(&world).await;
+        world.jobs.repair().await;
+        assert!(world.blob(blob).redundancy() > 0);
+        world.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn lost_or_altered_stripes_are_not_salvaged() {
+    for (is_altered, block) in [(false, 1), (true, 2)] {
+        let (site, mut encoded) = striped_site().await;
+        if is_altered {
+            encoded.shards = encoded.altered();
+        }
+        encoded.corrupt(0, 1);
+        encoded.corrupt(1, block);
+        encoded.store(&site.old, ALL);
+        let world = site.rebuild().await;
+        assert_absent(&world, "key").await;
+        assert_eq!(found(&world, FindingKind::Incomplete), ["key"]);
+        assert_eq!(found(&world, FindingKind::Unreadable), ["key", "key"]);
         finish(world).await;
     }
 }
