@@ -211,12 +211,18 @@ pub fn refusal(output: std::io::Result<Output>) -> String {
 
 /// A running cluster that has grown from one machine, with the bucket `bucket`, and its access key.
 pub async fn grown<const N: usize>() -> ([Machine; N], [String; 2]) {
+    grown_with(|_| {}).await
+}
+
+/// Like [`grown`], but calls `configure` before the first machine starts.
+pub async fn grown_with<const N: usize>(configure: impl FnOnce(&Machine)) -> ([Machine; N], [String; 2]) {
     let mut machines = std::array::from_fn(|index| Machine::new(&format!("node-{}", index + 1)));
     let key = machines[0].init("");
     machines[0].configure(
         "backup:\n",
         "garbage: {interval: 300ms}\nbackup:\n  log_interval: 1s\n",
     );
+    configure(&machines[0]);
     machines[0].serve();
     for index in 1..N {
         let line = machines[index - 1].invite("").await;

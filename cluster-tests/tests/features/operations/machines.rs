@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use cluster_tests::machine::{Machine, PATIENCE, grown, refusal};
+use cluster_tests::machine::{Machine, PATIENCE, grown, grown_with, refusal};
 use cluster_tests::{Client, backend, tools, wait};
 use cluster_tests_kit::process::signal;
 use serde_json::json;
@@ -77,10 +77,8 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_do_not_wait_for_a_frozen_machine() {
-    let ([first, mut second, third], key) = grown().await;
-    first
-        .change_settings(|settings| settings["server"]["backend_timeout"] = json!("1h"))
-        .expect(0);
+    let ([first, mut second, third], key) =
+        grown_with(|first| first.configure("server:\n", "server:\n  backend_timeout: 1h\n")).await;
     let s3 = first.client(&key);
     // Opens the connections to the disks, so that no connect timeout ends a put.
     fill(&s3).await;
