@@ -108,7 +108,7 @@ impl Steps {
     }
 
     /// One pass over the work rows, by a job that remembers no earlier one.
-    pub(crate) async fn repair(&self) {
+    pub async fn repair(&self) {
         let mut repair = Repair::new(&self.shared, &Claims::default(), &self.running);
         repair.turn(false).await.unwrap();
         repair.finish().await;
