@@ -115,8 +115,10 @@ async fn a_lowered_egress_budget_is_used_up_and_not_exceeded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_month_gets_its_own_budget() {
-    // A time zone in which the billing day starts soon.
-    let end = Timestamp::from_second((Timestamp::now().as_second() / 60 + 2) * 60).unwrap();
+    // Requests this close to the end of a month count in the next month too.
+    const OVERLAP: SignedDuration = SignedDuration::from_secs(30);
+    // A time zone in which the billing day starts in two to three minutes.
+    let end = Timestamp::from_second((Timestamp::now().as_second() / 60 + 3) * 60).unwrap();
     let since_midnight = SignedDuration::from_secs(end.as_second() % 86_400);
     let offset = tz::Offset::try_from(-since_midnight).unwrap();
     let zone = format!(
@@ -131,6 +133,10 @@ async fn each_month_gets_its_own_budget() {
     let cluster = cluster_with_one_object(&store, 100).await;
     let clients = clients(&cluster);
     use_up(&clients, || requests(&store) >= 990).await;
+    assert!(
+        Timestamp::now() < end - OVERLAP,
+        "the first budget was spent too late"
+    );
 
     let mut in_first_month = 0;
     wait::until_every("the next month", TIMEOUT, Duration::from_secs(1), || {
