@@ -1,6 +1,7 @@
 //! Concurrency limit decorator: bounds the number of requests in flight to a backend.
 
 use std::num::NonZeroUsize;
+use std::panic::RefUnwindSafe;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -51,6 +52,9 @@ pub struct Limit<B> {
     /// The signals of the [`preemptible`] work that has taken slots.
     preemptible: Mutex<Vec<Weak<Notify>>>,
 }
+
+// Part of the released API. The mutex does not poison, but any list of signals is valid after a panic.
+impl<B: RefUnwindSafe> RefUnwindSafe for Limit<B> {}
 
 /// The request limits of a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
