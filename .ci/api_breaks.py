@@ -1,6 +1,6 @@
-"""Compares two directories of rustdoc JSON, and fails on API breaks that the changelog does not allow.
+"""Compares two directories of rustdoc JSON, and fails on API breaks.
 
-usage: api_breaks.py CARGO_SEMVER_CHECKS BASELINE CURRENT CHANGELOG
+usage: api_breaks.py CARGO_SEMVER_CHECKS BASELINE CURRENT MOVED_PATHS_TEST
 """
 
 import json
@@ -12,15 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-HEADING = "### Extended Rust types"
 LINT_FAILURE_EXIT_CODE = 100
-# The breaks that the changelog can allow, each with a pattern that finds the type's name in the message.
-EXTENSIONS = {
-    "enum_variant_added": r"variant (\w+):",
-    "enum_struct_variant_field_added": r"field \w+ of variant (\w+)::",
-    "constructible_struct_adds_field": r"field (\w+)\.",
-    "array_length_changed": r"(\w+)::ALL ",
-}
+# cargo-semver-checks reads one crate at a time, so it reports an item that moved to another crate as missing.
+MISSING_ITEM = re.compile(r"(?:enum|function|macro|mod|struct|trait|union) (\w+(?:::\w+)+), previously in ")
 
 
 @dataclass(frozen=True, order=True)
@@ -28,21 +22,15 @@ class Break:
     lint: str
     message: str
 
-    def extended_type(self) -> str | None:
-        """Returns the type's name if this break only adds a variant or a field."""
-        pattern = EXTENSIONS.get(self.lint)
-        found = re.match(pattern, self.message) if pattern else None
-        return found[1] if found else None
+    def missing_path(self) -> str | None:
+        """Returns the item's path if this break says that the path is gone."""
+        found = MISSING_ITEM.match(self.message)
+        return found[1] if found and self.lint.endswith("_missing") else None
 
 
-def allowed_types(changelog: str) -> set[str]:
-    """Returns the `crate::Type` that starts each list item under HEADING in the unreleased section."""
-    for section in changelog.split("\n## "):
-        title, _, body = section.partition("\n")
-        if "unreleased" in title.lower():
-            items = body.partition(HEADING)[2].partition("\n#")[0]
-            return set(re.findall(r"^- `(\w+::\w+)`", items, re.MULTILINE))
-    return set()
+def imported_paths(test: str) -> set[str]:
+    """Returns the paths that a Rust file imports, one per line, as `use PATH as _;`."""
+    return set(re.findall(r"^use ([\w:]+) as _;$", test, re.MULTILINE))
 
 
 def semver_breaks(tool: str, baseline: Path, current: Path) -> Iterator[Break]:
@@ -110,8 +98,8 @@ def other_breaks(baseline: Path, current: Path) -> Iterator[Break]:
             yield Break("reexport_missing", path)
 
 
-def main(tool: str, baselines: str, currents: str, changelog: str) -> None:
-    allowed = allowed_types(Path(changelog).read_text(encoding="utf-8"))
+def main(tool: str, baselines: str, currents: str, test: str) -> None:
+    moved = imported_paths(Path(test).read_text(encoding="utf-8"))
     files = sorted(Path(baselines).glob("*.json"))
     if not files:
         sys.exit(f"no rustdoc JSON in {baselines}")
@@ -124,15 +112,14 @@ def main(tool: str, baselines: str, currents: str, changelog: str) -> None:
         else:
             breaks = {Break("crate_missing", baseline.stem)}
         for found in sorted(breaks):
-            name = found.extended_type()
-            entry = f"{baseline.stem}::{name}" if name else None
-            if entry in allowed:
-                print(f"  allowed: {found.lint}: {found.message}")
+            path = found.missing_path()
+            if path in moved:
+                print(f"  moved: {path}")
                 continue
             errors += 1
             print(f"  error: {found.lint}: {found.message}")
-            if entry:
-                print(f'    if this is unavoidable, list `{entry}` under "{HEADING}" in {changelog}')
+            if path:
+                print(f"    if it has only moved, add `use {path} as _;` to {test}")
     if errors:
         sys.exit(f'API breaks: {errors}; see "Keep the Rust API" in CONTRIBUTING.md')
 

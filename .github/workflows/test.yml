@@ -32,6 +32,8 @@ jobs:
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
       - run: .ci/run
       - run: deploy/with-prebuilt .ci/check-dependencies advisories
+      - name: Compare the Rust API with the last release
+        run: make check-api FROM=93a61330
       - if: inputs.release
         run: make test-all
       - name: Upgrade from the last release in the changelog

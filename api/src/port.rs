@@ -25,6 +25,7 @@ mod conditions;
 mod configuration;
 mod context;
 mod copy;
+pub mod current;
 mod error;
 mod identity;
 mod intent;
@@ -67,7 +68,7 @@ pub use object::{
     ByteRange, CreatedUpload, DeleteObject, DeletedObject, Encryption, FindObject, Found, ObjectInfo,
     ObjectMetadata, PartSpan, PutObject, StoredObject, UnixMillis,
 };
-pub use operation::Operation;
+pub use operation::released::Operation;
 pub use session::{MAX_SESSION_TOKEN_BYTES, SESSION_KEY_PREFIX, Session, SessionError, SessionParent};
 pub use versions::{
     BucketSettings, DeleteVersion, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,

@@ -158,7 +158,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: holdfast
-          image: "holdfast:0.3.0"
+          image: "holdfast:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - serve

@@ -5,8 +5,9 @@
 use node_crypto::{ClusterSecret, Purpose};
 use raft::{Condition, Join, Store, Whereabouts, Witness};
 use raft_machine::queries;
+use raft_types::JoinToken;
 use raft_types::commands::IssueToken;
-use raft_types::{Command, JoinToken, Outcome, Rejection};
+use raft_types::current::{Command, Outcome, Rejection};
 
 use crate::config::{ClusterConfig, Config, JoinConfig, NodeConfig, Secret, TokenSource};
 use crate::lifecycle::AssembleError;

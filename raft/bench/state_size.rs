@@ -20,14 +20,15 @@ use raft::{Fatal, MetadataHandle, NodeOptions, OpenOptions, Session, SessionOpti
 use raft_machine::queries;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{
-    ActivateBackend, ActivateKey, AttachBackend, Command, CommitObject, CreateBucket, NewBlob, NewObject,
-    NewReplica, OpenEpoch, OrderStamp, ProveKey, PutBucketKey, RecordKeyring, Written,
+    ActivateBackend, ActivateKey, AttachBackend, CommitObject, CreateBucket, NewBlob, NewObject, NewReplica,
+    OpenEpoch, OrderStamp, ProveKey, PutBucketKey, RecordKeyring, Written,
 };
+use raft_types::current::{Command, Outcome};
 use raft_types::keys::Table;
 use raft_types::records::{Frame, Sealing, StorageClass, Suite};
 use raft_types::{
     Attempt, BackendId, BackendName, BackendNonce, BlobId, BucketId, BucketName, ETag, EpochId,
-    IncarnationCounter, KeyVersion, MillisUtc, NodeName, ObjectKey, Outcome, PrincipalName,
+    IncarnationCounter, KeyVersion, MillisUtc, NodeName, ObjectKey, PrincipalName,
 };
 
 use short_blobs::{SHORT, Search};
@@ -110,18 +111,18 @@ async fn prepare(handle: &MetadataHandle, session: &Session) -> Result<Place, Fa
             prefix: String::new(),
             nonce: BackendNonce(noise(u64::from(number))),
         };
-        session.execute(Command::AttachBackend(attach)).await?;
+        session.submit(Command::AttachBackend(attach)).await?;
         let activate = ActivateBackend {
             backend: BackendId(number),
             readers: vec![session.id()],
         };
-        done(session.execute(Command::ActivateBackend(activate)).await?)?;
+        done(session.submit(Command::ActivateBackend(activate)).await?)?;
     }
     let create = Command::CreateBucket(CreateBucket {
         name: BucketName::new("bucket")?,
         owner: PrincipalName::new("owner")?,
     });
-    let Outcome::BucketCreated(bucket) = session.execute(create).await? else {
+    let Outcome::BucketCreated(bucket) = session.submit(create).await? else {
         return Err("the bucket was not created".into());
     };
     let version = KeyVersion(1);
@@ -131,7 +132,7 @@ async fn prepare(handle: &MetadataHandle, session: &Session) -> Result<Place, Fa
         wrapped: Bytes::from_static(&[7; WRAPPED_BYTES]),
         master: "inline".into(),
     });
-    done(session.execute(put).await?)?;
+    done(session.submit(put).await?)?;
     let revision = queries::revision(&handle.local_view(), Table::Keys)?;
     for command in [
         Command::ProveKey(ProveKey { bucket, version }),
@@ -145,13 +146,13 @@ async fn prepare(handle: &MetadataHandle, session: &Session) -> Result<Place, Fa
             silent: Vec::new(),
         }),
     ] {
-        done(session.execute(command).await?)?;
+        done(session.submit(command).await?)?;
     }
     open_epoch(handle, session, bucket).await
 }
 
 async fn open_epoch(handle: &MetadataHandle, session: &Session, bucket: BucketId) -> Result<Place, Failure> {
-    match session.execute(Command::OpenEpoch(OpenEpoch {})).await? {
+    match session.submit(Command::OpenEpoch(OpenEpoch {})).await? {
         Outcome::EpochOpened(epoch) => Ok(Place {
             bucket,
             epoch,
@@ -180,7 +181,7 @@ async fn write(session: &Session, place: Place, numbers: Range<u64>, copies: u32
                 if number >= numbers.end {
                     return Ok::<_, Failure>(());
                 }
-                match session.execute(commit(place, number, copies)?).await? {
+                match session.submit(commit(place, number, copies)?).await? {
                     Outcome::Committed(_) => {}
                     other => return Err(format!("a commit was answered with {other:?}").into()),
                 }

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use raft::{Fatal, Node, NodeOptions, OpenOptions, Session, SessionOptions, Store};
-use raft_types::commands::{Command, CreateBucket, SetVersioning};
+use raft_types::commands::{CreateBucket, SetVersioning};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::Versioning;
-use raft_types::{BucketName, NodeName, Outcome, PrincipalName};
+use raft_types::{BucketName, NodeName, PrincipalName};
 
 const PROPOSERS: usize = 64;
 
@@ -59,7 +60,7 @@ async fn propose(node: &Node, proposers: usize, limit: Duration) -> Result<(u64,
         name: BucketName::new(format!("bucket-{proposers}"))?,
         owner: PrincipalName::new("owner")?,
     });
-    let Outcome::BucketCreated(bucket) = session.execute(create).await? else {
+    let Outcome::BucketCreated(bucket) = session.submit(create).await? else {
         return Err("the bucket was not created".into());
     };
     run(proposers, limit, move || {
@@ -68,7 +69,7 @@ async fn propose(node: &Node, proposers: usize, limit: Duration) -> Result<(u64,
             bucket,
             versioning: Versioning::Enabled,
         });
-        async move { session.execute(command).await.map(drop).map_err(Failure::from) }
+        async move { session.submit(command).await.map(drop).map_err(Failure::from) }
     })
     .await
 }

@@ -11,7 +11,7 @@ use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use raft_types::Command;
+use raft_types::current::Command;
 
 /// The names of the points at one place.
 pub type Points = &'static [&'static str];

@@ -9,7 +9,7 @@
 //! 2. [`Store::bootstrap`] creates a cluster and [`Store::start`] starts a member. Both give a running [`Node`].
 //! 3. [`MetadataHandle`] serves reads: [`MetadataHandle::read`] is linearizable on any node and returns a [`View`]
 //!    for the queries of `raft_machine`.
-//! 4. [`Session::execute`] applies a command at most once and returns its outcome.
+//! 4. [`Session::submit`] applies a command at most once and returns its outcome.
 //! 5. [`MetadataHandle::copy_state`] exports the state for a backup. [`Store::restore`] and [`Store::recover`] start
 //!    a new cluster incarnation, offline.
 //! 6. [`Node::shutdown`] stops the node gracefully. Unrecoverable errors terminate the process through [`Fatal`].
@@ -36,6 +36,7 @@ pub mod failpoint;
 
 mod clock;
 mod compaction;
+mod compat;
 mod consensus;
 mod copy;
 mod directory;
@@ -62,13 +63,14 @@ mod testing;
 
 pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
+pub use compat::Applied;
 pub use copy::{CopyAbout, CopyError, LogSegment, RollForward, StateCopy, check_copy};
 pub use directory::{Condition, OpenOptions, Store};
 pub use error::{Damage, Error};
 pub use fatal::{Fatal, FatalCause};
 pub use handle::{
-    Applied, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle, NodeIdentity, Overview,
-    OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
+    Applied as AppliedCommand, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle,
+    NodeIdentity, Overview, OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
 pub use incarnation::{
     Beginning, NewLife, OtherNode, Rebuilding, Replacement, Scratch, ScratchRow, Survey, Whereabouts,

@@ -115,10 +115,11 @@ impl BucketDocuments {
     }
 
     /// The stored text of a document.
-    pub fn text(&self, kind: DocumentKind) -> Option<&str> {
+    pub fn text(&self, kind: impl Into<raft_types::current::DocumentKind>) -> Option<&str> {
+        let kind = kind.into();
         self.stored
             .iter()
-            .find(|document| document.kind == kind)
+            .find(|document| kind == document.kind.into())
             .map(|document| &*document.text)
     }
 

@@ -6,8 +6,8 @@ use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
+use super::Operation;
 use super::context::RequestContext;
-use super::operation::Operation;
 use super::session::{Session, SessionParent};
 use crate::documents::SessionPolicy;
 

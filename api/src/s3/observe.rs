@@ -12,7 +12,7 @@ use raft_trace::Span;
 use super::code::ErrorCode;
 use super::error::S3Error;
 use super::incoming::Progress;
-use crate::port::{BucketName, ObjectKey, Operation, RequestId};
+use crate::port::{BucketName, ObjectKey, Operation, RequestId, current};
 
 /// Notified when a request ends. The node turns the record into log lines and metrics.
 ///
@@ -41,6 +41,8 @@ pub struct RequestDetails {
     pub unsupported: Option<String>,
     /// The action of an STS request, which has no [`Operation`]; `unknown` if it names none that is served.
     pub sts_action: Option<&'static str>,
+    /// The operation. For one that is newer than release 0.3.0, the record has only a stand-in.
+    pub operation: Option<current::Operation>,
 }
 
 impl RequestDetails {
@@ -209,6 +211,11 @@ impl Watch {
     /// What is told.
     pub(crate) fn record(&mut self) -> &mut RequestRecord {
         &mut self.record
+    }
+
+    pub(crate) fn set_operation(&mut self, operation: current::Operation) {
+        self.record.operation = Some(operation.released());
+        self.details.operation = Some(operation);
     }
 
     pub(crate) fn set_sts_action(&mut self, action: &'static str) {

@@ -36,9 +36,8 @@ use super::request::{
 use super::signer::{refused_session, session_token};
 use super::sts::{self, TokenService};
 use super::xml::{self, DECLARATION, ErrorContext, error as error_document};
-use crate::port::{
-    BucketName, Caller, Client, Connection, ObjectGateway, Operation, RequestId, RequestInfo, SecretKey,
-};
+use crate::port::current::Operation;
+use crate::port::{BucketName, Caller, Client, Connection, ObjectGateway, RequestId, RequestInfo, SecretKey};
 
 /// The S3 front end of one node. Cheap to clone; every connection has one.
 ///
@@ -222,11 +221,12 @@ impl<G: ObjectGateway> Inner<G> {
                 .hoisted()
                 .any(|(name, _)| name.eq_ignore_ascii_case(COPY_SOURCE));
         let operation = route(&parts.method, &target, &query, copies)?;
-        record.operation = Some(operation);
+        watch.set_operation(operation);
+        let record = watch.record();
 
         let info = RequestInfo {
             id: record.id,
-            operation,
+            operation: operation.released(),
         };
         // A browser needs the CORS headers to read an authentication error too.
         if let Some(bucket) = target.bucket().filter(|_| parts.headers.contains_key(ORIGIN)) {
@@ -339,7 +339,12 @@ impl<G: ObjectGateway> Inner<G> {
             return;
         };
         let documents = self.gateway.bucket_documents(&view, bucket).await;
-        cors::add_headers(&documents.unwrap_or_default(), parts, info.operation, extra);
+        cors::add_headers(
+            &documents.unwrap_or_default(),
+            parts,
+            info.operation.into(),
+            extra,
+        );
     }
 
     /// Verifies the signature while the barrier runs, and decides on the snapshot after it.
@@ -358,7 +363,7 @@ impl<G: ObjectGateway> Inner<G> {
             return self.verify_signer(info, access_key, token, verify, record).await;
         }
         let Some(access_key) = auth.access_key() else {
-            if !may_be_anonymous(info.operation) {
+            if !may_be_anonymous(info.operation.into()) {
                 record.unauthenticated = Some(MISSING_CREDENTIALS);
                 return Err(ErrorCode::AccessDenied.into());
             }

@@ -8,9 +8,10 @@ use node_backend::identity::Verdict;
 use node_common::audit;
 use node_planner::fits_coding;
 use raft_machine::queries;
+use raft_types::BackendId;
 use raft_types::commands::{DrainBackend, SetBackendState};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoal};
-use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::drain_capacity::{Shortfall, shortfall};

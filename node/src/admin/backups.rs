@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use node_common::audit;
 use raft_types::commands::{ControlJob, JobChange};
-use raft_types::{Command, Feature};
+use raft_types::current::{Command, Feature};
 
 use super::service::{AdminService, no_outcome, require};
 use crate::backup::BackupError;

@@ -3,8 +3,9 @@
 use api::port::admin::{Admin, Error, Incident};
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::IncidentRecord;
-use raft_types::{Command, Outcome, Rejection, RowId, commands, limits};
+use raft_types::{RowId, commands, limits};
 
 use super::service::{AdminService, fault, no_outcome};
 

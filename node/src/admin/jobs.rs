@@ -4,8 +4,9 @@ use api::port::admin::{self, Admin, ControlJob, Error, Hold, JobAction, Problem}
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::JobChange;
+use raft_types::current::{Feature, Outcome};
 use raft_types::records::BackendState;
-use raft_types::{BackendId, Feature, NodeId, Outcome};
+use raft_types::{BackendId, NodeId};
 
 use super::service::{AdminService, by_node, fault, name_of, no_outcome, require};
 use crate::jobs::JobId;

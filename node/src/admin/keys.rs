@@ -12,8 +12,9 @@ use api::port::admin::Error;
 use node_common::audit;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
+use raft_types::current::Feature;
 use raft_types::records::BucketRecord;
-use raft_types::{BucketId, BucketName, Feature};
+use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;

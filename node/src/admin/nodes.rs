@@ -12,8 +12,9 @@ use node_common::audit;
 use raft::{MemberRole, TransferError};
 use raft_machine::queries;
 use raft_types::commands::{self, RetireNode, RevokeToken, SetNodeVote};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::VoteWish;
-use raft_types::{Command, JoinToken, NodeId, NodeName, Outcome, Rejection, TokenId};
+use raft_types::{JoinToken, NodeId, NodeName, TokenId};
 use tokio::time::Instant;
 
 use super::service::{AdminService, fault, name_of, no_outcome};

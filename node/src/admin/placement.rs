@@ -13,9 +13,10 @@ use node_common::audit;
 use raft::View;
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, PieceSpan};
+use raft_types::BackendId;
 use raft_types::commands::CordonBackend;
+use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendRecord, BackendState, Counts, ReplicaState, VersionName};
-use raft_types::{BackendId, Command, Feature, Outcome};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;

@@ -3,8 +3,9 @@
 use api::port::admin::{Admin, Error, Quarantine};
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
+use raft_types::IncarnationCounter;
 use raft_types::commands;
-use raft_types::{Command, Feature, IncarnationCounter, Outcome};
+use raft_types::current::{Command, Feature, Outcome};
 
 use super::service::{AdminService, fault, no_outcome};
 

@@ -4,8 +4,8 @@ use api::port::admin::{Admin, Error, Finding, FindingCount, ListFindings, Proble
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{AcceptRebuild, ForgetRebuild};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::FindingKind;
-use raft_types::{Command, Outcome};
 
 use super::service::{AdminService, fault, no_outcome};
 

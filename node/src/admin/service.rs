@@ -7,8 +7,9 @@ use std::time::Duration;
 use api::port::admin::Error;
 use raft::{ExecuteError, Overview, Report, View};
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::current::Feature;
 use raft_types::records::{BackendRecord, Identity, NodeRecord};
-use raft_types::{BackendId, BackendName, Feature, NodeId};
+use raft_types::{BackendId, BackendName, NodeId};
 use tokio::time::timeout;
 
 use super::legacy_objects::LegacyObjects;
@@ -111,14 +112,6 @@ pub(super) fn no_leader() -> Error {
 /// Refuses what nodes of an earlier release could not apply.
 pub(super) fn require(tables: &impl ReadTables, feature: Feature) -> Result<(), Error> {
     if queries::has_feature(tables, feature).map_err(fault)? {
-        return Ok(());
-    }
-    Err(level_needed(feature.since()))
-}
-
-/// Like [`require`], for level 6 and later.
-pub(super) fn require_v2(tables: &impl ReadTables, feature: raft_types::FeatureV2) -> Result<(), Error> {
-    if queries::has_feature_v2(tables, feature).map_err(fault)? {
         return Ok(());
     }
     Err(level_needed(feature.since()))

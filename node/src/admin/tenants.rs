@@ -8,8 +8,9 @@ use api::port::admin::Error;
 use node_common::audit;
 use raft_machine::queries;
 use raft_types::commands::SetBucketOwner;
+use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
-use raft_types::{BucketId, BucketName, Command, Feature, FeatureV2, PrincipalName};
+use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
@@ -88,7 +89,7 @@ impl AdminService {
         let name = PrincipalName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         let agreement = self.agreement.clone();
         self.query(move |tables| {
-            super::service::require_v2(tables, FeatureV2::Tenants)?;
+            super::service::require(tables, Feature::Tenants)?;
             let granted = agreement
                 .read(tables)
                 .map_err(|error| Error::Internal(error.to_string()))?;

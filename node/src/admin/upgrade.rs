@@ -7,8 +7,9 @@ use api::port::admin::{Admin, Error, LevelFeature, NodeLevels, Upgrade};
 use node_common::audit;
 use raft_machine::queries;
 use raft_types::commands::RaiseFeatureLevel;
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::NodeRecord;
-use raft_types::{Command, Feature, FeatureLevel, FeatureV2, NodeId, Outcome, Rejection, SessionId};
+use raft_types::{FeatureLevel, NodeId, SessionId};
 use tokio::time::{Instant, sleep};
 
 use super::LOOK_EVERY;
@@ -141,13 +142,10 @@ impl Levels {
                 holds_back: self.holds_back(*id),
             }
         });
-        let early = Feature::ALL
+        let all = Feature::ALL
             .iter()
             .map(|feature| (feature.since(), feature.summary()));
-        let later = FeatureV2::ALL
-            .iter()
-            .map(|feature| (feature.since(), feature.summary()));
-        let above = early.chain(later).filter(|(since, _)| self.present < *since);
+        let above = all.filter(|(since, _)| self.present < *since);
         Upgrade {
             feature_level: self.present.0,
             newest_level: self.newest().0,

@@ -11,7 +11,7 @@ use api::admin::proto::{
 use api::port::admin::{Error, Problem};
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
-use raft_types::Feature;
+use raft_types::current::Feature;
 use raft_types::records::{BackendState, Counts, Limit, Resource, Subject, UsageRecord};
 use tonic::{Request, Response, Status};
 

@@ -2,8 +2,9 @@
 
 use prost::Message;
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::BackendId;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::{BackendId, Command};
+use raft_types::current::Command;
 
 use crate::lifecycle::AssembleError as Error;
 use crate::metadata::Metadata;

@@ -14,8 +14,9 @@ use node_common::names;
 use prost::Message;
 use raft::{Clock, LogSegment, SystemClock, View};
 use raft_machine::{Fault, queries};
+use raft_types::BackendId;
+use raft_types::current::Feature;
 use raft_types::records::Identity;
-use raft_types::{BackendId, Feature};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 

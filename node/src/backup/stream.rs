@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt};
 use node_crypto::ClusterSecret;
 use raft::{CopyAbout, ExecuteError};
 use raft_types::commands::{BeginBackup, CompleteBackup};
-use raft_types::{Command, Outcome};
+use raft_types::current::{Command, Outcome};
 use tokio::sync::mpsc;
 
 use super::seal::SealedPieces;
@@ -31,7 +31,7 @@ pub enum BackupError {
     Announce(#[from] ExecuteError),
     /// The cluster answered otherwise than expected.
     #[error("unexpected outcome of registering the backup: {0:?}")]
-    Refused(Outcome),
+    Refused(raft_types::Outcome),
     /// None was made.
     #[error("no backup can contain log entry {0}: the cluster has not reached that index")]
     Unknown(u64),
@@ -69,7 +69,7 @@ impl Backup {
             .await?
         {
             Outcome::Done => {}
-            outcome => return Err(BackupError::Refused(outcome)),
+            outcome => return Err(BackupError::Refused(outcome.into())),
         }
         self.unregistered().await
     }
@@ -106,7 +106,7 @@ impl Backup {
         match self.metadata.execute(complete).await? {
             Outcome::Done => Ok(()),
             Outcome::Rejected(_) => Err(BackupError::Unknown(index)),
-            outcome => Err(BackupError::Refused(outcome)),
+            outcome => Err(BackupError::Refused(outcome.into())),
         }
     }
 }

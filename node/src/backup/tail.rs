@@ -5,8 +5,8 @@ use std::time::Instant;
 use prost::Message;
 use raft::LogSegment;
 use raft_types::commands::{ControlJob, JobChange};
+use raft_types::current::{Command, Proposal};
 use raft_types::records::Identity;
-use raft_types::{Command, Proposal};
 
 use super::archive::FILE_BYTES;
 use crate::config::MetadataConfig;
@@ -40,7 +40,7 @@ impl Tail {
         tokio::task::spawn_blocking(move || {
             let applied = metadata.applied_index();
             while !self.has_gap && self.segment.end() <= applied && !self.is_full() {
-                self.has_gap = !metadata.handle().extend_segment(&mut self.segment, |proposal| {
+                self.has_gap = !metadata.handle().read_log_into(&mut self.segment, |proposal| {
                     if is_change(proposal) {
                         self.changed.get_or_insert_with(Instant::now);
                     }

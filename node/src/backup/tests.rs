@@ -261,9 +261,9 @@ async fn c3_the_end_of_a_quarantine_deletes_what_the_restored_state_has_never_he
     };
     let ended = new
         .metadata
-        .execute(raft_types::Command::EndQuarantine(end))
+        .execute(raft_types::current::Command::EndQuarantine(end))
         .await;
-    assert_eq!(ended.unwrap(), raft_types::Outcome::Done);
+    assert_eq!(ended.unwrap(), raft_types::current::Outcome::Done);
     sweep().await;
     assert_eq!(new.attempts_on(0).len(), 2);
     assert_eq!(new.get("kept").await.unwrap(), bytes(1, 5_000));

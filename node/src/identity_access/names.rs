@@ -10,8 +10,9 @@ use node_crypto::ClusterSecret;
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::PutFormerName;
+use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
-use raft_types::{BucketId, BucketName, Command, FeatureV2, Outcome};
+use raft_types::{BucketId, BucketName};
 
 use super::{Grants, includes};
 use crate::config::{ClusterSettings, OPERATOR};
@@ -53,7 +54,7 @@ pub(crate) async fn record(
     name: &str,
     row: FormerNameRecord,
 ) -> Result<(), NameError> {
-    if !queries::has_feature_v2(&metadata.local(), FeatureV2::Tenants)? {
+    if !queries::has_feature(&metadata.local(), Feature::Tenants)? {
         return Ok(());
     }
     match metadata
@@ -190,7 +191,7 @@ async fn check_users(metadata: &Metadata, users: FileUsers) -> Result<(), NameEr
 /// Once per cluster, records every name in an object's ACL, because users were deleted without a record before level 6.
 async fn record_early_grantees(metadata: &Metadata) -> Result<(), NameError> {
     let view = metadata.local();
-    if !queries::has_feature_v2(&view, FeatureV2::Tenants)? || are_grantees_recorded(&view)? {
+    if !queries::has_feature(&view, Feature::Tenants)? || are_grantees_recorded(&view)? {
         return Ok(());
     }
     for name in tokio::task::spawn_blocking(move || queries::object_grantees(&view))

@@ -7,9 +7,10 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, EpochState, Lookup};
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica, NewShard};
+use raft_types::current::Rejection;
 use raft_types::keys::Table;
 use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, Replica, ReplicaState, Suite};
-use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter, Rejection};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter};
 
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;

@@ -8,8 +8,9 @@ use raft_machine::Fault;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, VersionStart};
 use raft_types::commands::{ExpireTarget, SetClass};
+use raft_types::current::Feature;
 use raft_types::records::{Coding, ObjectRecord, ReplicaState, StorageClass, VersionEntry};
-use raft_types::{BackendId, BlobId, BucketName, FeatureV2};
+use raft_types::{BackendId, BlobId, BucketName};
 
 use super::backup::{Backup, blobs_of};
 use super::draft::Draft;
@@ -233,7 +234,7 @@ pub(crate) fn repeat_transitions(
                 tags: object.tags().to_vec(),
             };
             let command = SetClass::new(bucket, record.documents_revision, class, vec![target]);
-            draft.enable(FeatureV2::StorageClasses)?;
+            draft.enable(Feature::StorageClasses)?;
             draft.apply(RecoveryStep::SetClass(command), "a storage class")?;
             changed += 1;
         }

@@ -6,8 +6,9 @@ use raft::{NewLife, Rebuilding, View};
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
-use raft_types::{BackendId, FeatureV2, Incarnation, Outcome, Rejection};
+use raft_types::{BackendId, Incarnation};
 
 use super::{RebuildError, Remains, rows};
 
@@ -49,8 +50,8 @@ impl Draft {
     }
 
     /// Raises the feature level, because stored data shows that the cluster finalized an upgrade after the backup.
-    pub(super) fn enable(&mut self, feature: FeatureV2) -> Result<(), RebuildError> {
-        if queries::has_feature_v2(&self.view(), feature)? {
+    pub(super) fn enable(&mut self, feature: Feature) -> Result<(), RebuildError> {
+        if queries::has_feature(&self.view(), feature)? {
             return Ok(());
         }
         self.apply(RecoveryStep::Enable(feature), "the feature level")

@@ -2,7 +2,8 @@
 
 use node_crypto::keys::{KeyringError, ProviderError};
 use raft_machine::Fault;
-use raft_types::{BackendName, ClusterId, InvalidName, Rejection};
+use raft_types::current::Rejection;
+use raft_types::{BackendName, ClusterId, InvalidName};
 
 use crate::recovery::incarnation::NewLifeError;
 

@@ -9,8 +9,9 @@ use node_crypto::shard::ShardTrailer;
 use raft_machine::queries;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{NewBlob, NewReplica, NewShard};
+use raft_types::current::Feature;
 use raft_types::records::{FindingKind, FindingRecord};
-use raft_types::{BucketId, BucketName, FeatureV2};
+use raft_types::{BucketId, BucketName};
 
 use super::backup::{AttemptInBackup, Backup};
 use super::catalog::{Catalog, Listed};
@@ -242,13 +243,13 @@ impl Scan<'_> {
             replicas: Vec::new(),
         };
         if copy.frame.compression.is_some() {
-            draft.enable(FeatureV2::Compression)?;
+            draft.enable(Feature::Compression)?;
         }
         if inspected.shard_trailer.is_empty() {
             copy.replicas.push(replica);
             return self.catalog.add_replica(&seen.listed, &copy);
         }
-        draft.enable(FeatureV2::ErasureCoding)?;
+        draft.enable(Feature::ErasureCoding)?;
         let trailer =
             ShardTrailer::parse(&inspected.shard_trailer).map_err(|_| RebuildError::Lost("a shard"))?;
         let shard = shard_of(&trailer);

@@ -10,8 +10,9 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddShards, NewBlob, NewShard};
+use raft_types::current::{Feature, Rejection};
 use raft_types::records::{BlobRecord, Coding, Frame, Replica, ReplicaState, Shard};
-use raft_types::{BackendId, BlobId, FeatureV2, Rejection, limits};
+use raft_types::{BackendId, BlobId, limits};
 
 use super::RebuildError;
 use super::backup::listed_replica;
@@ -120,7 +121,7 @@ pub(crate) fn add(draft: &mut Draft, blob: BlobId, found: Vec<NewShard>) -> Resu
     if found.is_empty() {
         return Ok(0);
     }
-    draft.enable(FeatureV2::ErasureCoding)?;
+    draft.enable(Feature::ErasureCoding)?;
     let record = queries::blob(&draft.view(), blob)?.ok_or(RebuildError::Lost("a blob"))?;
     let mut added = 0;
     for shard in choose(&recorded(&record), found) {

@@ -13,8 +13,9 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewObject, UploadTarget};
+use raft_types::current::{Feature, Rejection};
 use raft_types::records::{BucketLock, FindingKind, StorageClass, Versioning};
-use raft_types::{BlobId, BucketId, FeatureV2, Rejection, limits};
+use raft_types::{BlobId, BucketId, limits};
 
 use super::classes::Classes;
 use super::draft::Draft;
@@ -241,7 +242,7 @@ impl Walk<'_> {
             write.infer_class(&Classes::of(&self.draft.view(), self.scan.policy, &record.name)?);
         }
         if write.object.placement != StorageClass::Standard {
-            self.draft.enable(FeatureV2::StorageClasses)?;
+            self.draft.enable(Feature::StorageClasses)?;
         }
         let (kind, mut verdict) = match part {
             Some((upload, _)) => (

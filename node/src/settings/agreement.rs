@@ -12,9 +12,10 @@ use node_crypto::{ClusterSecret, Purpose, SealError};
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
+use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
-use raft_types::{BackendName, Digest, NodeId, Outcome, Rejection, SettingsVerdict};
+use raft_types::{BackendName, Digest, NodeId, SettingsVerdict};
 
 use crate::config::{ClusterSettings, Problems};
 use crate::identity_access::Grants;

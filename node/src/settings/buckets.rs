@@ -3,7 +3,8 @@
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
 use raft_types::commands::CreateBucket;
-use raft_types::{BucketName, Command, Outcome, PrincipalName, Rejection};
+use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{BucketName, PrincipalName};
 
 use crate::config::{BucketSettings, ClusterSettings, OPERATOR};
 use crate::metadata::Metadata;

@@ -4,8 +4,8 @@ use api::documents::{BucketDocuments, Policy};
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::commands::{DeclaredBucket, ProposeDeclarations, ProposeSettings};
+use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketDocument, DocumentKind, Versioning};
-use raft_types::{Command, FeatureV2};
 
 use super::agreement::{Agreement, SettingsError};
 use super::role_stamps;
@@ -42,7 +42,7 @@ impl Agreement {
         let buckets = settings.declared_buckets.clone();
         let roles = role_stamps::digests(&settings.oidc, &self.secret);
         let is_plain = buckets.is_empty() && roles.is_empty();
-        if is_plain || !queries::has_feature_v2(&self.metadata.local(), FeatureV2::Declarations)? {
+        if is_plain || !queries::has_feature(&self.metadata.local(), Feature::Declarations)? {
             return Ok(Command::ProposeSettings(proposal));
         }
         let mut command = ProposeDeclarations::new(proposal, buckets);

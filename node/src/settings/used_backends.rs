@@ -6,8 +6,9 @@
 use std::fmt;
 
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::BackendName;
+use raft_types::current::Feature;
 use raft_types::records::BackendState;
-use raft_types::{BackendName, Feature};
 
 use crate::config::ClusterSettings;
 

@@ -10,7 +10,8 @@ use api::s3::sts::{AssumeRequest, Issued, StsError, TokenService};
 use futures_util::future::BoxFuture;
 use node_common::audit;
 use raft_machine::queries;
-use raft_types::{FeatureLevel, FeatureV2};
+use raft_types::FeatureLevel;
+use raft_types::current::Feature;
 
 use crate::config::{IssuerSettings, OidcSettings};
 use crate::identity_access::oidc_settings;
@@ -105,7 +106,7 @@ impl TokenService for Sts {
 }
 
 fn check_level(level: FeatureLevel) -> Result<(), StsError> {
-    let needed = FeatureV2::SingleSignOn.since();
+    let needed = Feature::SingleSignOn.since();
     if level < needed {
         return Err(StsError::NotEnabled(format!(
             "Temporary credentials require feature level {needed}; see `holdfast admin upgrade`."

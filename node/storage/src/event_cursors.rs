@@ -2,8 +2,8 @@
 
 use node_common::Webhook;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::FeatureV2;
 use raft_types::commands::AdvanceEvents;
+use raft_types::current::Feature;
 use raft_types::records::{EventCursor, EventQueueRecord};
 use sha2::{Digest as _, Sha256};
 
@@ -17,7 +17,7 @@ impl EventCursors {
     pub(crate) fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
         Ok(Self {
             queue: queries::event_queue(tables)?,
-            has_stable_names: queries::has_feature_v2(tables, FeatureV2::StableEventCursors)?,
+            has_stable_names: queries::has_feature(tables, Feature::StableEventCursors)?,
         })
     }
 

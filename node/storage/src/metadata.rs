@@ -21,7 +21,8 @@ use raft::{
 };
 use raft_machine::Fault;
 use raft_trace::{Instrument, Span};
-use raft_types::{Command, Outcome, SessionId};
+use raft_types::SessionId;
+use raft_types::current::{Command, Outcome};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -234,7 +235,7 @@ impl Metadata {
     /// Executes a command exactly once.
     pub async fn execute(&self, command: Command) -> Result<Outcome, ExecuteError> {
         let span = commit_span(&command);
-        self.session().execute(command).instrument(span).await
+        self.session().submit(command).instrument(span).await
     }
 
     /// No read on this node needs data that became unreferenced at or before this index.

@@ -13,6 +13,7 @@ mod demo;
 mod deny_matrix;
 mod documents;
 mod pki;
+mod released_paths;
 mod serving;
 mod standalone;
 mod support;

@@ -1,8 +1,10 @@
+use raft_types::current::Outcome;
 use raft_types::keys::Table;
-use raft_types::{BackendId, EpochId, Outcome, SessionId};
+use raft_types::{BackendId, EpochId, SessionId};
 
 /// What applying a command came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Applied {
     /// The answer to the proposer.
     pub outcome: Outcome,

@@ -1,11 +1,11 @@
 //! The state machine: applies commands to tables and answers queries over them.
 //!
-//! Pure, synchronous and deterministic. [`apply()`] changes the tables through a [`Transaction`]; [`queries`] read
+//! Pure, synchronous and deterministic. [`apply_command`] changes the tables through a [`Transaction`]; [`queries`] read
 //! them. Both access the tables only through the [`ReadTables`] trait, so the same code runs on [`MemoryTables`] in
 //! tests and on the durable store.
 //!
 //! This crate does not read clocks or configuration, generate random numbers, iterate over hash maps, or do IO. A
-//! command that is not allowed yields a [`Rejection`](raft_types::Rejection), which is a normal outcome. An error
+//! command that is not allowed yields a [`Rejection`](raft_types::current::Rejection), which is a normal outcome. An error
 //! ([`Halt`]) means that the next state cannot be determined, and stops the node.
 //!
 //! Commands are bounded: [`limits`](raft_types::limits) defines how many rows one may write and scan. Larger work is
@@ -18,6 +18,7 @@ pub mod listed;
 pub mod model;
 pub mod queries;
 
+mod compat;
 #[cfg(test)]
 mod counting;
 mod effect;
@@ -27,8 +28,9 @@ mod port;
 mod rows;
 mod transaction;
 
-pub use apply::{EntryContext, apply};
-pub use effect::{Applied, Effect};
+pub use apply::{EntryContext, apply, apply_command};
+pub use compat::Applied;
+pub use effect::{Applied as AppliedCommand, Effect};
 pub use fault::{Fault, Halt};
 pub use memory::{MemoryCursor, MemoryTables};
 pub use port::{Cursor, ReadTables, StorageFault};

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use prost::Message;
-use raft_types::{ClusterId, Envelope, Incarnation, MillisUtc, Proposal, Record};
+use raft_types::current::{Envelope, Proposal};
+use raft_types::{ClusterId, Incarnation, MillisUtc, Record};
 
 use super::{CopyError, StateCopy};
 use crate::consensus::Entry;
@@ -65,7 +66,7 @@ impl MetadataHandle {
     ///
     /// # Errors
     /// The log cannot be read.
-    pub fn extend_segment(
+    pub fn read_log_into(
         &self,
         segment: &mut LogSegment,
         mut seen: impl FnMut(&Proposal),

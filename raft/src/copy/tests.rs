@@ -17,7 +17,7 @@ async fn copied(buckets: u32) -> (CopyAbout, Vec<u8>) {
     let session = Session::open(&handle, SessionOptions::default()).await.unwrap();
     for bucket in 0..buckets {
         session
-            .execute(create_bucket(&format!("bucket-{bucket}")))
+            .submit(create_bucket(&format!("bucket-{bucket}")))
             .await
             .unwrap();
     }

@@ -314,7 +314,7 @@ async fn a_crash_after_any_step_of_bootstrap_leaves_a_directory_that_opens_or_bo
         let session = Session::open(&node.handle(), SessionOptions::default())
             .await
             .unwrap();
-        session.execute(history::create_bucket("bucket")).await.unwrap();
+        session.submit(history::create_bucket("bucket")).await.unwrap();
         node.shutdown().await.unwrap();
         drop(session);
         assert_eq!(open(folder.path()).condition(), Condition::Member(cluster));

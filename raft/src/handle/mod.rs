@@ -20,9 +20,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_machine::Effect;
-use raft_types::{
-    BootNonce, ClusterId, DiskId, Envelope, MillisUtc, NodeId, NodeName, Proposal, Record, SessionId,
-};
+use raft_types::current::{Envelope, Proposal};
+use raft_types::{BootNonce, ClusterId, DiskId, MillisUtc, NodeId, NodeName, Record, SessionId};
 use tokio::sync::{broadcast, watch};
 
 pub use barrier::{BarrierError, ReadIndex};
@@ -129,16 +128,16 @@ impl MetadataHandle {
         &self.shared.identity
     }
 
-    /// Proposes an encoded `raft_types::Envelope`, through whichever node leads, and waits until it is
+    /// Proposes an encoded `raft_types::current::Envelope`, through whichever node leads, and waits until it is
     /// applied on this node.
     ///
-    /// Most callers want [`Session::execute`](crate::Session::execute), which numbers commands and
+    /// Most callers want [`Session::submit`](crate::Session::submit), which numbers commands and
     /// repeats them safely.
     ///
     /// # Errors
     /// The outcome is unknown only after [`ProposeError::Unknown`], or if the future is dropped. An envelope that this
     /// release cannot decode is rejected, because in the log it would halt every node.
-    pub async fn propose(&self, envelope: Bytes) -> Result<Applied, ProposeError> {
+    pub async fn submit(&self, envelope: Bytes) -> Result<Applied, ProposeError> {
         self.shared.proposer.check(&envelope)?;
         check_readable(&envelope)?;
         self.propose_known(envelope).await

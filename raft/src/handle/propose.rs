@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::Gauge;
 use openraft::errors::ClientWriteError;
-use raft_types::{NodeId, Outcome};
+use raft_types::NodeId;
+use raft_types::current::Outcome;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -47,6 +48,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// A command that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Applied {
     /// Index of the entry it was in.
     pub index: u64,

@@ -5,7 +5,8 @@ use std::io::Read;
 use openraft::EntryPayload;
 use raft_machine::apply::RecoveryStep;
 use raft_types::commands::{Adopt, BeginRebuild};
-use raft_types::{Envelope, MillisUtc, Outcome, Proposal as Command, Record, Released};
+use raft_types::current::{Envelope, Outcome, Proposal as Command};
+use raft_types::{MillisUtc, Record, Released};
 
 use super::scratch::Scratch;
 use super::stage::{Begun, Stage};
@@ -142,11 +143,7 @@ impl Rebuilding {
         self.state.view()
     }
 
-    /// Applies a step.
-    ///
-    /// # Errors
-    /// The disk fails or is full.
-    pub fn adopt(&mut self, step: Adopt) -> Result<Outcome, Error> {
+    pub(crate) fn apply(&mut self, step: Adopt) -> Result<Outcome, Error> {
         apply(&self.state, &mut self.begun.last, self.now, step)
     }
 

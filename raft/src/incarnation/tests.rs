@@ -36,7 +36,7 @@ async fn start(folder: &Path) -> Node {
 /// Creates a bucket in a session of its own.
 async fn create(handle: &MetadataHandle, bucket: &str) {
     let session = Session::open(handle, SessionOptions::default()).await.unwrap();
-    session.execute(create_bucket(bucket)).await.unwrap();
+    session.submit(create_bucket(bucket)).await.unwrap();
 }
 
 async fn has(handle: &MetadataHandle, bucket: &str) -> bool {

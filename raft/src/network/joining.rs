@@ -5,7 +5,8 @@
 
 use raft_machine::queries;
 use raft_types::commands::{JoinCluster, MemberChange};
-use raft_types::{DiskId, Envelope, FeatureLevel, JoinToken, NodeName, Outcome, Proposal, Record, Rejection};
+use raft_types::current::{Envelope, Outcome, Proposal, Rejection};
+use raft_types::{DiskId, FeatureLevel, JoinToken, NodeName, Record};
 use tonic::Status;
 
 use super::member::Member;
@@ -59,7 +60,7 @@ impl Member {
         };
         let envelope = Envelope::new(Proposal::Member(MemberChange::Join(join))).encode();
         // Whatever the outcome of a lost try was, the next one finds it.
-        let applied = self.handle.propose(envelope).await;
+        let applied = self.handle.propose_known(envelope).await;
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;
         match applied.outcome {
             Outcome::NodeRegistered(node) => {

@@ -8,8 +8,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};
 use raft_machine::{Effect, queries};
 use raft_types::commands::{MemberChange, RemoveNode};
+use raft_types::current::{Envelope, Proposal};
 use raft_types::keys::Table;
-use raft_types::{Envelope, NodeId, Proposal, Record};
+use raft_types::{NodeId, Record};
 use tokio::sync::watch;
 
 use crate::consensus::{Peer, RaftId};
@@ -188,7 +189,7 @@ impl Reconciler {
                 let remove = MemberChange::Remove(RemoveNode { node });
                 let envelope = Envelope::new(Proposal::Member(remove)).encode();
                 // Ignore the outcome: the next step reads the table again.
-                self.handle.propose(envelope).await?;
+                self.handle.propose_known(envelope).await?;
                 Ok(())
             }
         }

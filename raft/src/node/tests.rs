@@ -36,7 +36,7 @@ async fn assert_nothing_looks_alive(handle: &MetadataHandle, session: &Session) 
     let stopped = leadership.wait_for(|leadership| leadership.role == Role::Stopped);
     tokio::time::timeout(LIMIT, stopped).await.unwrap().unwrap();
     assert!(handle.barrier().await.is_err());
-    let executed = session.execute(history::create_bucket("bucket")).await;
+    let executed = session.submit(history::create_bucket("bucket")).await;
     let error = executed.unwrap_err();
     assert!(!matches!(error, ExecuteError::SessionSealed), "{error}");
 }
@@ -93,7 +93,7 @@ async fn a_command_that_this_release_cannot_read_is_not_let_into_the_log() {
         assert!(matches!(refused, Err(ProposeError::Unreadable(_))), "{refused:?}");
     }
     let session = Session::open(&handle, SessionOptions::default()).await.unwrap();
-    session.execute(history::create_bucket("bucket")).await.unwrap();
+    session.submit(history::create_bucket("bucket")).await.unwrap();
     drop((session, handle));
     node.shutdown().await.unwrap();
     let node = open(folder.path()).start(NodeOptions::default()).await.unwrap();

@@ -12,7 +12,7 @@ pub enum ExecuteError {
     #[error("the command was not applied: {0}")]
     NotApplied(#[source] ProposeError),
     /// The command may have been applied, or may still be. Its number is being settled, and
-    /// [`Session::settled`](crate::Session::settled) returns the result. Until then, do not touch the data that it
+    /// [`Session::outcome_of`](crate::Session::outcome_of) returns the result. Until then, do not touch the data that it
     /// names, and tell the client only that the outcome is unknown.
     #[error("the outcome of command {number} is unknown")]
     Unknown {

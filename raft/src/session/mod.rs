@@ -14,8 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_types::commands::{CloseSession, Command, OpenSession};
-use raft_types::{BlobAttempt, Envelope, Outcome, Record, Refusal, Rejection, SessionId};
+use raft_types::commands::{CloseSession, OpenSession};
+use raft_types::current::{Command, Envelope, Outcome, Rejection};
+use raft_types::{BlobAttempt, Record, Refusal, SessionId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -123,13 +124,13 @@ impl Session {
     ///
     /// # Errors
     /// [`ExecuteError::NotApplied`] if it never will be applied, otherwise its outcome is unknown.
-    pub async fn execute(&self, command: Command) -> Result<Outcome, ExecuteError> {
+    pub async fn submit(&self, command: Command) -> Result<Outcome, ExecuteError> {
         self.core.execute(command).await
     }
 
     /// Waits until a number is settled that [`ExecuteError::Unknown`] named. `None` if the session is
     /// sealed first, or the number was settled so long ago that its outcome is forgotten.
-    pub async fn settled(&self, number: u64) -> Option<Outcome> {
+    pub async fn outcome_of(&self, number: u64) -> Option<Outcome> {
         self.core.settled.wait(number).await
     }
 
@@ -149,9 +150,9 @@ impl Session {
     /// Ends the session in order: nothing of it is under way any more. Every later command fails.
     ///
     /// # Errors
-    /// As [`execute`](Self::execute). A session that is not ended in order is sealed later.
+    /// As [`submit`](Self::submit). A session that is not ended in order is sealed later.
     pub async fn close(&self) -> Result<(), ExecuteError> {
-        match self.execute(Command::CloseSession(CloseSession {})).await {
+        match self.submit(Command::CloseSession(CloseSession {})).await {
             Ok(_) | Err(ExecuteError::SessionSealed) => {
                 self.core.seal();
                 Ok(())
@@ -181,7 +182,7 @@ async fn open<P: Propose>(
         boot: boot.number,
         nonce: boot.nonce,
     };
-    let envelope = Envelope::new(raft_types::Proposal::OpenSession(command)).encode();
+    let envelope = Envelope::new(raft_types::current::Proposal::OpenSession(command)).encode();
     let mut retry = Retry::new(OPEN_LIMIT);
     loop {
         match target.propose(envelope.clone()).await {
@@ -190,7 +191,7 @@ async fn open<P: Propose>(
                     Outcome::SessionOpened(session) => Ok(session),
                     Outcome::Rejected(Rejection::BootSuperseded) => Err(OpenSessionError::Superseded),
                     Outcome::Rejected(Rejection::NoSuchNode) => Err(OpenSessionError::NoSuchNode),
-                    other => Err(OpenSessionError::Unexpected(Box::new(other))),
+                    other => Err(OpenSessionError::Unexpected(Box::new(other.into()))),
                 };
             }
             Err(ProposeError::Shutdown) => return Err(OpenSessionError::Shutdown),

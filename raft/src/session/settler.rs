@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use raft_types::commands::{Command, Settle};
-use raft_types::{BlobAttempt, Outcome, Refusal};
+use raft_types::commands::Settle;
+use raft_types::current::{Command, Outcome};
+use raft_types::{BlobAttempt, Refusal};
 use tokio::sync::{mpsc, watch};
 
 use super::numbers::Number;

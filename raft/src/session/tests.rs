@@ -54,7 +54,7 @@ impl Inner {
             now: MillisUtc(self.index),
         };
         let mut transaction = Transaction::new(&self.tables);
-        let applied = raft_machine::apply(&mut transaction, &at, envelope).unwrap();
+        let applied = raft_machine::apply_command(&mut transaction, &at, envelope).unwrap();
         let writes: Vec<_> = transaction.into_writes().collect();
         self.tables.write(writes);
         Applied {
@@ -351,7 +351,7 @@ async fn opening_is_repeated_until_it_is_answered_and_a_superseded_boot_is_told(
 fn an_envelope_of_a_session_can_be_read_back() {
     let bytes = history::numbered(7, 3, 2, create_bucket("bucket"));
     let envelope = Envelope::decode(bytes).unwrap();
-    let raft_types::Proposal::Numbered(numbered) = envelope.proposal else {
+    let raft_types::current::Proposal::Numbered(numbered) = envelope.proposal else {
         panic!()
     };
     assert_eq!(

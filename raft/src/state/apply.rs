@@ -12,7 +12,8 @@ use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
 use raft_machine::apply::{RecoveryStep, recover};
 use raft_machine::{Effect, EntryContext, Halt, HotRows, Transaction};
-use raft_types::{MillisUtc, Outcome};
+use raft_types::MillisUtc;
+use raft_types::current::Outcome;
 use rocksdb::WriteBatch;
 use tokio::sync::oneshot;
 
@@ -267,11 +268,12 @@ fn apply_entry(
             position,
             now: MillisUtc(batch.now),
         };
-        let applied = raft_machine::apply(transaction, &at, command).map_err(|source| ApplyError::Halt {
-            index: id.index(),
-            position,
-            source,
-        })?;
+        let applied =
+            raft_machine::apply_command(transaction, &at, command).map_err(|source| ApplyError::Halt {
+                index: id.index(),
+                position,
+                source,
+            })?;
         outcomes.push(applied.outcome);
         pending.effects.extend(applied.effects);
         pending.commands += 1;

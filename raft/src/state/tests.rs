@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use raft_machine::model::{RandomHistory, histories};
 use raft_machine::{Cursor, MemoryTables, ReadTables, queries};
-use raft_types::commands::{Command, RaiseFeatureLevel};
+use raft_types::commands::RaiseFeatureLevel;
+use raft_types::current::Command;
 use raft_types::{FeatureLevel, Record, SessionId};
 
 use super::*;
@@ -304,7 +305,7 @@ async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
                     1,
                     seq + 1,
                     seq,
-                    raft_types::commands::Command::ProposeSettings(settings),
+                    raft_types::current::Command::ProposeSettings(settings),
                 ),
             ];
             entry(1, index, 0, commands)

@@ -5,143 +5,18 @@
 //! never decreases and only an operator raises it (`holdfast admin upgrade finalize`). Until then, every node can be
 //! downgraded to the previous release.
 //!
-//! | level | features enabled |
-//! |---|---|
-//! | 1 | nothing: the first data directories |
-//! | 2 | [`Feature::NodeAddresses`] |
-//! | 3 | [`Feature::WholeLifeSweeps`] |
-//! | 4 | [`Feature::Copies`], [`Feature::Drains`], [`Feature::JobControl`], [`Feature::Quotas`], [`Feature::S3Backends`], [`Feature::Rebuild`] |
-//! | 5 | [`Feature::Budgets`], [`Feature::Placement`], [`Feature::KeyRotation`], [`Feature::Transfers`], [`Feature::NodeDisks`], [`Feature::Users`], [`Feature::BucketConfiguration`] |
-//! | 6 | [`FeatureV2::ManagedSettings`], [`FeatureV2::Tenants`], [`FeatureV2::LiveTransfers`], [`FeatureV2::StableEventCursors`], [`FeatureV2::EncryptionRules`], [`FeatureV2::Declarations`], [`FeatureV2::SingleSignOn`], [`FeatureV2::StorageClasses`], [`FeatureV2::ErasureCoding`], [`FeatureV2::Compression`] |
-//!
-//! To add a level, add a [`FeatureV2`] variant with the next level, and update [`FeatureLevel::NEWEST`], this table and
-//! the one in `docs/guides/upgrade.md`. Never change the behaviour of an existing level, because logs are replayed.
+//! [`current::Feature`] lists the features with their levels. The first feature of a new level also raises
+//! [`FeatureLevel::NEWEST`]. Never change the behaviour of a released level, because logs are replayed.
 
 use std::fmt;
 
 use crate::codec::{Problem, Raw, Value};
+pub use crate::compat::{Feature, FeatureV2};
+use crate::current;
 
 /// A feature level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeatureLevel(pub u32);
-
-/// A feature that a level enables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Feature {
-    /// Nodes record their addresses in the `nodes` table.
-    NodeAddresses,
-    /// Ending a quarantine sweeps everything that its incarnation wrote, including epochs that the restored state does
-    /// not know.
-    WholeLifeSweeps,
-    /// The settings may configure multiple replicas, failure domains and spreading objects across backends.
-    Copies,
-    /// Backends can be drained, removed and abandoned.
-    Drains,
-    /// Job pauses and cursors are stored in the state.
-    JobControl,
-    /// Backends may have quotas, under which epochs hold reservations.
-    Quotas,
-    /// The settings may include backends of type `s3`.
-    S3Backends,
-    /// Rebuilding from the backends: its report entries, and the ban on writes and deletes until it is accepted.
-    Rebuild,
-    /// Usage is recorded, and the settings may name budgets, prices and provider profiles.
-    Budgets,
-    /// Backends can be cordoned, and the settings may ask for rebalancing, scrubbing and per-bucket policies.
-    Placement,
-    /// Master keys and bucket keys can be rotated, and Vault can hold the master key.
-    KeyRotation,
-    /// Objects can be imported, migrated and exported.
-    Transfers,
-    /// The settings may include backends of type `node`.
-    NodeDisks,
-    /// Users, access keys and console logouts are stored in the state.
-    Users,
-    /// Buckets have documents and Object Lock, objects have attributes and newer checksums, and events are queued.
-    BucketConfiguration,
-}
-
-/// A feature of level 6 or later. [`Feature`] was released as an exhaustive enum, so it cannot grow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum FeatureV2 {
-    /// The settings may hold provider credentials, replaced disks, the disk reserve and the pace of background work.
-    ManagedSettings,
-    /// Former names are recorded, buckets can change their owner, and policies can use more condition keys.
-    Tenants,
-    /// Transfers can follow a source that is in use, and copy versions, tags and locks.
-    LiveTransfers,
-    /// The name of a webhook's cursor does not depend on the other webhooks, and a new cursor can continue an old one.
-    StableEventCursors,
-    /// Buckets store the options of their encryption rule.
-    EncryptionRules,
-    /// The settings may limit their keys, and declare the versioning and documents of buckets.
-    Declarations,
-    /// The settings may name OpenID Connect issuers and roles.
-    SingleSignOn,
-    /// Versions and uploads are placed by storage class.
-    StorageClasses,
-    /// Blobs can be stored as Reed-Solomon shards.
-    ErasureCoding,
-    /// Blobs can be compressed.
-    Compression,
-}
-
-impl FeatureV2 {
-    /// All of these features, ordered by level.
-    pub const ALL: &'static [Self] = &[
-        Self::ManagedSettings,
-        Self::Tenants,
-        Self::LiveTransfers,
-        Self::StableEventCursors,
-        Self::EncryptionRules,
-        Self::Declarations,
-        Self::SingleSignOn,
-        Self::StorageClasses,
-        Self::ErasureCoding,
-        Self::Compression,
-    ];
-
-    /// The first level that enables the feature.
-    #[must_use]
-    pub const fn since(self) -> FeatureLevel {
-        match self {
-            Self::ManagedSettings
-            | Self::Tenants
-            | Self::LiveTransfers
-            | Self::StableEventCursors
-            | Self::EncryptionRules
-            | Self::Declarations
-            | Self::SingleSignOn
-            | Self::StorageClasses
-            | Self::ErasureCoding
-            | Self::Compression => FeatureLevel(6),
-        }
-    }
-
-    /// A short description for operators.
-    #[must_use]
-    pub const fn summary(self) -> &'static str {
-        match self {
-            Self::ManagedSettings => {
-                "invitations, stored provider credentials, `disk_reserve`, `background` and `integrity.scrubber_period`"
-            }
-            Self::Tenants => {
-                "`holdfast admin buckets set-owner` and `users release`, and more condition keys"
-            }
-            Self::LiveTransfers => "transfers that follow changes and copy versions, tags and locks",
-            Self::StableEventCursors => "webhooks that share a URL keep their events when one is removed",
-            Self::EncryptionRules => "blocking SSE-C in a bucket",
-            Self::Declarations => {
-                "scoped keys, and bucket versioning, policies, CORS and lifecycle rules in the settings"
-            }
-            Self::SingleSignOn => "single sign-on and temporary credentials",
-            Self::StorageClasses => "storage classes and lifecycle transitions",
-            Self::ErasureCoding => "erasure coding",
-            Self::Compression => "compression",
-        }
-    }
-}
 
 /// This release does not support the cluster's feature level.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
@@ -172,8 +47,8 @@ impl FeatureLevel {
 
     /// Whether this level enables `feature`.
     #[must_use]
-    pub fn has(self, feature: Feature) -> bool {
-        self >= feature.since()
+    pub fn has(self, feature: impl Into<current::Feature>) -> bool {
+        self >= feature.into().since()
     }
 
     /// Returns this level if this release supports it.
@@ -185,77 +60,6 @@ impl FeatureLevel {
             level if level > Self::NEWEST => Err(UnknownLevel::Above(level)),
             level if level < Self::OLDEST => Err(UnknownLevel::Below(level)),
             level => Ok(level),
-        }
-    }
-}
-
-impl Feature {
-    /// All features, ordered by level.
-    pub const ALL: &'static [Self] = &[
-        Self::NodeAddresses,
-        Self::WholeLifeSweeps,
-        Self::Copies,
-        Self::Quotas,
-        Self::S3Backends,
-        Self::Drains,
-        Self::JobControl,
-        Self::Rebuild,
-        Self::Budgets,
-        Self::Placement,
-        Self::KeyRotation,
-        Self::Transfers,
-        Self::NodeDisks,
-        Self::Users,
-        Self::BucketConfiguration,
-    ];
-
-    /// The first level that enables the feature.
-    #[must_use]
-    pub const fn since(self) -> FeatureLevel {
-        match self {
-            Self::NodeAddresses => FeatureLevel(2),
-            Self::WholeLifeSweeps => FeatureLevel(3),
-            Self::Copies
-            | Self::Quotas
-            | Self::S3Backends
-            | Self::Drains
-            | Self::JobControl
-            | Self::Rebuild => FeatureLevel(4),
-            Self::Budgets
-            | Self::Placement
-            | Self::KeyRotation
-            | Self::Transfers
-            | Self::NodeDisks
-            | Self::Users
-            | Self::BucketConfiguration => FeatureLevel(5),
-        }
-    }
-
-    /// A short description for operators.
-    #[must_use]
-    pub const fn summary(self) -> &'static str {
-        match self {
-            Self::NodeAddresses => {
-                "nodes register their address with the cluster, each from its next start on"
-            }
-            Self::WholeLifeSweeps => "`holdfast admin quarantine end`",
-            Self::Rebuild => "`holdfast admin rebuild`; a rebuild raises the level automatically",
-            Self::Quotas => "`quota_bytes`",
-            Self::Drains => "`holdfast admin backends attach`, `drain` and `remove`",
-            Self::JobControl => "`holdfast admin jobs pause` and `run`",
-            Self::Copies => "multiple replicas, failure domains and `routing_strategy: spread`",
-            Self::S3Backends => "backends of type `s3`",
-            Self::Budgets => "usage counters, monthly budgets, prices and `backends[].provider`",
-            Self::KeyRotation => "key rotation and Vault",
-            Self::Transfers => "import, migration and export",
-            Self::NodeDisks => "backends of type node",
-            Self::Users => "managed users and access keys, and the web console",
-            Self::BucketConfiguration => {
-                "tags, policies, ACLs, CORS, lifecycle rules, Object Lock, SSE-C and notifications"
-            }
-            Self::Placement => {
-                "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads"
-            }
         }
     }
 }
@@ -294,8 +98,10 @@ mod tests {
 
     #[test]
     fn every_level_above_the_first_switches_something_on_and_the_newest_is_the_last_that_does() {
-        let mut levels: Vec<_> = Feature::ALL.iter().map(|feature| feature.since()).collect();
-        levels.extend(FeatureV2::ALL.iter().map(|feature| feature.since()));
+        let levels: Vec<_> = current::Feature::ALL
+            .iter()
+            .map(|feature| feature.since())
+            .collect();
         assert!(levels.is_sorted());
         for level in 2..=FeatureLevel::NEWEST.0 {
             assert!(levels.contains(&FeatureLevel(level)), "{level}");

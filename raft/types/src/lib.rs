@@ -5,7 +5,7 @@
 //!
 //! - [`ids`], [`names`], [`address`]: identifiers and locations;
 //! - [`records`]: row values; [`keys`]: row keys;
-//! - [`Command`] in its [`Envelope`]: changes to the state; [`Outcome`], [`Rejection`]: their results;
+//! - [`current`]: the commands that change the state, and their results;
 //! - [`feature_level`]: which features are enabled;
 //! - [`codec`]: the encoding; [`limits`]: limits that are part of the format.
 //!
@@ -15,6 +15,7 @@ pub mod address;
 pub mod checksum;
 pub mod codec;
 pub mod commands;
+pub mod current;
 pub mod feature_level;
 pub mod ids;
 pub mod keys;
@@ -24,8 +25,10 @@ pub mod records;
 #[doc(hidden)]
 pub mod rfc2047;
 
+mod compat;
 mod digest;
 mod etag;
+mod feature;
 mod outcome;
 mod rejection;
 mod time;
@@ -34,12 +37,12 @@ mod token;
 pub use address::{AttemptAddress, BlobAttempt, PhysicalKey};
 pub use codec::{DecodeError, Record};
 pub use commands::{Command, Envelope, Numbered, Proposal};
+pub use compat::{DeleteResult, Deletions, Outcome, Rejection};
 pub use digest::Digest;
 pub use etag::ETag;
 pub use feature_level::{Feature, FeatureLevel, FeatureV2, UnknownLevel};
 pub use ids::*;
 pub use names::{BackendName, BucketName, InvalidName, NodeName, ObjectKey, PrincipalName};
-pub use outcome::{Committed, DeleteResult, Deletions, Gone, Outcome, Refusal, Released, SettingsVerdict};
-pub use rejection::Rejection;
+pub use outcome::{Committed, Gone, Refusal, Released, SettingsVerdict};
 pub use time::MillisUtc;
 pub use token::{InvalidToken, JoinToken};

@@ -1,8 +1,9 @@
-use crate::codec::choice;
+use crate::codec::extensible;
 use crate::ids::{BackendId, BlobId, EpochId, NodeId, PartNumber, RowId, SessionId};
 use crate::names::{NodeName, PrincipalName};
 
-choice! {
+extensible! {
+    choice;
     /// Why a command did not happen. A deterministic answer, never a fault.
     pub enum Rejection {
         /// There is no such bucket, or not any more.
@@ -122,6 +123,7 @@ choice! {
         /// The version's bytes are still at the store of an import or migration, where no lock protects them.
         183 => ExternalContent,
     }
+    added {}
 }
 
 impl Rejection {

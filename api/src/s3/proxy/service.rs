@@ -144,7 +144,8 @@ impl ProxyService {
             &query,
             parts.headers.contains_key(COPY_SOURCE),
         )
-        .ok();
+        .ok()
+        .map(|operation| operation.released());
         if parts.method == Method::OPTIONS {
             return self.preflight(parts, &target).await;
         }

@@ -12,7 +12,8 @@ use zeroize::Zeroizing;
 
 use super::Headers;
 use crate::documents::{self, BucketDocuments, Ownership};
-use crate::port::{BucketChange, Client, Connection, CustomerKey, Operation, RequestContext, Stated};
+use crate::port::current::Operation;
+use crate::port::{BucketChange, Client, Connection, CustomerKey, RequestContext, Stated};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 

@@ -4,7 +4,7 @@ use http::Method;
 
 use super::context::{SSE, given};
 use super::headers::Headers;
-use crate::port::Operation;
+use crate::port::current::Operation;
 use crate::s3::error::S3Error;
 
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";

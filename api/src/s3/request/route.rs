@@ -7,7 +7,7 @@ use http::Method;
 
 use super::query::Query;
 use super::target::Target;
-use crate::port::Operation;
+use crate::port::current::Operation;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
@@ -224,7 +224,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{FEATURES, Level, TABLE, names_feature, route};
-    use crate::port::Operation;
+    use crate::port::current::Operation;
     use crate::s3::code::ErrorCode;
     use crate::s3::request::{Query, Target};
 
@@ -250,8 +250,8 @@ mod tests {
         let copy = |query| route(&Method::PUT, &target, &Query::parse(Some(query)).unwrap(), true).unwrap();
         let copies = [copy(""), copy("partNumber=1&uploadId=u"), Operation::Preflight];
         for operation in Operation::ALL {
-            let has_row = TABLE.iter().any(|row| row.operation == operation);
-            assert!(has_row != copies.contains(&operation), "{}", operation.name());
+            let has_row = TABLE.iter().any(|row| row.operation == *operation);
+            assert!(has_row != copies.contains(operation), "{}", operation.name());
         }
     }
 

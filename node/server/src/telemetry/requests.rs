@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use api::port::{Operation, RequestId};
+use api::port::RequestId;
+use api::port::current::Operation;
 use api::s3::{Ending, ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use http::{HeaderMap, Method, StatusCode};
 use metrics::{Counter, Histogram};
@@ -90,16 +91,14 @@ impl RequestLog {
         of_method.response_size.record(record.bytes_out as f64);
 
         let position = |operation| Operation::ALL.iter().position(|known| *known == operation);
-        let index = record
-            .operation
-            .and_then(position)
-            .unwrap_or(Operation::ALL.len());
+        let operation = operation_of(record, details);
+        let index = operation.and_then(position).unwrap_or(Operation::ALL.len());
         let outcome = outcome(record.ending, status);
         if let Some(action) = details.sts_action {
             metrics::counter!(names::OPERATIONS, "operation" => action, "outcome" => OUTCOMES[outcome])
                 .increment(1);
         } else if let Some(counter) = self.by_operation.get(index).and_then(|of| of.get(outcome)) {
-            let name = record.operation.map_or("unknown", Operation::name);
+            let name = operation.map_or("unknown", Operation::name);
             counter
                 .get_or_init(|| metrics::counter!(names::OPERATIONS, "operation" => name, "outcome" => OUTCOMES[outcome]))
                 .increment(1);
@@ -166,10 +165,14 @@ pub(crate) fn request_span(headers: &HeaderMap) -> Span {
     raft_trace::start(parent, || raft_trace::root!("s3.request", otel.kind = "server"))
 }
 
+fn operation_of(record: &RequestRecord, details: &RequestDetails) -> Option<Operation> {
+    details.operation.or(record.operation.map(Operation::from))
+}
+
 fn describe(span: &Span, record: &RequestRecord, details: &RequestDetails, key: Option<&str>, status: u16) {
     let context = span.context();
     let span = context.span();
-    if let Some(operation) = record.operation {
+    if let Some(operation) = operation_of(record, details) {
         span.update_name(format!("s3.{}", operation.name()));
     }
     let texts = [
@@ -238,7 +241,7 @@ impl RequestObserver for RequestLog {
                     $level,
                     request_id = %record.id,
                     client = details.client.map(tracing::field::display),
-                    operation = record.operation.map(Operation::name).or(details.sts_action),
+                    operation = operation_of(record, details).map(Operation::name).or(details.sts_action),
                     method = %record.method,
                     bucket = record.bucket.as_ref().map(|bucket| bucket.as_str()),
                     key,
@@ -281,7 +284,7 @@ mod tests {
     fn record(method: Method, status: Option<u16>) -> RequestRecord {
         RequestRecord {
             id: RequestId::new(0xA11CE),
-            operation: Some(Operation::GetObject),
+            operation: Some(Operation::GetObject.released()),
             method,
             bucket: None,
             key: None,

@@ -5,8 +5,9 @@ use api::documents::BucketDocuments;
 use api::port::admin::Error;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, SetVersioning};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
-use raft_types::{BucketId, BucketName, Command, Outcome, PrincipalName};
+use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::bucket_policy::{BucketPolicy, PolicyReview};
 use super::source::SourceBucket;

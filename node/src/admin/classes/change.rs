@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use api::admin::proto::{ClassChange, MovePreview};
 use api::port::admin::Error;
+use raft_types::BackendName;
+use raft_types::current::Feature;
 use raft_types::records::{SettingsRecord, StorageClass};
-use raft_types::{BackendName, FeatureV2};
 use serde_json::{Value as Json, json};
 
 use super::simulation::{MAX_BLOBS, Simulation, warn_of_peak};
-use crate::admin::service::{AdminService, fault, require_v2};
+use crate::admin::service::{AdminService, fault, require};
 use crate::admin::settings::refused;
 use crate::config::ClusterSettings;
 use crate::replicas::StoragePolicy;
@@ -27,7 +28,7 @@ pub(super) struct ClassPlan {
 impl AdminService {
     pub(super) async fn plan_class(&self, change: &ClassChange) -> Result<ClassPlan, Error> {
         let (seen, _) = self.present().await?;
-        require_v2(&self.metadata.local(), FeatureV2::StorageClasses)?;
+        require(&self.metadata.local(), Feature::StorageClasses)?;
         let old = self.agreement.open(&seen).map_err(refused)?;
         let settings = changed(&old, change)?;
         self.agreement.validate(&settings).map_err(refused)?;

@@ -11,14 +11,15 @@ use node_planner::repair::Goals;
 use raft::{Clock, SystemClock, View};
 use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
+use raft_types::current::Feature;
 use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{
     BlobRecord, BucketRecord, ClassCount, ClassSet, Content, ManifestRecord, ObjectRecord, StorageClass,
 };
-use raft_types::{BlobId, BucketId, BucketName, FeatureV2, UploadId};
+use raft_types::{BlobId, BucketId, BucketName, UploadId};
 
 use super::simulation::{MAX_BLOBS, MAX_TIME, Simulation};
-use crate::admin::service::{fault, require_v2};
+use crate::admin::service::{fault, require};
 use crate::jobs::{ExpiryScan, goals};
 use crate::replicas::{Backends, StoragePolicy};
 
@@ -30,7 +31,7 @@ pub(super) fn preview(
     policy: &StoragePolicy,
     request: &PreviewTransitionsRequest,
 ) -> Result<MovePreview, Error> {
-    require_v2(view, FeatureV2::StorageClasses)?;
+    require(view, Feature::StorageClasses)?;
     let name = BucketName::new(request.bucket.as_str()).map_err(|error| Error::Invalid(error.to_string()))?;
     let found = queries::bucket_by_name(view, &name).map_err(fault)?;
     let (bucket, record) = found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;

@@ -7,8 +7,9 @@ use api::port::admin::{Admin, BackendAction, ChangeBackend, Error};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, RetireNode};
+use raft_types::current::Command;
 use raft_types::records::{BackendRecord, BackendState};
-use raft_types::{BackendId, BackendName, Command, NodeId, NodeName};
+use raft_types::{BackendId, BackendName, NodeId, NodeName};
 
 use crate::admin::gateway::Administrator;
 use crate::admin::service::{AdminService, by_node, fault, no_leader, no_outcome};

@@ -14,7 +14,8 @@ use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{IssueToken, RetireNode, RevokeToken};
-use raft_types::{Command, FeatureV2, JoinToken, NodeId, NodeName};
+use raft_types::current::{Command, Feature};
+use raft_types::{JoinToken, NodeId, NodeName};
 use tokio::fs::read_to_string;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -111,7 +112,7 @@ impl AdminService {
         let identity = self
             .query(|tables| queries::identity(tables).map_err(fault))
             .await?;
-        let level = FeatureV2::ManagedSettings.since();
+        let level = Feature::ManagedSettings.since();
         if identity.is_none_or(|identity| identity.feature_level < level) {
             return Err(failed(format!(
                 "invitations need feature level {level}; see `holdfast admin upgrade`"

@@ -6,7 +6,7 @@ use node_common::audit;
 use node_crypto::Purpose;
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::{Command, Feature, Outcome};
+use raft_types::current::{Command, Feature, Outcome};
 
 use super::failed;
 use crate::admin::service::{AdminService, fault, no_outcome, require};

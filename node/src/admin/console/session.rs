@@ -18,8 +18,9 @@ use node_common::audit;
 use node_crypto::{ClusterSecret, Purpose};
 use raft::{Clock, SystemClock, View};
 use raft_machine::queries;
+use raft_types::MillisUtc;
 use raft_types::commands::LogOut;
-use raft_types::{Command, Feature, MillisUtc, Outcome};
+use raft_types::current::{Command, Feature, Outcome};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 

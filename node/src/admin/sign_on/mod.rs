@@ -9,7 +9,7 @@ use api::admin::proto::{GetSignOnRequest, SignOnChange, SignOnName, SignOnSettin
 use api::port::admin::Error;
 use node_common::audit;
 use raft_types::commands::RevokeRoleSessions;
-use raft_types::{Command, Outcome};
+use raft_types::current::{Command, Outcome};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;

@@ -6,8 +6,9 @@ use api::port::admin::Error;
 use node_backend::plain::BucketDocument as Document;
 use raft_machine::queries;
 use raft_types::commands::CreateBucket;
+use raft_types::current::Command;
 use raft_types::records::{BucketRecord, DocumentKind, Versioning};
-use raft_types::{BucketName, Command, PrincipalName};
+use raft_types::{BucketName, PrincipalName};
 
 use super::{admin_service, file};
 use crate::admin::AdminService;

@@ -8,8 +8,8 @@ use api::documents::DAY_MILLIS;
 use api::port::admin::{Admin, BackendAction, ChangeBackend};
 use node_planner::repair::Hold;
 use raft_machine::queries;
-use raft_types::Command;
 use raft_types::commands::MarkSuspect;
+use raft_types::current::Command;
 use raft_types::records::{BackendState, StorageClass};
 
 use super::status::received;

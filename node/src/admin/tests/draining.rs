@@ -8,8 +8,8 @@ use node_planner::SealedEpochs;
 use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::{MarkSuspect, RemoveReplica};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::BackendState;
-use raft_types::{Command, Outcome};
 
 use super::admin_service;
 use crate::testing::{Fate, Options, TestBody, World, bytes, until};

@@ -20,9 +20,10 @@ use node_backend::plain::PlainStore;
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, TransferChange};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, TransferRecord, TransferSpec};
-use raft_types::{BucketId, BucketName, Command, Feature, Outcome, Rejection, TransferId};
+use raft_types::{BucketId, BucketName, TransferId};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;

@@ -6,9 +6,10 @@ use api::admin::proto::{TransferOptions, TransferRequest};
 use api::port::admin::Error;
 use node_backend::plain::Location;
 use raft_machine::{ReadTables, queries};
+use raft_types::current::Feature;
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, TransferPhase, TransferRecord, TransferSpec, Versioning};
-use raft_types::{BackendName, FeatureV2, TransferId, limits};
+use raft_types::{BackendName, TransferId, limits};
 
 use super::describe::is_following;
 use super::{bucket_named, private_tmp};
@@ -198,7 +199,7 @@ fn parse(
         return Err(Error::Refused(format!(
             "--update, --deletes, --follow, --versions and --source-bucket require feature level {}: `holdfast admin \
              upgrade` shows whether the cluster can be raised to it",
-            FeatureV2::LiveTransfers.since()
+            Feature::LiveTransfers.since()
         )));
     }
     Ok(spec)

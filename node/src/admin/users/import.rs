@@ -7,8 +7,9 @@ use api::port::admin::Error;
 use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
+use raft_types::current::Feature;
 use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
-use raft_types::{BucketId, FeatureV2, PrincipalName};
+use raft_types::{BucketId, PrincipalName};
 
 use super::validate::{self, MAX_BUCKETS};
 use super::{MAX_KEYS, MAX_USERS};
@@ -112,7 +113,7 @@ impl AdminService {
             let managed = queries::users(tables).map_err(fault)?;
             Ok(PolicyReview {
                 users: managed.iter().map(|(name, _)| name.to_string()).collect(),
-                has_level_6: queries::has_feature_v2(tables, FeatureV2::Tenants).map_err(fault)?,
+                has_level_6: queries::has_feature(tables, Feature::Tenants).map_err(fault)?,
             })
         });
         let mut review = read.await?;

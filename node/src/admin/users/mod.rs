@@ -18,9 +18,10 @@ use node_common::audit;
 use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
+use raft_types::PrincipalName;
 use raft_types::commands::PutUser;
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
-use raft_types::{Command, Feature, Outcome, PrincipalName, Rejection};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;

@@ -6,7 +6,8 @@ use node_crypto::ClusterSecret;
 use raft::Admission;
 use raft_machine::queries;
 use raft_types::commands::{ProposeSettings, SettingsProposal};
-use raft_types::{BucketName, Command, Outcome, SettingsVerdict};
+use raft_types::current::{Command, Outcome};
+use raft_types::{BucketName, SettingsVerdict};
 use tokio::sync::watch;
 
 use crate::config::{ClusterSettings, Loader};

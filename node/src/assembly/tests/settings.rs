@@ -5,8 +5,9 @@ use std::sync::Arc;
 use node_crypto::{ClusterSecret, SealError};
 use raft_machine::queries;
 use raft_types::commands::RegisterNode;
+use raft_types::current::{Command, Outcome};
 use raft_types::records::SettingsRecord;
-use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
+use raft_types::{DiskId, FeatureLevel, NodeId, NodeName};
 
 use crate::assembly::gauges::drifted;
 use crate::config::{ClusterSettings, Loader};

@@ -20,8 +20,9 @@ use raft::CopyAbout;
 use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::{AcceptRebuild, EndQuarantine};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::FindingKind;
-use raft_types::{BackendName, Command, FeatureLevel, Outcome};
+use raft_types::{BackendName, FeatureLevel};
 use tempfile::TempDir;
 
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};

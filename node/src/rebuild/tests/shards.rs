@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use node_crypto::Crc64Nvme;
 use node_crypto::shard::{STORED_BLOCK_LEN, ShardEncoder, ShardLayout};
+use raft_types::current::Feature;
 use raft_types::records::{Coding, ReplicaState};
-use raft_types::{Attempt, FeatureV2, PhysicalKey};
+use raft_types::{Attempt, PhysicalKey};
 
 use super::*;
 use crate::replicas::shard_layout;
@@ -310,7 +311,7 @@ async fn shards_raise_the_level_and_replicas_do_not() {
         }
         site.level = Some(FeatureLevel(5));
         let world = site.rebuild().await;
-        let is_raised = queries::has_feature_v2(&world.metadata.local(), FeatureV2::ErasureCoding);
+        let is_raised = queries::has_feature(&world.metadata.local(), Feature::ErasureCoding);
         assert_eq!(is_raised.unwrap(), is_coded);
         assert_holds(&world, "key", 1).await;
         world.shutdown().await;

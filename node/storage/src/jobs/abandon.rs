@@ -2,8 +2,9 @@
 
 use raft_machine::queries;
 use raft_types::commands::{AbandonReplicas, ConfirmDeleted};
+use raft_types::current::Command;
 use raft_types::limits::{ABANDONED_BLOBS, CONFIRM_ROWS};
-use raft_types::{BackendId, BlobId, Command};
+use raft_types::{BackendId, BlobId};
 use tokio::sync::watch;
 
 use super::{JobError, JobId, Pass, RestoreFloor, Shared, collect};

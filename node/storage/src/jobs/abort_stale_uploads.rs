@@ -6,8 +6,9 @@ use bytes::Bytes;
 use raft::View;
 use raft_machine::Fault;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
+use raft_types::MillisUtc;
 use raft_types::commands::{AbortUpload, UploadTarget};
-use raft_types::{Command, MillisUtc, Outcome};
+use raft_types::current::{Command, Outcome};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, millis, now};

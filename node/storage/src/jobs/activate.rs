@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use raft_machine::queries;
 use raft_types::commands::ActivateBackend;
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::BackendState;
-use raft_types::{BackendId, Command, Outcome, Rejection, SessionId};
+use raft_types::{BackendId, SessionId};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};

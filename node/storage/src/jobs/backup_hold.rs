@@ -15,9 +15,10 @@ use prost::Message;
 use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::Command;
 use raft_types::keys::{GarbageKey, TransferKey};
 use raft_types::records::{BackendState, Coding, DeathCause, GarbageRecord, Original, Tally};
-use raft_types::{BackendId, BackendName, Command, MillisUtc};
+use raft_types::{BackendId, BackendName, MillisUtc};
 
 use super::{JobError, Pass, Shared, millis, now};
 use crate::replicas::StoragePolicy;

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use node_common::names;
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendRecord, BlobRecord, Counts, JobRecord};
-use raft_types::{BackendId, BlobId, Command, Feature, Outcome, Rejection};
+use raft_types::{BackendId, BlobId};
 
 use super::{JobError, Pass, Shared};
 use crate::replicas::AttachedBackend;

@@ -15,8 +15,9 @@ use raft_machine::queries::{
 };
 use raft_trace::Instrument;
 use raft_types::commands::ClearBucketKey;
+use raft_types::current::Command;
 use raft_types::records::{Content, ObjectRecord, VersionEntry};
-use raft_types::{BucketId, BucketName, Command, ObjectKey};
+use raft_types::{BucketId, BucketName, ObjectKey};
 use tokio::time::sleep;
 
 use super::runner::{Job, Scope, Turn};

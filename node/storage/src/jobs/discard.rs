@@ -1,9 +1,10 @@
 //! Discards the attempts of requests that ended without a commit.
 
 use raft::ExecuteError;
+use raft_types::BlobAttempt;
 use raft_types::commands::GiveUpAttempts;
+use raft_types::current::{Command, Outcome};
 use raft_types::limits::ATTEMPTS;
-use raft_types::{BlobAttempt, Command, Outcome};
 use tokio::sync::mpsc;
 
 use super::runner::{Job, Scope, Turn};
@@ -47,11 +48,11 @@ impl Shared {
             return Ok(());
         }
         let give_up = GiveUpAttempts { attempts };
-        let executed = session.execute(Command::GiveUpAttempts(give_up)).await;
+        let executed = session.submit(Command::GiveUpAttempts(give_up)).await;
         if let Err(ExecuteError::Unknown { number }) = executed {
             // Settling the command's number discards the attempts. Resending under a new number could discard them
             // again after their deletion and subtract them from their reservation twice.
-            session.settled(number).await;
+            session.outcome_of(number).await;
             return Ok(());
         }
         match executed? {

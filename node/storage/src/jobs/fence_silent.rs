@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use raft_machine::queries;
+use raft_types::SessionId;
 use raft_types::commands::SealSession;
-use raft_types::{Command, Outcome, Rejection, SessionId};
+use raft_types::current::{Command, Outcome, Rejection};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};

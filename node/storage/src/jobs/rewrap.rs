@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use node_common::chain;
 use raft_machine::queries;
+use raft_types::BlobId;
 use raft_types::commands::RewrapDataKeys;
+use raft_types::current::{Command, Feature, Outcome};
 use raft_types::limits::REWRAPPED_KEYS;
-use raft_types::{BlobId, Command, Feature, Outcome};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Progress, Shared, millis, now};

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use raft_machine::queries;
+use raft_types::SessionId;
 use raft_types::commands::ActivateKey;
+use raft_types::current::{Command, Outcome};
 use raft_types::keys::Table;
 use raft_types::records::KeyState;
-use raft_types::{Command, Outcome, SessionId};
 
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, Shared};

@@ -2,7 +2,7 @@
 
 use node_backend::identity::Verdict;
 use raft_types::commands::MarkSuspect;
-use raft_types::{Command, Outcome};
+use raft_types::current::{Command, Outcome};
 use tokio::sync::mpsc;
 
 use super::runner::{Job, Scope, Turn};

@@ -7,7 +7,8 @@ use node_planner::{SealedEpochs, SecondSweeps, SweepReach, SweepTask};
 use raft_machine::queries::{self, AttemptState, EpochState};
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{RecordSweep, SweepMark};
-use raft_types::{AttemptAddress, BackendId, Command, EpochId, Incarnation, Outcome, Rejection};
+use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation};
 use tokio::sync::watch;
 
 use super::per_backend::PerBackend;

@@ -10,9 +10,10 @@ use node_crypto::{DomainId, Encryption, EncryptionDisabled, KeyId, KeyRef, Maste
 use raft::ExecuteError;
 use raft_machine::queries;
 use raft_types::commands::{ActivateKey, ProveKey};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
-use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
+use raft_types::{BucketId, KeyVersion, SessionId};
 
 use super::contents::{self, ContentsError};
 use super::holders::Holders;

@@ -11,9 +11,9 @@ use node_crypto::{DomainId, MasterVersion};
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::commands::PutMasterKey;
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{Identity, MasterKeyRecord};
-use raft_types::{Command, Feature, Outcome, Rejection};
 
 use super::contents::{self, ContentsError};
 use super::make::{KeysError, Master};

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use raft::{ExecuteError, Session};
-use raft_types::{Command, Outcome, SessionId};
+use raft_types::SessionId;
+use raft_types::current::{Command, Outcome};
 
 /// A session whose kind does not matter to its user.
 pub(crate) type AnySession = Arc<dyn SessionPort>;
@@ -16,11 +17,11 @@ pub trait SessionPort: fmt::Debug + Send + Sync + 'static {
     /// Its number in the state.
     fn id(&self) -> SessionId;
 
-    /// Applies a command once; see [`Session::execute`].
-    fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ExecuteError>>;
+    /// Applies a command once; see [`Session::submit`].
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ExecuteError>>;
 
-    /// Waits for the outcome of a command that was unknown; see [`Session::settled`].
-    fn settled(&self, number: u64) -> BoxFuture<'_, Option<Outcome>>;
+    /// Waits for the outcome of a command that was unknown; see [`Session::outcome_of`].
+    fn outcome_of(&self, number: u64) -> BoxFuture<'_, Option<Outcome>>;
 
     /// Whether it is known to be fenced.
     fn is_fenced(&self) -> bool;
@@ -37,12 +38,12 @@ impl SessionPort for Session {
         Session::id(self)
     }
 
-    fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ExecuteError>> {
-        Session::execute(self, command).boxed()
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ExecuteError>> {
+        Session::submit(self, command).boxed()
     }
 
-    fn settled(&self, number: u64) -> BoxFuture<'_, Option<Outcome>> {
-        Session::settled(self, number).boxed()
+    fn outcome_of(&self, number: u64) -> BoxFuture<'_, Option<Outcome>> {
+        Session::outcome_of(self, number).boxed()
     }
 
     fn is_fenced(&self) -> bool {

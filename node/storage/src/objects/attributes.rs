@@ -7,8 +7,8 @@ use api::port::{
 };
 use raft_machine::ReadTables;
 use raft_types::commands::{ChangeObject, ObjectChange};
+use raft_types::current::{Command, Rejection};
 use raft_types::records::{ObjectAttributes, ObjectRecord};
-use raft_types::{Command, Rejection};
 
 use super::authorize::{Basis, Guarded};
 use super::configuration::require_level;

@@ -3,9 +3,10 @@
 use api::port::{Caller, Error, Session};
 use api::s3::ErrorCode;
 use raft_machine::queries;
+use raft_types::BucketName;
 use raft_types::commands::PutFormerName;
+use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketRecord, FormerNameRecord, NameKind};
-use raft_types::{BucketName, Command, FeatureV2};
 
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -66,7 +67,7 @@ impl Gateway {
         bucket: &BucketRecord,
     ) -> Result<(), Error> {
         let has_level = view.decide((), |view, ()| {
-            queries::has_feature_v2(view.tables(), FeatureV2::Tenants).map_err(state_fault)
+            queries::has_feature(view.tables(), Feature::Tenants).map_err(state_fault)
         });
         if !has_level.await?.1 || self.policy().grantees(bucket.name.as_str()).is_empty() {
             return Ok(());

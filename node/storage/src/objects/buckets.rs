@@ -7,9 +7,10 @@ use api::port::{
 };
 use api::s3::ErrorCode;
 use raft_machine::queries;
+use raft_types::PrincipalName;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::BucketRecord;
-use raft_types::{Command, Outcome, PrincipalName, Rejection};
 
 use super::access::{AccessPolicy, UsableBucket, may_create, may_use, owned_bucket};
 use super::decision::session_allows;

@@ -9,11 +9,12 @@ use api::s3::ErrorCode;
 use node_common::audit;
 use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};
+use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
+use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{
     self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee, MetadataPair,
 };
-use raft_types::{BucketId, Command, Feature, FeatureV2, Outcome};
 
 use super::authorize::Guarded;
 use super::decision::is_admin;
@@ -73,9 +74,9 @@ pub(super) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
     Err(not_finalized())
 }
 
-async fn has_feature(view: &RequestView, feature: FeatureV2) -> Result<bool, Error> {
+async fn has_feature(view: &RequestView, feature: Feature) -> Result<bool, Error> {
     let enabled = view.decide(feature, |view, feature| {
-        queries::has_feature_v2(view.tables(), *feature).map_err(state_fault)
+        queries::has_feature(view.tables(), *feature).map_err(state_fault)
     });
     Ok(enabled.await?.1)
 }
@@ -83,7 +84,7 @@ async fn has_feature(view: &RequestView, feature: FeatureV2) -> Result<bool, Err
 /// Explains the refusal of a change to what the settings declare. The state machine enforces it.
 pub(super) async fn unless_declared(view: &RequestView, command: Command) -> Result<Command, Error> {
     let checked = view.decide(command, |view, command| {
-        queries::overrides_declaration(view.tables(), command).map_err(state_fault)
+        queries::conflicts_with_declaration(view.tables(), command).map_err(state_fault)
     });
     let (command, overrides) = checked.await?;
     if overrides {
@@ -215,7 +216,7 @@ impl Gateway {
     async fn check_new_policy(&self, view: &RequestView, policy: &Policy) -> Result<(), Error> {
         let users = self.policy();
         policy.review(|name| users.has_user(name))?;
-        if policy.needs_level_6() && !has_feature(view, FeatureV2::Tenants).await? {
+        if policy.needs_level_6() && !has_feature(view, Feature::Tenants).await? {
             return Err(not_finalized());
         }
         Ok(())
@@ -247,13 +248,13 @@ impl Gateway {
             && lifecycle.target_classes().next().is_some()
         {
             // Earlier releases cannot parse a transition, and would fail every request to the bucket.
-            if !has_feature(view, FeatureV2::StorageClasses).await? {
+            if !has_feature(view, Feature::StorageClasses).await? {
                 return Err(not_finalized());
             }
             self.check_transitions(name, lifecycle)?;
         }
         if new.text(DocumentKind::Encryption).is_some()
-            && !has_feature(view, FeatureV2::EncryptionRules).await?
+            && !has_feature(view, Feature::EncryptionRules).await?
         {
             if new.blocks_customer_keys() {
                 return Err(not_finalized());

@@ -10,8 +10,8 @@ use api::port::{
 };
 use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{ObjectAttributes, ObjectRecord};
-use raft_types::{Command, Outcome, Rejection};
 
 use super::access::UsableBucket;
 use super::authorize::Guarded;

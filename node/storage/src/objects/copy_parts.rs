@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use raft_machine::listed;
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{AbortUpload, CommitPart, CopiedParts, CreateUpload, PartsDigest, UploadTarget};
+use raft_types::current::Command;
 use raft_types::records::Piece;
-use raft_types::{Command, ETag, PartNumber, limits};
+use raft_types::{ETag, PartNumber, limits};
 
 use super::copy_external::ObjectCopy;
 use super::errors::execute_failed;

@@ -4,8 +4,9 @@ use api::port::{
     BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, Intent, WriteConditions,
 };
 use raft_types::commands::{DeleteObjects, DeleteTarget};
+use raft_types::current::{Command, DeleteResult, Outcome};
 use raft_types::limits::DELETE_KEYS;
-use raft_types::{BucketId, Command, DeleteResult, Outcome, PrincipalName};
+use raft_types::{BucketId, PrincipalName};
 
 use super::access::UsableBucket;
 use super::authorize::{Basis, Guarded};

@@ -4,8 +4,9 @@ use api::port::{Condition, Error, PartNumber, WriteConditions};
 use api::s3::ErrorCode;
 use raft::{ExecuteError, NotInMemory};
 use raft_machine::Fault;
+use raft_types::BucketId;
+use raft_types::current::{Outcome, Rejection};
 use raft_types::limits::MIN_PART_SIZE;
-use raft_types::{BucketId, Outcome, Rejection};
 
 use crate::keys::KeysError;
 use crate::replicas::{BeginError, EpochsError, PlaceError, ReadError, WriteError};

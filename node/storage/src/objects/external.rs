@@ -11,12 +11,10 @@ use node_backend::plain::{Head, PlainStore};
 use node_backend::{ErrorKind, Operation, Reply};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObject, TransferChange};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{Content, MetadataPair, ObjectRecord, StorageClass, TransferSpec};
-use raft_types::{
-    BackendName, BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, TransferId,
-    limits,
-};
+use raft_types::{BackendName, BucketId, ETag, MillisUtc, ObjectKey, Record, TransferId, limits};
 
 use super::body::{ObjectBody, source_memory};
 use super::errors::{execute_failed, state_fault, store_failed, unexpected};

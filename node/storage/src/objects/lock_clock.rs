@@ -9,8 +9,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use api::port::Error;
 use parking_lot::Mutex;
 use raft_machine::queries;
+use raft_types::MillisUtc;
 use raft_types::commands::AdvanceLockClock;
-use raft_types::{Command, MillisUtc};
+use raft_types::current::Command;
 
 use super::authorize::Guarded;
 use super::errors::state_fault;

@@ -10,8 +10,9 @@ use api::port::{
 use bytes::Bytes;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::commands::{self, AbortUpload, CommitPart, UploadTarget};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketRecord, CompletionRecord, Content, UploadRecord};
-use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome, UploadId};
+use raft_types::{BucketId, ETag as StateETag, ObjectKey, UploadId};
 
 use super::access::UsableBucket;
 use super::attributes::check_algorithm;

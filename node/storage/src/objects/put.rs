@@ -10,8 +10,9 @@ use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::{Clock, SystemClock, View};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketRecord, ObjectAttributes, StorageClass};
-use raft_types::{BucketId, Command, ETag as StateETag, ObjectKey, Outcome};
+use raft_types::{BucketId, ETag as StateETag, ObjectKey};
 
 use super::access::UsableBucket;
 use super::attributes::check_algorithm;

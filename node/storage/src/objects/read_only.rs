@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use api::port::Error;
 use raft_machine::queries;
-use raft_types::Command;
+use raft_types::current::Command;
 
 use super::errors::state_fault;
 use super::gateway::Gateway;

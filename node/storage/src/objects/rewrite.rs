@@ -6,8 +6,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece, StorageClass};
-use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
+use raft_types::{BlobId, BucketId, ETag, ObjectKey, PartNumber, UploadId};
 
 use super::body::{decoding_memory, source_memory};
 use super::copy_source::{ReadFailure, copy_source};

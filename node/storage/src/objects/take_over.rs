@@ -6,13 +6,12 @@ use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
 };
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{
     BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode,
     Versioning,
 };
-use raft_types::{
-    BucketId, Command, ETag, MillisUtc, ObjectKey, Outcome, Record, Rejection, VersionId, limits,
-};
+use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, Record, VersionId, limits};
 
 use super::copy_external::{LARGEST_BODY, ObjectCopy, WrittenCopy, claimed_etag};
 use super::errors::{execute_failed, unavailable, unexpected};

@@ -4,9 +4,10 @@ use api::port::{
     BucketName, Caller, Error, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
 };
 use raft_machine::queries::{self, ListStart, VersionListEntry, VersionStart, VersionsQuery};
+use raft_types::ObjectKey;
 use raft_types::commands::SetVersioning;
+use raft_types::current::Command;
 use raft_types::records::{self, VersionEntry, VersionName};
-use raft_types::{Command, ObjectKey};
 
 use super::access::UsableBucket;
 use super::configuration::unless_declared;

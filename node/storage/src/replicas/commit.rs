@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use raft::ExecuteError;
 use raft_trace::Instrument;
-use raft_types::{Command, Outcome};
+use raft_types::current::{Command, Outcome};
 use tokio::sync::oneshot;
 
 use super::ticket::Ticket;
@@ -35,12 +35,12 @@ pub(super) async fn commit_then(
     let span = commit_span(&command);
     tokio::spawn(async move {
         let named = Named(tickets);
-        let result = session.execute(command).instrument(span).await;
+        let result = session.submit(command).instrument(span).await;
         let is_in_effect = if let Err(ExecuteError::Unknown { number }) = result {
             // Tell the client immediately that the outcome is unknown. Keep the tickets until it is known, so their
             // epoch cannot end first.
             let _ = answer.send(result);
-            let Some(outcome) = session.settled(number).await else {
+            let Some(outcome) = session.outcome_of(number).await else {
                 return;
             };
             named.settle();

@@ -7,7 +7,8 @@ use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutO
 use raft::ExecuteError;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddReplica, NewReplica};
-use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome, PhysicalKey};
+use raft_types::current::{Command, Outcome};
+use raft_types::{AttemptAddress, BlobAttempt, BlobId, PhysicalKey};
 
 use super::attached::AttachedBackend;
 use super::commit::commit;

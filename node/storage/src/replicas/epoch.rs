@@ -11,10 +11,10 @@ use raft::ExecuteError;
 use raft_machine::Effect;
 use raft_machine::queries;
 use raft_types::address::{AttemptAddress, PhysicalKey};
-use raft_types::commands::{CloseEpoch, Command, OpenEpoch, SealEpoch};
+use raft_types::commands::{CloseEpoch, OpenEpoch, SealEpoch};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::ids::{Attempt, BackendId, BlobId, ClusterId, EpochId, Incarnation, SessionId};
 use raft_types::records::BackendState;
-use raft_types::{Outcome, Rejection};
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::claim::Claim;
@@ -412,7 +412,7 @@ impl Epochs {
             return Ok(epoch);
         }
         let session = self.metadata.session();
-        let id = match session.execute(Command::OpenEpoch(OpenEpoch {})).await {
+        let id = match session.submit(Command::OpenEpoch(OpenEpoch {})).await {
             Ok(Outcome::EpochOpened(id)) => id,
             Ok(other) => return Err(EpochsError::Refused(other)),
             Err(error) => {
@@ -438,7 +438,7 @@ impl Epochs {
     fn end_if_opened(self: &Arc<Self>, session: AnySession, number: u64) {
         let epochs = Arc::clone(self);
         tokio::spawn(async move {
-            if let Some(Outcome::EpochOpened(id)) = session.settled(number).await {
+            if let Some(Outcome::EpochOpened(id)) = session.outcome_of(number).await {
                 let wake = Arc::clone(&epochs.wake);
                 epochs.let_close(Arc::new(EpochInUse::new(id, session.id(), &epochs.quotas, wake)));
             }
@@ -555,7 +555,7 @@ impl Epochs {
         name: &'static str,
         command: Command,
     ) -> Result<(), AdvanceError> {
-        let executed = session.execute(command).await;
+        let executed = session.submit(command).await;
         match executed.map_err(|source| AdvanceError::Execute { epoch, source })? {
             // `EpochNotOpen`: an earlier try succeeded, but its response was lost.
             Outcome::Done | Outcome::Rejected(Rejection::EpochNotOpen(_)) => Ok(()),

@@ -11,7 +11,8 @@ use raft::ExecuteError;
 use raft_machine::Fault;
 use raft_machine::queries::{self, Room};
 use raft_types::commands::{Reserve, TrimReservation};
-use raft_types::{BackendId, Command, EpochId, Outcome, Rejection};
+use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{BackendId, EpochId};
 use tokio::time::timeout;
 
 use super::quotas::{Limits, Quotas};

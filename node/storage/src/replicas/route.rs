@@ -7,8 +7,9 @@ use node_common::{CompressionSettings, ReplicationSettings, Shortage, names};
 use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
-use raft_types::{BackendId, BlobId, BucketName, FeatureV2};
+use raft_types::{BackendId, BlobId, BucketName};
 
 use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
@@ -136,7 +137,7 @@ impl Route {
             candidates.retain(is_warm);
         }
         let mut compression = policy.compression.of(bucket);
-        if compression.is_some() && !queries::has_feature_v2(tables, FeatureV2::Compression)? {
+        if compression.is_some() && !queries::has_feature(tables, Feature::Compression)? {
             compression = None;
         }
         let route = Self {

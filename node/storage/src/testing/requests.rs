@@ -9,8 +9,9 @@ use api::port::{
 use bytes::Bytes;
 use futures_util::StreamExt;
 use raft_types::commands::{AddReplica, ExpireTarget, SetClass};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{BlobRecord, BucketRecord, Content, Replica, ReplicaState, StorageClass};
-use raft_types::{BlobId, BucketId, Command, Outcome, PhysicalKey};
+use raft_types::{BlobId, BucketId, PhysicalKey};
 
 use super::world::caller_named;
 use super::{TestBody, World};

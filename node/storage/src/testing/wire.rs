@@ -8,7 +8,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raft::{ExecuteError, ProposeError, Session};
 use raft_types::commands::GiveUpAttempts;
-use raft_types::{BlobAttempt, Command, Outcome, SessionId};
+use raft_types::current::{Command, Outcome};
+use raft_types::{BlobAttempt, SessionId};
 use tokio::sync::watch;
 
 use super::DEADLINE;
@@ -102,28 +103,28 @@ impl Wire {
 
     async fn play(&self, fate: Fate, command: Command) -> Result<Outcome, ExecuteError> {
         match fate {
-            Fate::Sent => self.0.session.execute(command).await,
+            Fate::Sent => self.0.session.submit(command).await,
             Fate::NotTaken => {
                 self.meet();
                 Err(not_taken())
             }
             Fate::Denied => {
-                self.0.session.execute(command).await?;
+                self.0.session.submit(command).await?;
                 self.meet();
                 Err(not_taken())
             }
             Fate::Lost => Err(self.unknown(Unknown::Lost(command.attempts()))),
             Fate::AnswerLost => {
-                let outcome = self.0.session.execute(command).await?;
+                let outcome = self.0.session.submit(command).await?;
                 Err(self.unknown(Unknown::Applied(outcome)))
             }
             Fate::Held => {
                 self.meet();
                 self.released().await;
-                self.0.session.execute(command).await
+                self.0.session.submit(command).await
             }
             Fate::AnswerHeld => {
-                let outcome = self.0.session.execute(command).await?;
+                let outcome = self.0.session.submit(command).await?;
                 self.meet();
                 self.released().await;
                 Ok(outcome)
@@ -146,7 +147,7 @@ impl Wire {
 
     async fn settle(&self, number: u64) -> Option<Outcome> {
         let Some(what) = self.0.unknown.lock().get(&number).cloned() else {
-            return self.0.session.settled(number).await;
+            return self.0.session.outcome_of(number).await;
         };
         self.released().await;
         match what {
@@ -155,7 +156,7 @@ impl Wire {
                 // What the settling of a number does that was never applied.
                 if !attempts.is_empty() {
                     let give_up = Command::GiveUpAttempts(GiveUpAttempts { attempts });
-                    self.0.session.execute(give_up).await.ok()?;
+                    self.0.session.submit(give_up).await.ok()?;
                 }
                 Some(Outcome::Cancelled)
             }
@@ -172,14 +173,14 @@ impl SessionPort for Wire {
         self.0.session.id()
     }
 
-    fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ExecuteError>> {
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ExecuteError>> {
         match self.fate(&command) {
-            None => self.0.session.execute(command).boxed(),
+            None => self.0.session.submit(command).boxed(),
             Some(fate) => self.play(fate, command).boxed(),
         }
     }
 
-    fn settled(&self, number: u64) -> BoxFuture<'_, Option<Outcome>> {
+    fn outcome_of(&self, number: u64) -> BoxFuture<'_, Option<Outcome>> {
         self.settle(number).boxed()
     }
 

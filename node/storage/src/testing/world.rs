@@ -18,8 +18,9 @@ use raft::{
 };
 use raft_machine::queries;
 use raft_types::commands::SealSession;
+use raft_types::current::{Command, Outcome};
 use raft_types::records::Identity;
-use raft_types::{BackendId, BackendName, Command, Incarnation, IncarnationCounter, NodeName, Outcome};
+use raft_types::{BackendId, BackendName, Incarnation, IncarnationCounter, NodeName};
 use tempfile::TempDir;
 
 use super::{Wire, until};
@@ -389,7 +390,7 @@ impl World {
             session: session.id(),
             term: self.node.handle().leadership().borrow().term,
         };
-        let sealed = session.execute(Command::SealSession(seal)).await.unwrap();
+        let sealed = session.submit(Command::SealSession(seal)).await.unwrap();
         assert_eq!(sealed, Outcome::Done);
     }
 
@@ -397,7 +398,7 @@ impl World {
     pub(crate) async fn find_sealed(&self) {
         let session = self.metadata.session();
         let refused = session
-            .execute(Command::SealSession(SealSession {
+            .submit(Command::SealSession(SealSession {
                 session: session.id(),
                 term: 0,
             }))

@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, queries};
 use raft_types::commands::ReportUsage;
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{Counts, Limit, UsageRecord};
-use raft_types::{BackendId, BackendName, Command, Outcome, SessionId};
+use raft_types::{BackendId, BackendName, SessionId};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::ReportError;
@@ -358,7 +359,7 @@ impl Account {
             command.housekeeping,
             command.saved.unwrap_or_default(),
         );
-        let granted = match session.execute(Command::ReportUsage(Box::new(command))).await? {
+        let granted = match session.submit(Command::ReportUsage(Box::new(command))).await? {
             Outcome::Granted(granted) => *granted,
             outcome => return Err(ReportError::Unexpected(Box::new(outcome))),
         };

@@ -8,10 +8,11 @@ use node_common::Billing;
 use parking_lot::Mutex;
 use raft::{Clock, ExecuteError, SystemClock};
 use raft_machine::queries;
+use raft_types::BucketName;
 use raft_types::commands::{AddUsage, UsageEntry};
+use raft_types::current::{Command, Outcome};
 use raft_types::limits::USAGE_ENTRIES;
 use raft_types::records::{Counts, Resource, Subject};
-use raft_types::{BucketName, Command, Outcome};
 use sha2::{Digest, Sha256};
 
 use super::ReportError;

@@ -1,12 +1,13 @@
 //! Buckets.
 
+use raft_types::BucketId;
 use raft_types::commands::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{
     BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
     KeyVersionKey, Table, UploadKey, VersionKey,
 };
 use raft_types::records::{BucketNameRecord, BucketRecord, ReleaseSubject, Versioning};
-use raft_types::{BucketId, FeatureV2, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;
@@ -140,7 +141,7 @@ pub(super) fn set_owner<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: SetBucketOwner,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::Tenants)?;
+    context.require(Feature::Tenants)?;
     let SetBucketOwner { bucket, owner, .. } = command;
     let record = BucketRecord {
         owner,

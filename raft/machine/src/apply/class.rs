@@ -1,11 +1,12 @@
 //! Storage class transitions. They change only rows; repair then moves the bytes.
 
 use raft_types::commands::{ExpireTarget, RelabelParts, SetClass};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{ManifestKey, PartKey, RelabelKey, VersionKey};
 use raft_types::records::{
     ClassSet, Content, ManifestRecord, ObjectRecord, RelabelRecord, StorageClass, VersionEntry,
 };
-use raft_types::{BucketId, FeatureV2, Outcome, PartNumber, Record, Rejection, Released, UploadId, limits};
+use raft_types::{BucketId, PartNumber, Record, Released, UploadId, limits};
 
 use super::bucket;
 use super::context::Context;
@@ -28,7 +29,7 @@ pub(super) fn enter<T: ReadTables>(
     class: StorageClass,
 ) -> Result<(), Stop> {
     if class != StorageClass::Standard {
-        context.require_v2(FeatureV2::StorageClasses)?;
+        context.require(Feature::StorageClasses)?;
         context.deltas.bucket(bucket).classes.add(ClassSet::of(class), 1);
     }
     Ok(())
@@ -45,7 +46,7 @@ pub(super) fn set_class<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &SetClass,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::StorageClasses)?;
+    context.require(Feature::StorageClasses)?;
     if !(1..=limits::CLASS_TARGETS).contains(&command.targets.len()) {
         return Err(Stop::malformed("a command changes the class of 1 to 12 versions"));
     }
@@ -141,7 +142,7 @@ pub(super) fn relabel_parts<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &RelabelParts,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::StorageClasses)?;
+    context.require(Feature::StorageClasses)?;
     let upload = command.manifest;
     let key = ManifestKey { manifest: upload };
     let mut record = required(context.get(&key)?, Rejection::NoSuchRow)?;

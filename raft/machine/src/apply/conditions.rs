@@ -1,7 +1,8 @@
 //! Request preconditions, evaluated at apply time so that the check and the write are atomic.
 
 use raft_types::commands::{Conditions, ETagCondition};
-use raft_types::{ETag, MillisUtc, Rejection};
+use raft_types::current::Rejection;
+use raft_types::{ETag, MillisUtc};
 
 /// The version that conditions speak of.
 #[derive(Clone, Copy, Debug)]

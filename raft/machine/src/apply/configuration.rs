@@ -1,9 +1,10 @@
 //! Documents of buckets, and attributes of versions.
 
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketDocumentsKey, BucketKey, CurrentKey, Table, VersionKey};
 use raft_types::records::{Content, DocumentKind, VersionEntry, Versioning};
-use raft_types::{Feature, FeatureV2, Outcome, Record, Rejection, limits};
+use raft_types::{Record, limits};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -20,7 +21,7 @@ pub(super) fn configure_bucket<T: ReadTables>(
         .iter()
         .any(|document| document.kind == DocumentKind::Encryption)
     {
-        context.require_v2(FeatureV2::EncryptionRules)?;
+        context.require(Feature::EncryptionRules)?;
     }
     let (bucket, outcome) = match command.bucket {
         BucketTarget::Existing(bucket) => (bucket, Outcome::Done),

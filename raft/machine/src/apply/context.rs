@@ -1,9 +1,9 @@
-use raft_types::keys::{CountersKey, IncidentKey, RevisionKey, RowKey, Table};
+use raft_types::current::Row;
+use raft_types::current::{Feature, Rejection, RevisionKey, Table};
+use raft_types::keys::{CountersKey, IncidentKey};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{CountersRecord, IncidentRecord, RevisionRecord};
-use raft_types::{
-    BlobId, Feature, IncarnationCounter, MillisUtc, Record, Rejection, RowId, SessionId, VersionId, limits,
-};
+use raft_types::{BlobId, IncarnationCounter, MillisUtc, Record, RowId, SessionId, VersionId, limits};
 
 use super::counters::Deltas;
 use super::references::References;
@@ -81,22 +81,23 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         self.session == SessionId(0)
     }
 
-    pub(super) fn get<K: RowKey>(&self, key: &K) -> Result<Option<K::Record>, Fault> {
+    pub(super) fn get<K: Row>(&self, key: &K) -> Result<Option<K::Record>, Fault> {
         rows::get(&*self.tx, key)
     }
 
-    pub(super) fn put<K: RowKey>(&mut self, key: &K, record: &K::Record) {
-        self.tx.put(key.to_bytes(), record.encode());
+    pub(super) fn put<K: Row>(&mut self, key: &K, record: &K::Record) {
+        self.tx.put(key.encode_key(), record.encode());
     }
 
-    pub(super) fn delete<K: RowKey>(&mut self, key: &K) {
-        self.tx.delete(key.to_bytes());
+    pub(super) fn delete<K: Row>(&mut self, key: &K) {
+        self.tx.delete(key.encode_key());
     }
 
     /// Notes that what is cached from a small table is stale.
-    pub(super) fn changed(&mut self, table: Table) {
+    pub(super) fn changed(&mut self, table: impl Into<Table>) {
+        let table = table.into();
         self.put(&RevisionKey { table }, &RevisionRecord { index: self.index });
-        self.effects.push(Effect::Changed(table));
+        self.effects.extend(table.released().map(Effect::Changed));
     }
 
     /// Notes an effect once.
@@ -147,17 +148,6 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
     /// Refuses a command that the feature level has not switched on.
     pub(super) fn require(&self, feature: Feature) -> Result<(), Stop> {
         if crate::queries::has_feature(&*self.tx, feature)? {
-            return Ok(());
-        }
-        Err(Stop::malformed(format!(
-            "the command needs feature level {}",
-            feature.since()
-        )))
-    }
-
-    /// Like [`require`](Self::require), for level 6 and later.
-    pub(super) fn require_v2(&self, feature: raft_types::FeatureV2) -> Result<(), Stop> {
-        if crate::queries::has_feature_v2(&*self.tx, feature)? {
             return Ok(());
         }
         Err(Stop::malformed(format!(

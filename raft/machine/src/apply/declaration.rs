@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use raft_types::commands::{
     BucketTarget, ConfigureBucket, DeclaredBucket, ProposeDeclarations, SetVersioning,
 };
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketKey, SettingsKey};
 use raft_types::records::{BucketDocument, Declaration, DocumentKind};
-use raft_types::{BucketId, FeatureV2, Outcome, Rejection, limits};
+use raft_types::{BucketId, limits};
 
 use super::context::Context;
 use super::numbered::required;
@@ -23,7 +24,7 @@ pub(super) fn propose<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: ProposeDeclarations,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::Declarations)?;
+    context.require(Feature::Declarations)?;
     if command.buckets.len() > limits::DECLARED_BUCKETS {
         return Err(Stop::malformed("too many buckets are declared"));
     }

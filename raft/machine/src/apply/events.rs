@@ -1,12 +1,13 @@
 //! The event queue. A command that changes objects appends one row, in the same commit.
 
 use raft_types::commands::AdvanceEvents;
+use raft_types::current::{Feature, Outcome};
 use raft_types::keys::{EventQueueKey, EventsKey};
 use raft_types::records::{
     BucketRecord, Event, EventCursor, EventKind, EventQueueRecord, EventsRecord, ObjectRecord, VersionName,
     Versioning,
 };
-use raft_types::{Feature, FeatureV2, Gone, ObjectKey, Outcome, Record, limits};
+use raft_types::{Gone, ObjectKey, Record, limits};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -87,7 +88,7 @@ pub(super) fn advance<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     context.require(Feature::BucketConfiguration)?;
     let mut queue = context.get(&EventQueueKey)?.unwrap_or_default();
-    let earliest_start = if queries::has_feature_v2(&*context.tx, FeatureV2::StableEventCursors)? {
+    let earliest_start = if queries::has_feature(&*context.tx, Feature::StableEventCursors)? {
         first_needed(&queue)
     } else {
         queue.next

@@ -1,8 +1,9 @@
 //! The rows of background jobs.
 
 use raft_types::commands::{ControlJob, JobChange};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::JobKey;
-use raft_types::{Feature, Outcome, Rejection, limits};
+use raft_types::limits;
 
 use super::context::Context;
 use super::stop::Stop;

@@ -55,10 +55,10 @@ mod written;
 mod tests;
 
 use bytes::Bytes;
-use raft_types::commands::Proposal;
+use raft_types::current::{Envelope, Outcome, Proposal, Rejection};
 use raft_types::keys::{ClockKey, IdentityKey};
 use raft_types::records::{ClockRecord, IncidentKind};
-use raft_types::{Envelope, IncarnationCounter, MillisUtc, Outcome, Record, Rejection, SessionId, limits};
+use raft_types::{IncarnationCounter, MillisUtc, Record, SessionId, limits};
 
 use crate::effect::Applied;
 use crate::fault::{Fault, Halt};
@@ -72,6 +72,8 @@ use stop::{Broken, Stop};
 pub use recovery::{RecoveryStep, recover};
 #[doc(hidden)]
 pub use undelete::Undelete;
+
+pub use crate::compat::apply;
 
 /// Where a command stands in history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +92,8 @@ pub struct EntryContext {
 /// entries, may go through one transaction.
 ///
 /// An error means that the node must stop. The transaction is then not to be written.
-pub fn apply<T: ReadTables>(
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+pub fn apply_command<T: ReadTables>(
     transaction: &mut Transaction<'_, T>,
     at: &EntryContext,
     envelope: Bytes,
@@ -115,6 +118,7 @@ pub fn apply<T: ReadTables>(
             unnumbered(transaction, &moment, |context| member::change(context, change))?
         }
         Proposal::Numbered(command) => numbered::apply(transaction, &moment, command)?,
+        _ => unreachable!("clippy checks that every proposal has an arm"),
     })
 }
 

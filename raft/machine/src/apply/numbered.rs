@@ -1,9 +1,10 @@
 //! At-most-once application of commands, deduplicated by session and sequence number.
 
-use raft_types::commands::{Command, Numbered, Settle};
-use raft_types::keys::{OutcomeKey, SessionKey};
+use raft_types::commands::Settle;
+use raft_types::current::{Command, Numbered, Outcome, OutcomeKey, Rejection};
+use raft_types::keys::SessionKey;
 use raft_types::records::{DeathCause, SessionRecord};
-use raft_types::{Outcome, Refusal, Rejection, SessionId, limits};
+use raft_types::{Refusal, SessionId, limits};
 
 use super::attempts::discard_all;
 use super::context::{Context, Moment};
@@ -30,6 +31,7 @@ pub(super) fn apply<T: ReadTables>(
         seq,
         settled_below,
         command,
+        ..
     } = numbered;
     let record = rows::get(transaction, &SessionKey { session })?;
     let floor = match admit(record.as_ref(), seq, settled_below) {
@@ -131,7 +133,7 @@ fn settle<T: ReadTables>(
             "number {seq} cannot be settled by number {own}"
         )));
     }
-    if let Some(outcome) = queries::outcome(&*context.tx, session, seq)? {
+    if let Some(outcome) = queries::stored_outcome(&*context.tx, session, seq)? {
         return Ok(outcome);
     }
     if settle.attempts.len() > limits::ATTEMPTS {
@@ -142,6 +144,7 @@ fn settle<T: ReadTables>(
     Ok(Outcome::Cancelled)
 }
 
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn dispatch<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     seq: u64,
@@ -149,7 +152,7 @@ fn dispatch<T: ReadTables>(
     command: Command,
 ) -> Result<Outcome, Stop> {
     rebuild::check_allowed(context, &command)?;
-    if queries::overrides_declaration(&*context.tx, &command)? {
+    if queries::conflicts_with_declaration(&*context.tx, &command)? {
         return Err(Rejection::Changed.into());
     }
     match command {
@@ -231,6 +234,7 @@ fn dispatch<T: ReadTables>(
         Command::BeginBackup(_) => backup::begin(context),
         Command::CompleteBackup(command) => backup::complete(context, command),
         Command::RaiseFeatureLevel(command) => cluster::raise_feature_level(context, &command),
+        _ => unreachable!("clippy checks that every command has an arm"),
     }
 }
 

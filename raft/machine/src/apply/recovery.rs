@@ -4,9 +4,10 @@
 use raft_types::commands::{
     AddShards, Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, SetClass, Written,
 };
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table};
 use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
-use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, FeatureV2, Outcome, Rejection};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId};
 
 use super::context::Context;
 use super::numbered::required;
@@ -47,7 +48,7 @@ pub enum RecoveryStep {
     /// Adopts the copy of an external version, with the tags and the lock of its original.
     FillExternal(Box<ReplaceBlobs>, ObjectAttributes),
     /// Raises the feature level to that of a feature whose data was found.
-    Enable(FeatureV2),
+    Enable(Feature),
     /// Repeats a storage class transition.
     SetClass(SetClass),
     /// Adopts shards of a live blob. The state's feature level must allow shards.

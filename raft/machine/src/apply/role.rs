@@ -1,10 +1,11 @@
 //! The stamps of single sign-on roles. A role keeps its stamp only while every revision of the settings enables it,
 //! so restoring earlier settings does not revive sessions.
 
+use raft_types::Digest;
 use raft_types::commands::RevokeRoleSessions;
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{SettingsKey, Table};
 use raft_types::records::RoleStamp;
-use raft_types::{Digest, FeatureV2, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;
@@ -35,7 +36,7 @@ pub(super) fn revoke<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &RevokeRoleSessions,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::SingleSignOn)?;
+    context.require(Feature::SingleSignOn)?;
     let mut settings = required(context.get(&SettingsKey)?, Rejection::Changed)?;
     let found = settings.roles.iter_mut().find(|stamp| stamp.role == command.role);
     let stamp = required(found, Rejection::Changed)?;

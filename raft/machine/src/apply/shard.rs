@@ -1,9 +1,10 @@
 //! Adds shards to blobs, and removes the replicas that erasure coding makes redundant.
 
 use raft_types::commands::{AddShards, NewShard, RetireReplica};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::BlobKey;
 use raft_types::records::{BlobRecord, Replica, ReplicaState};
-use raft_types::{AttemptAddress, FeatureV2, Outcome, Rejection, limits};
+use raft_types::{AttemptAddress, limits};
 
 use super::context::Context;
 use super::numbered::required;
@@ -16,7 +17,7 @@ pub(super) fn add<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &AddShards,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::ErasureCoding)?;
+    context.require(Feature::ErasureCoding)?;
     if !(1..=limits::SHARDS).contains(&command.shards.len()) {
         return Err(Stop::malformed("a command adds 1 to 12 shards"));
     }
@@ -70,7 +71,7 @@ pub(super) fn retire<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &RetireReplica,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::ErasureCoding)?;
+    context.require(Feature::ErasureCoding)?;
     if command.keep.len() > limits::REPLICAS {
         return Err(Stop::malformed("a command keeps 32 replicas at most"));
     }

@@ -1,6 +1,7 @@
 //! Puts whole rows of an earlier state back. The caller adds what a row refers to before the row itself.
 
 use raft_types::commands::NewReplica;
+use raft_types::current::{Feature, Rejection};
 use raft_types::keys::{
     BlobKey, BucketDocumentsKey, BucketKey, BucketNameKey, KeyVersionKey, ManifestKey, OriginKey, PartKey,
     Table, TransferKey,
@@ -10,7 +11,7 @@ use raft_types::records::{
     Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry,
     VersionName,
 };
-use raft_types::{BlobId, BucketId, FeatureV2, ObjectKey, Rejection, UploadId};
+use raft_types::{BlobId, BucketId, ObjectKey, UploadId};
 
 use super::context::Context;
 use super::counters::signed;
@@ -144,7 +145,7 @@ fn put_blob<T: ReadTables>(
     replicas: &[NewReplica],
 ) -> Result<(), Stop> {
     if content.frame.compression.is_some() {
-        context.require_v2(FeatureV2::Compression)?;
+        context.require(Feature::Compression)?;
     }
     let key = BlobKey { blob };
     let mut record = context.get(&key)?.unwrap_or(BlobRecord {

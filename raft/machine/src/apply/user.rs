@@ -1,9 +1,10 @@
 //! Managed users, and logouts of the console.
 
 use raft_types::commands::{LogOut, PutFormerName, PutUser};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table};
 use raft_types::records::{LogoutRecord, UserRecord};
-use raft_types::{Feature, FeatureV2, Outcome, Record, Rejection, limits};
+use raft_types::{Record, limits};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -56,7 +57,7 @@ pub(super) fn put_former_name<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: PutFormerName,
 ) -> Result<Outcome, Stop> {
-    context.require_v2(FeatureV2::Tenants)?;
+    context.require(Feature::Tenants)?;
     if command.encoded_len() > limits::USER_RECORD {
         return Err(Rejection::RecordTooLarge.into());
     }

@@ -1,12 +1,13 @@
 //! Validates the blobs that a request wrote against epochs, backends and keys, then inserts their rows.
 
 use raft_types::commands::{NewBlob, NewReplica, Written};
+use raft_types::current::{Feature, Rejection};
 use raft_types::keys::{BackendKey, BlobKey, EpochKey, KeyVersionKey, WorkKey};
 use raft_types::records::{
     BackendState, BlobContent, BlobRecord, BucketRecord, Content, DeathCause, Frame, KeyState,
     PendingAttempt, Piece, Pieces, Replica, ReplicaState, Suite, WorkKind, WorkRecord,
 };
-use raft_types::{BlobAttempt, BlobId, BucketId, FeatureV2, Rejection, limits};
+use raft_types::{BlobAttempt, BlobId, BucketId, limits};
 
 use super::adopt;
 use super::attempts::{self, Discarded};
@@ -149,7 +150,7 @@ fn check_frame<T: ReadTables>(
         return Err(Stop::malformed("a chunk has 2^12 to 2^20 bytes"));
     }
     if frame.compression.is_some() {
-        context.require_v2(FeatureV2::Compression)?;
+        context.require(Feature::Compression)?;
     }
     match (frame.suite, &frame.sealing) {
         (Suite::Clear, None) if settings.key_version.is_none() => Ok(()),

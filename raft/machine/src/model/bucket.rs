@@ -1,10 +1,11 @@
 //! Buckets and their counters.
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
+use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     BucketCounters, BucketRecord, DeadUpload, ReleaseSubject, VersionEntry, Versioning,
 };
-use raft_types::{BucketId, BucketName, Outcome, Rejection, UploadId};
+use raft_types::{BucketId, BucketName, UploadId};
 
 use super::{Model, No, malformed};
 

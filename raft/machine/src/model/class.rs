@@ -1,8 +1,9 @@
 //! Storage classes: transitions, and the way from a manifest's classes to its parts.
 
 use raft_types::commands::{ExpireTarget, RelabelParts, SetClass};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{BlobRecord, ClassCount, ClassSet, Content, StorageClass};
-use raft_types::{BucketId, FeatureV2, Outcome, Rejection, Released, UploadId, limits};
+use raft_types::{BucketId, Released, UploadId, limits};
 
 use super::blob::Blob;
 use super::object::check_size;
@@ -34,7 +35,7 @@ impl Blob {
 impl Model {
     pub(super) fn has_classes(&self) -> bool {
         let identity = self.identity.as_ref();
-        identity.is_some_and(|identity| identity.feature_level >= FeatureV2::StorageClasses.since())
+        identity.is_some_and(|identity| identity.feature_level >= Feature::StorageClasses.since())
     }
 
     pub(super) fn check_placement(&self, class: StorageClass) -> Result<(), No> {

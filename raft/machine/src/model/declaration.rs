@@ -1,16 +1,17 @@
 //! Bucket configuration that the settings declare.
 
 use raft_types::commands::{BucketTarget, DeclaredBucket, ProposeDeclarations, SetVersioning};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BucketDocument, Declaration};
-use raft_types::{BucketId, Command, FeatureV2, Outcome, Rejection, limits};
+use raft_types::{BucketId, limits};
 
 use super::{Model, No, malformed};
 
 impl Model {
     pub(super) fn propose_declarations(&mut self, command: &ProposeDeclarations) -> Result<Outcome, No> {
         let level = self.identity.as_ref().map(|identity| identity.feature_level);
-        if level < Some(FeatureV2::Declarations.since()) {
+        if level < Some(Feature::Declarations.since()) {
             return malformed("the feature level is too low");
         }
         if command.buckets.len() > limits::DECLARED_BUCKETS {

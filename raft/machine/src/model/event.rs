@@ -1,8 +1,9 @@
 //! Event notifications: one list that only grows, and a position in it for each endpoint.
 
 use raft_types::commands::AdvanceEvents;
+use raft_types::current::{Feature, Outcome};
 use raft_types::records::{Event, EventKind, EventsRecord, VersionName, Versioning};
-use raft_types::{BucketId, Committed, Feature, FeatureV2, Gone, ObjectKey, Outcome, limits};
+use raft_types::{BucketId, Committed, Gone, ObjectKey, limits};
 
 use super::{Model, No, malformed};
 
@@ -69,7 +70,7 @@ impl Model {
         let slowest = self.cursors.values().copied().min().unwrap_or(end);
         let identity = self.identity.as_ref();
         let may_start_early =
-            identity.is_some_and(|identity| identity.feature_level >= FeatureV2::StableEventCursors.since());
+            identity.is_some_and(|identity| identity.feature_level >= Feature::StableEventCursors.since());
         for endpoint in &command.remove {
             self.cursors.remove(endpoint);
         }

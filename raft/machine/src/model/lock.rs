@@ -1,7 +1,8 @@
 //! Object Lock: what protects a version, and for how long.
 
+use raft_types::current::{Feature, Outcome};
 use raft_types::records::{ObjectRecord, Retention, RetentionMode};
-use raft_types::{BucketId, Feature, MillisUtc, Outcome};
+use raft_types::{BucketId, MillisUtc};
 
 use super::{Model, No};
 

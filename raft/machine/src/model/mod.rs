@@ -58,7 +58,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use raft_types::commands::{Command, Numbered, Proposal, Settle};
+use raft_types::commands::Settle;
+use raft_types::current::{Command, Envelope, Feature, Numbered, Outcome, Proposal, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord,
@@ -68,9 +69,9 @@ use raft_types::records::{
     TokenRecord, TransferRecord, UploadRecord, VersionEntry,
 };
 use raft_types::{
-    AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, Feature, IncarnationCounter,
-    KeyVersion, MillisUtc, NodeId, ObjectKey, Outcome, PartNumber, Refusal, Rejection, RowId, SessionId,
-    TokenId, TransferId, UploadId, VersionId, limits,
+    AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion,
+    MillisUtc, NodeId, ObjectKey, PartNumber, Refusal, RowId, SessionId, TokenId, TransferId, UploadId,
+    VersionId, limits,
 };
 
 use crate::apply::EntryContext;
@@ -235,7 +236,7 @@ impl Model {
     }
 
     /// Applies a command and says what became of it.
-    pub fn apply(&mut self, at: &EntryContext, envelope: &Envelope) -> Outcome {
+    pub fn execute(&mut self, at: &EntryContext, envelope: &Envelope) -> Outcome {
         match &envelope.proposal {
             Proposal::BindCluster(command) => {
                 self.begin(at, SessionId(0));
@@ -263,6 +264,7 @@ impl Model {
                     .unwrap_or_else(Outcome::Rejected)
             }
             Proposal::Numbered(numbered) => self.numbered(at, numbered),
+            _ => unreachable!("the proposal is not modelled"),
         }
     }
 
@@ -284,6 +286,7 @@ impl Model {
             seq,
             settled_below,
             command,
+            ..
         } = numbered;
         let Some(session) = self.sessions.get(id) else {
             return Outcome::Refused(Refusal::UnknownSession);
@@ -498,7 +501,7 @@ impl Model {
             Command::RewrapBucketKeys(command) => self.rewrap_bucket_keys(command),
             Command::RewrapDataKeys(command) => self.rewrap_data_keys(command),
             Command::ClearBucketKey(command) => self.clear_bucket_key(command.bucket),
-            #[allow(unreachable_patterns, reason = "a new command does not have to be modelled")]
+
             _ => malformed("the command is not modelled"),
         }
     }
@@ -511,7 +514,7 @@ impl Model {
             return malformed("this number cannot be settled by that one");
         }
         let id = self.moment.session;
-        if let Some(known) = self.outcome(id, seq) {
+        if let Some(known) = self.stored_outcome(id, seq) {
             return Ok(known);
         }
         if command.attempts.len() > limits::ATTEMPTS {

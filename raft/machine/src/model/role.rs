@@ -1,7 +1,8 @@
 //! The stamps of single sign-on roles.
 
+use raft_types::Digest;
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::RoleStamp;
-use raft_types::{Digest, FeatureV2, Outcome, Rejection};
 
 use super::{Model, No, malformed};
 
@@ -18,7 +19,7 @@ impl Model {
     /// The new revision makes every node read the stamps again.
     pub(super) fn revoke_role_sessions(&mut self, role: Digest) -> Result<Outcome, No> {
         let level = self.identity.as_ref().map(|identity| identity.feature_level);
-        if level < Some(FeatureV2::SingleSignOn.since()) {
+        if level < Some(Feature::SingleSignOn.since()) {
             return malformed("the feature level is too low");
         }
         let settings = self.settings.as_mut().ok_or(Rejection::Changed)?;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::{CloseEpoch, OpenSession, RecordSweep, SealEpoch, SealSession};
+use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     BackendState, Closing, EpochRecord, IncarnationRecord, ReleaseSubject, Seal, SealCause, SessionRecord,
     Sweep, SweepPass,
 };
-use raft_types::{BackendId, EpochId, IncarnationCounter, Outcome, Rejection, SessionId, limits};
+use raft_types::{BackendId, EpochId, IncarnationCounter, SessionId, limits};
 
 use super::{Model, No};
 use crate::queries::EpochState;
@@ -263,7 +264,7 @@ impl Model {
     }
 
     /// The outcome of a number, until it is forgotten.
-    pub fn outcome(&self, session: SessionId, seq: u64) -> Option<Outcome> {
+    pub fn stored_outcome(&self, session: SessionId, seq: u64) -> Option<Outcome> {
         self.sessions.get(&session)?.outcomes.get(&seq).cloned()
     }
 

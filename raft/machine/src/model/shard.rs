@@ -1,8 +1,9 @@
 //! Shards of erasure-coded blobs.
 
 use raft_types::commands::{AddShards, NewShard, RetireReplica};
+use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::limits;
 use raft_types::records::{Coding, DeathCause};
-use raft_types::{FeatureV2, Outcome, Rejection, limits};
 
 use super::blob::{Blob, Fate, Replica, replica_of};
 use super::{Model, No, malformed};
@@ -39,7 +40,7 @@ impl Blob {
 }
 
 impl Model {
-    pub(super) fn require_level_of(&self, feature: FeatureV2) -> Result<(), No> {
+    pub(super) fn require_level_of(&self, feature: Feature) -> Result<(), No> {
         if self
             .identity()
             .is_some_and(|identity| identity.feature_level >= feature.since())
@@ -50,7 +51,7 @@ impl Model {
     }
 
     pub(super) fn add_shards(&mut self, command: &AddShards) -> Result<Outcome, No> {
-        self.require_level_of(FeatureV2::ErasureCoding)?;
+        self.require_level_of(Feature::ErasureCoding)?;
         if command.shards.is_empty() || command.shards.len() > limits::SHARDS {
             return malformed("too few or too many shards");
         }
@@ -84,7 +85,7 @@ impl Model {
     }
 
     pub(super) fn retire_replica(&mut self, command: &RetireReplica) -> Result<Outcome, No> {
-        self.require_level_of(FeatureV2::ErasureCoding)?;
+        self.require_level_of(Feature::ErasureCoding)?;
         if command.keep.len() > limits::REPLICAS {
             return malformed("too many replicas to keep");
         }

@@ -1,10 +1,11 @@
 //! Take-overs: a transfer adds to the history of a key for as long as the newest entry is its own.
 
 use raft_types::commands::{CopiedContent, CopiedOriginal, TakeOver, UploadTarget};
+use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     Content, DeleteMarker, ObjectRecord, Original, ReleaseSubject, VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, ObjectKey, Outcome, Rejection, TransferId, VersionId};
+use raft_types::{BucketId, ObjectKey, TransferId, VersionId};
 
 use super::object::check_size;
 use super::{Model, No};

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::{ChangeTransfer, SaveTransfer, TransferChange};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{
     Content, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord, TransferSpec,
 };
-use raft_types::{
-    BackendId, BucketId, Feature, FeatureV2, MillisUtc, Outcome, Rejection, TransferId, limits,
-};
+use raft_types::{BackendId, BucketId, MillisUtc, TransferId, limits};
 
 use super::{Model, No, malformed};
 
@@ -46,7 +45,7 @@ fn remove_first<K: Ord + Clone, V>(
 impl Model {
     pub(super) fn has_live_transfers(&self) -> bool {
         let identity = self.identity.as_ref();
-        identity.is_some_and(|identity| identity.feature_level >= FeatureV2::LiveTransfers.since())
+        identity.is_some_and(|identity| identity.feature_level >= Feature::LiveTransfers.since())
     }
 
     pub(super) fn change_transfer(&mut self, command: &ChangeTransfer) -> Result<Outcome, No> {

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use raft_types::commands::{NewBlob, NewReplica, Written};
+use raft_types::current::{Feature, Rejection};
 use raft_types::records::{
     BackendState, BlobContent, BucketRecord, Content, DeathCause, Frame, KeyState, PendingAttempt, Piece,
     Suite, WorkRecord,
 };
-use raft_types::{AttemptAddress, BlobAttempt, BucketId, FeatureV2, Rejection, limits};
+use raft_types::{AttemptAddress, BlobAttempt, BucketId, limits};
 
 use super::blob::{Fate, content_of, replica_of};
 use super::replica::GivenUp;
@@ -83,7 +84,7 @@ impl Model {
             return malformed("a chunk has 4 KiB to 1 MiB");
         }
         if frame.compression.is_some() {
-            self.require_level_of(FeatureV2::Compression)?;
+            self.require_level_of(Feature::Compression)?;
         }
         match (frame.suite, &frame.sealing) {
             (Suite::Clear, None) if bucket.key_version.is_some() && !self.adopts() => {

@@ -1,14 +1,15 @@
 //! Cluster identity, nodes and other cluster-wide records.
 
+use raft_types::current::{Feature, RevisionKey};
 use raft_types::keys::{
     BackupsKey, ClockKey, CountersKey, IdentityKey, IncarnationKey, IncidentKey, KeyRange, NodeKey,
-    NodeNameKey, RevisionKey, SettingsKey, Table, TokenKey,
+    NodeNameKey, SettingsKey, Table, TokenKey,
 };
 use raft_types::records::{
     BackupsRecord, CountersRecord, Identity, IncarnationRecord, IncidentRecord, NodeRecord, SettingsRecord,
     TokenRecord,
 };
-use raft_types::{Feature, IncarnationCounter, MillisUtc, NodeId, NodeName, RowId, TokenId};
+use raft_types::{IncarnationCounter, MillisUtc, NodeId, NodeName, RowId, TokenId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -54,7 +55,11 @@ pub fn incarnations(tables: &impl ReadTables) -> Result<Vec<(IncarnationCounter,
 
 /// Index of the last entry that changed a small table; 0 if none did. Kept for `buckets`, `backends`,
 /// `settings`, `keys`, `principals` and `nodes`.
-pub fn revision(tables: &impl ReadTables, table: Table) -> Result<u64, Fault> {
+pub fn revision(
+    tables: &impl ReadTables,
+    table: impl Into<raft_types::current::Table>,
+) -> Result<u64, Fault> {
+    let table = table.into();
     Ok(rows::get(tables, &RevisionKey { table })?.map_or(0, |revision| revision.index))
 }
 
@@ -111,11 +116,6 @@ pub fn incidents(
 }
 
 /// Whether the feature level has switched something on.
-pub fn has_feature(tables: &impl ReadTables, feature: Feature) -> Result<bool, Fault> {
+pub fn has_feature(tables: &impl ReadTables, feature: impl Into<Feature>) -> Result<bool, Fault> {
     Ok(identity(tables)?.is_some_and(|identity| identity.feature_level.has(feature)))
-}
-
-/// Like [`has_feature`], for level 6 and later.
-pub fn has_feature_v2(tables: &impl ReadTables, feature: raft_types::FeatureV2) -> Result<bool, Fault> {
-    Ok(identity(tables)?.is_some_and(|identity| identity.feature_level >= feature.since()))
 }

@@ -1,8 +1,9 @@
 //! Bucket configuration that the cluster settings declare.
 
+use raft_types::BucketId;
 use raft_types::commands::BucketTarget;
+use raft_types::current::Command;
 use raft_types::records::Declaration;
-use raft_types::{BucketId, Command};
 
 use super::{bucket_documents, settings};
 use crate::fault::Fault;
@@ -16,7 +17,8 @@ pub fn declaration(tables: &impl ReadTables, bucket: BucketId) -> Result<Declara
 }
 
 /// Whether a command would change something that the settings declare. Repeating a declared value is no change.
-pub fn overrides_declaration(tables: &impl ReadTables, command: &Command) -> Result<bool, Fault> {
+#[doc(hidden)]
+pub fn conflicts_with_declaration(tables: &impl ReadTables, command: &Command) -> Result<bool, Fault> {
     match command {
         Command::SetVersioning(set) => {
             let declared = declaration(tables, set.bucket)?.versioning;

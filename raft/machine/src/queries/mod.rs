@@ -34,12 +34,12 @@ pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
 pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after};
 pub use classes::{bucket_classes, class_in_use, next_relabel};
 pub use cluster::{
-    backups, clock, counters, has_feature, has_feature_v2, identity, incarnation, incarnations, incidents,
-    node, node_by_name, nodes, revision, settings, tokens,
+    backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
+    node_by_name, nodes, revision, settings, tokens,
 };
 pub use configuration::{bucket_documents, event_queue, events, lock_clock};
 pub use content::{PieceSpan, resolve};
-pub use declarations::{declaration, overrides_declaration};
+pub use declarations::{conflicts_with_declaration, declaration};
 pub use digest::{StateDigest, state_digest};
 pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
@@ -51,7 +51,7 @@ pub use objects::{Lookup, current, lookup};
 pub use queues::{garbage, job, release, release_row, work, work_row};
 pub use rebuild::{findings, rebuild, rebuild_pending};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
-pub use sessions::{outcome, session, sessions};
+pub use sessions::{session, sessions, stored_outcome};
 pub use transfers::{
     KeyWriter, external_on, external_version, has_live_transfers, key_writer, origin, origins_after, skipped,
     transfer, transfers, transfers_of,
@@ -63,6 +63,8 @@ pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
 pub use users::{former_name, is_logged_out, object_grantees, user, users};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
+
+pub use crate::compat::{has_feature_v2, outcome, overrides_declaration};
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,9 @@
 //! Sessions and the outcomes of their commands.
 
-use raft_types::keys::{KeyRange, OutcomeKey, SessionKey, Table};
+use raft_types::SessionId;
+use raft_types::current::{Outcome, OutcomeKey};
+use raft_types::keys::{KeyRange, SessionKey, Table};
 use raft_types::records::SessionRecord;
-use raft_types::{Outcome, SessionId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -23,6 +24,11 @@ pub fn sessions(tables: &impl ReadTables) -> Result<Vec<(SessionId, SessionRecor
 }
 
 /// The stored outcome of a number that is not settled.
-pub fn outcome(tables: &impl ReadTables, session: SessionId, seq: u64) -> Result<Option<Outcome>, Fault> {
+#[doc(hidden)]
+pub fn stored_outcome(
+    tables: &impl ReadTables,
+    session: SessionId,
+    seq: u64,
+) -> Result<Option<Outcome>, Fault> {
     rows::get(tables, &OutcomeKey { session, seq })
 }

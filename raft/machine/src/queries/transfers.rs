@@ -1,10 +1,11 @@
 //! Imports, migrations and exports.
 
+use raft_types::current::Feature;
 use raft_types::keys::{KeyRange, OriginKey, SkippedKey, Table, TransferKey, VersionKey};
 use raft_types::records::{
     BucketRecord, Content, ObjectRecord, OriginRecord, SkippedRecord, TransferRecord, VersionEntry,
 };
-use raft_types::{BackendId, BucketId, FeatureV2, ObjectKey, TransferId, limits};
+use raft_types::{BackendId, BucketId, ObjectKey, TransferId, limits};
 
 use super::Lookup;
 use crate::fault::Fault;
@@ -45,9 +46,9 @@ pub fn key_writer(tables: &impl ReadTables, bucket: BucketId, key: &ObjectKey) -
     }))
 }
 
-/// Whether the feature level enables [`FeatureV2::LiveTransfers`].
+/// Whether the feature level enables [`Feature::LiveTransfers`].
 pub fn has_live_transfers(tables: &impl ReadTables) -> Result<bool, Fault> {
-    super::has_feature_v2(tables, FeatureV2::LiveTransfers)
+    super::has_feature(tables, Feature::LiveTransfers)
 }
 
 /// One transfer.

@@ -10,9 +10,10 @@ mod blob;
 mod bucket;
 mod class;
 mod cluster;
+pub(crate) mod command;
 mod configuration;
 mod declaration;
-mod envelope;
+pub(crate) mod envelope;
 mod incarnation;
 mod job;
 mod key;
@@ -47,7 +48,6 @@ pub use configuration::{
     ExpireTarget, ObjectChange, TagSet,
 };
 pub use declaration::{DeclaredBucket, ProposeDeclarations};
-pub use envelope::{Envelope, Numbered, Proposal};
 pub use incarnation::{BeginLife, EndQuarantine};
 pub use job::{ControlJob, JobChange, MoveCursor};
 pub use key::{
@@ -76,212 +76,7 @@ pub use upload::{
 pub use usage::{AddUsage, ReportUsage, UsageEntry};
 pub use user::{LogOut, PutFormerName, PutUser};
 
-use crate::address::BlobAttempt;
-use crate::codec::choice;
-
-choice! {
-    /// A numbered command of a session.
-    pub enum Command {
-        /// Registers a node or updates its address.
-        1 => RegisterNode(RegisterNode),
-        /// Removes a node and fences its session.
-        2 => RemoveNode(RemoveNode),
-        /// Offers or replaces the cluster-wide settings.
-        3 => ProposeSettings(ProposeSettings),
-        /// Removes an incident row that an operator has seen.
-        4 => DismissIncident(DismissIncident),
-        /// Sets whether a node should be a voter.
-        5 => SetNodeVote(SetNodeVote),
-        /// Marks a node as leaving.
-        6 => RetireNode(RetireNode),
-        /// Replaces a node with another.
-        7 => ReplaceNode(ReplaceNode),
-        /// Registers a join token.
-        8 => IssueToken(IssueToken),
-        /// Revokes a join token.
-        9 => RevokeToken(RevokeToken),
-
-        /// Closes the sending session cleanly.
-        10 => CloseSession(CloseSession),
-        /// Fences another session that has stopped reporting.
-        11 => SealSession(SealSession),
-        /// Returns the outcome of a sequence number, or cancels the number if it has none.
-        12 => Settle(Settle),
-        /// Opens a key prefix for attempts.
-        13 => OpenEpoch(OpenEpoch),
-        /// Stops new attempts in an epoch.
-        14 => CloseEpoch(CloseEpoch),
-        /// Fences an epoch whose attempts are all settled.
-        15 => SealEpoch(SealEpoch),
-        /// Records sweeps of a fenced epoch.
-        16 => RecordSweep(RecordSweep),
-
-        /// Creates a bucket.
-        20 => CreateBucket(CreateBucket),
-        /// Deletes an empty bucket.
-        21 => DeleteBucket(DeleteBucket),
-        /// Enables or suspends versioning.
-        22 => SetVersioning(SetVersioning),
-
-        /// Makes written blobs the current version of a key.
-        30 => CommitObject(Box<CommitObject>),
-        /// Deletes keys or versions.
-        31 => DeleteObjects(DeleteObjects),
-        /// Makes the content of one version the current version of a key of the same bucket.
-        32 => CopyReference(Box<CopyReference>),
-
-        /// Opens a multipart upload.
-        40 => CreateUpload(Box<CreateUpload>),
-        /// Makes written blobs a part of an upload.
-        41 => CommitPart(Box<CommitPart>),
-        /// Makes listed parts the current version of the upload's key.
-        42 => CompleteUpload(Box<CompleteUpload>),
-        /// Aborts a multipart upload.
-        43 => AbortUpload(AbortUpload),
-        /// Deletes expired results of completed uploads.
-        44 => ExpireCompletions(ExpireCompletions),
-
-        /// Adds a verified replica to a live blob.
-        50 => AddReplica(AddReplica),
-        /// Queues unreferenced attempts for deletion.
-        51 => GiveUpAttempts(GiveUpAttempts),
-        /// Marks a replica as suspect.
-        52 => MarkSuspect(MarkSuspect),
-        /// Records that a suspect replica was verified.
-        53 => ClearSuspect(ClearSuspect),
-        /// Removes a replica if enough healthy ones remain.
-        54 => RemoveReplica(RemoveReplica),
-        /// Records that attempts were deleted from a backend.
-        55 => ConfirmDeleted(ConfirmDeleted),
-        /// Reclaims the next batch of rows of unreferenced content.
-        56 => Release(Release),
-        /// Removes a blob from the repair queue if it needs no more replicas.
-        120 => EndShortage(EndShortage),
-
-        /// Registers a backend.
-        60 => AttachBackend(AttachBackend),
-        /// Allows new replicas on an attached backend.
-        61 => ActivateBackend(ActivateBackend),
-        /// Drains a backend, cancels its drain, or removes it.
-        62 => SetBackendState(SetBackendState),
-        /// Starts a drain or raises its goal.
-        110 => DrainBackend(DrainBackend),
-        /// Removes the records of replicas on an abandoned backend.
-        111 => AbandonReplicas(AbandonReplicas),
-
-        /// Pauses, resumes or wakes a job, or moves its cursor.
-        112 => ControlJob(ControlJob),
-
-        /// Registers a version of a bucket key.
-        70 => PutBucketKey(PutBucketKey),
-        /// Proves that the session's node can unwrap a key version.
-        71 => ProveKey(ProveKey),
-        /// Activates a key version for new blobs.
-        72 => ActivateKey(ActivateKey),
-        /// Records where the keyring was written.
-        73 => RecordKeyring(RecordKeyring),
-
-        /// Lets the epochs of an earlier incarnation be swept.
-        80 => EndQuarantine(EndQuarantine),
-        /// Announces a backup.
-        81 => BeginBackup(BeginBackup),
-        /// Records that a backup was made.
-        82 => CompleteBackup(CompleteBackup),
-
-        /// Enables a feature level that all nodes support.
-        90 => RaiseFeatureLevel(RaiseFeatureLevel),
-
-        /// Reserves capacity within a backend's quota.
-        100 => Reserve(Reserve),
-        /// Returns the unused part of a reservation.
-        101 => TrimReservation(TrimReservation),
-
-        /// Enables writes and deletions in a rebuilt cluster.
-        130 => AcceptRebuild(AcceptRebuild),
-        /// Deletes report entries of an accepted rebuild.
-        131 => ForgetRebuild(ForgetRebuild),
-
-        /// Reports a session's use of a backend and renews its grant.
-        140 => ReportUsage(Box<ReportUsage>),
-        /// Adds to the usage of buckets and users.
-        141 => AddUsage(AddUsage),
-        /// Cordons or uncordons a backend.
-        142 => CordonBackend(CordonBackend),
-
-        /// Records a master key version.
-        150 => PutMasterKey(Box<PutMasterKey>),
-        /// Wraps bucket keys under the newest master key.
-        151 => RewrapBucketKeys(RewrapBucketKeys),
-        /// Wraps data keys under newer bucket keys.
-        152 => RewrapDataKeys(RewrapDataKeys),
-        /// Replaces the blobs of a version after it was encrypted, decrypted or copied from a store.
-        153 => ReplaceBlobs(Box<ReplaceBlobs>),
-        /// Lets a bucket store unencrypted blobs again.
-        154 => ClearBucketKey(ClearBucketKey),
-
-        /// Starts, controls or advances an import, migration or export.
-        160 => ChangeTransfer(Box<ChangeTransfer>),
-
-        /// Creates, changes or deletes a user.
-        170 => PutUser(Box<PutUser>),
-        /// Ends a console session.
-        171 => LogOut(LogOut),
-
-        /// Sets documents or Object Lock of a bucket.
-        180 => ConfigureBucket(Box<ConfigureBucket>),
-        /// Changes the tags, ACL, retention or legal hold of a version.
-        181 => ChangeObject(Box<ChangeObject>),
-        /// Like `DeleteObjects`, but governance retention does not protect a version.
-        182 => DeleteBypassingGovernance(DeleteObjects),
-        /// Deletes what lifecycle rules have found expired.
-        183 => ExpireObjects(ExpireObjects),
-        /// Advances the clock by which retentions end.
-        184 => AdvanceLockClock(AdvanceLockClock),
-        /// Changes the cursors of the event queue.
-        185 => AdvanceEvents(AdvanceEvents),
-
-        /// Records or releases the name of a deleted user or bucket.
-        172 => PutFormerName(PutFormerName),
-        /// Gives a bucket another owner.
-        173 => SetBucketOwner(SetBucketOwner),
-        /// Proposes settings that declare the configuration of buckets.
-        189 => ProposeDeclarations(Box<ProposeDeclarations>),
-        /// Ends the sessions of a single sign-on role.
-        174 => RevokeRoleSessions(RevokeRoleSessions),
-
-        /// Moves versions to another storage class.
-        210 => SetClass(SetClass),
-        /// Passes the changed classes of a manifest on to a batch of its parts.
-        211 => RelabelParts(RelabelParts),
-
-        /// Adds verified shards to a live blob.
-        220 => AddShards(AddShards),
-        /// Removes a whole replica or a shard if the blob stays recoverable.
-        221 => RetireReplica(RetireReplica),
-    }
-}
-
-impl Command {
-    /// The name in metrics, logs and rejections.
-    pub const fn name(&self) -> &'static str {
-        self.variant_name()
-    }
-
-    /// The attempts that the command owns. If it is rejected, they go into `garbage` in the same apply. Excludes
-    /// those of a `Settle`, which belong to another sequence number.
-    pub fn attempts(&self) -> Vec<BlobAttempt> {
-        match self {
-            Command::CommitObject(commit) => commit.written.attempts(),
-            Command::CommitPart(commit) => commit.written.attempts(),
-            Command::ReplaceBlobs(replace) => replace.written.attempts(),
-            Command::ChangeTransfer(change) => change.written().map(Written::attempts).unwrap_or_default(),
-            Command::AddReplica(add) => vec![add.replica.attempt(add.blob, add.stored)],
-            Command::AddShards(add) => add.attempts(),
-            Command::GiveUpAttempts(give_up) => give_up.attempts.clone(),
-            _ => Vec::new(),
-        }
-    }
-}
+pub use crate::compat::{Command, Envelope, Numbered, Proposal};
 
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,11 @@ use proptest::prelude::*;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
+use crate::BlobAttempt;
 use crate::address::AttemptAddress;
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope, Crc64};
 use crate::codec::Record;
+use crate::current::{Command, Envelope, Proposal};
 use crate::digest::Digest;
 use crate::etag::ETag;
 use crate::feature_level::FeatureLevel;

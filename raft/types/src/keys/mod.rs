@@ -55,8 +55,9 @@
 mod object;
 mod part;
 mod reader;
+pub(crate) mod row;
 mod rows;
-mod table;
+pub(crate) mod table;
 
 pub use object::{CurrentKey, NullVersionKey, UploadKey, VersionKey};
 pub use part::KeyPart;
@@ -70,11 +71,13 @@ pub use rows::{
     RelabelKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey,
     TransferKey, UsageKey, WorkKey, WrapKey,
 };
-pub use table::Table;
+
+pub use crate::compat::Table;
 
 use bytes::Bytes;
 
 use crate::codec::Record;
+use crate::current;
 
 /// The key of a row of one table.
 pub trait TableKey: Sized {
@@ -134,13 +137,13 @@ impl KeyRange {
     }
 
     /// All rows of a table.
-    pub fn of_table(table: Table) -> Self {
-        Self::of_prefix(vec![table.number()])
+    pub fn of_table(table: impl Into<current::Table>) -> Self {
+        Self::of_prefix(vec![table.into().number()])
     }
 
     /// All rows of a table whose first component is `first`.
-    pub fn under(table: Table, first: &impl KeyPart) -> Self {
-        let mut prefix = vec![table.number()];
+    pub fn under(table: impl Into<current::Table>, first: &impl KeyPart) -> Self {
+        let mut prefix = vec![table.into().number()];
         first.write(&mut prefix);
         Self::of_prefix(prefix)
     }

@@ -1,12 +1,12 @@
 //! Keys whose components all have their natural encoding.
 
 use super::{KeyError, KeyPart, KeyReader, RowKey, Table, TableKey};
+use crate::compat::Outcome;
 use crate::ids::{
     Attempt, BackendId, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion, NodeId, PartNumber, RowId,
     SessionId, TokenId, TransferId, UploadId,
 };
 use crate::names::{BackendName, BucketName, NodeName, PrincipalName};
-use crate::outcome::Outcome;
 use crate::records::{
     BackendCounters, BackendNameRecord, BackendRecord, BackupsRecord, BlobRecord, BucketCounters,
     BucketDocumentsRecord, BucketNameRecord, BucketRecord, ClockRecord, CompletionDueRecord,

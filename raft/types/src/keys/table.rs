@@ -1,7 +1,8 @@
 use super::{KeyError, KeyPart, KeyReader};
-use crate::codec::numbered;
+use crate::codec::extensible;
 
-numbered! {
+extensible! {
+    numbered;
     /// A table. Its number is the first byte of the keys of its rows and never changes its meaning.
     pub enum Table {
         /// Singletons: identity, clock, counters, keyring.
@@ -97,6 +98,7 @@ numbered! {
         /// Manifests whose parts wait for a change of storage class.
         0x61 => Relabels,
     }
+    added {}
 }
 
 impl Table {

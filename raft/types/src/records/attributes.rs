@@ -1,5 +1,6 @@
 //! Tags, ACLs and Object Lock, of objects and of buckets.
 
+use super::DocumentKind;
 use crate::codec::{choice, numbered, record};
 use crate::records::MetadataPair;
 use crate::time::MillisUtc;
@@ -159,28 +160,6 @@ impl AclGrant {
     /// Whether it is for a group instead of a user.
     pub fn is_public(&self) -> bool {
         matches!(self.grantee, Grantee::AllUsers | Grantee::AuthenticatedUsers)
-    }
-}
-
-numbered! {
-    /// A configuration document of a bucket.
-    pub enum DocumentKind {
-        /// Its tags.
-        1 => Tagging,
-        /// CORS rules.
-        2 => Cors,
-        /// Lifecycle rules.
-        3 => Lifecycle,
-        /// The bucket policy.
-        4 => Policy,
-        /// The public access block.
-        5 => PublicAccessBlock,
-        /// Ownership controls.
-        6 => Ownership,
-        /// The bucket's ACL.
-        7 => Acl,
-        /// The options of its encryption rule. Needs [`FeatureV2::EncryptionRules`](crate::FeatureV2::EncryptionRules).
-        8 => Encryption,
     }
 }
 

@@ -6,6 +6,7 @@ mod blob;
 mod bucket;
 mod class;
 mod cluster;
+pub(crate) mod document_kind;
 mod encryption;
 mod event;
 mod incident;
@@ -25,7 +26,7 @@ mod user;
 
 pub use attributes::{
     AclGrant, AclPermission, BucketDocument, BucketDocumentsRecord, BucketLock, CustomerKeyCheck,
-    DefaultRetention, DocumentKind, Grantee, LockClockRecord, ObjectAttributes, Retention, RetentionMode,
+    DefaultRetention, Grantee, LockClockRecord, ObjectAttributes, Retention, RetentionMode,
 };
 pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
 pub use blob::{
@@ -62,3 +63,5 @@ pub use transfer::{
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};
 pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord, UsageSample};
 pub use user::{AccessKeyRecord, Action, AdminRole, FormerNameRecord, LogoutRecord, NameKind, UserRecord};
+
+pub use crate::compat::DocumentKind;

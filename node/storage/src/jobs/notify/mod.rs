@@ -14,8 +14,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node_common::{Webhook, event_type, names, selects_event};
 use raft_machine::{Fault, queries};
-use raft_types::Command;
 use raft_types::commands::AdvanceEvents;
+use raft_types::current::Command;
 use raft_types::records::EventCursor;
 use tokio::task::JoinHandle;
 

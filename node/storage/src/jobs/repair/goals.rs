@@ -6,9 +6,10 @@ use node_planner::repair::{Erasure, Goals, Policies, Policy};
 use node_planner::{Availability, Candidate};
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_types::current::Feature;
 use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{BackendRecord, BackendState, StorageClass};
-use raft_types::{BackendId, BackendName, FeatureV2};
+use raft_types::{BackendId, BackendName};
 
 use crate::replicas::{Backends, StoragePolicy, spans_domains};
 
@@ -42,7 +43,7 @@ pub(super) fn goals_for(
         goals.policies.buckets.insert(bucket, policy);
         scopes.push((Some(bucket), Some(name)));
     }
-    if !queries::has_feature_v2(view, FeatureV2::ErasureCoding)? {
+    if !queries::has_feature(view, Feature::ErasureCoding)? {
         return Ok(goals);
     }
     for (bucket, name) in scopes {

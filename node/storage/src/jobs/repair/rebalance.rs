@@ -13,8 +13,9 @@ use node_planner::repair::{Balance, Lane, Load, Move};
 use node_planner::{Availability, Candidate, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_types::BackendId;
+use raft_types::current::Feature;
 use raft_types::records::{BackendRecord, BackendState, Counts};
-use raft_types::{BackendId, FeatureV2};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
@@ -53,7 +54,7 @@ impl RebalancePlan {
             replicas += counters.replicas;
         }
         let names = survey.iter().map(|(_, row)| row.name.clone()).collect();
-        let has_classes = queries::has_feature_v2(tables, FeatureV2::ErasureCoding)?;
+        let has_classes = queries::has_feature(tables, Feature::ErasureCoding)?;
         let mut groups = Vec::new();
         for tier in tiers(&policy, names, has_classes) {
             groups.push(balance_of(&tier, &survey, backends, tables)?);

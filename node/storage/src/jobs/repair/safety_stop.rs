@@ -5,7 +5,8 @@ use bytes::Bytes;
 use node_common::names;
 use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::{BlobId, Feature, MillisUtc};
+use raft_types::current::Feature;
+use raft_types::{BlobId, MillisUtc};
 
 use crate::jobs::{JobError, JobId, Pass, Shared, now};
 

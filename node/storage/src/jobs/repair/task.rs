@@ -13,8 +13,9 @@ use node_planner::repair::{
 };
 use raft_machine::queries;
 use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica, RetireReplica};
+use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendState, BlobRecord, Replica};
-use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, NodeName, Outcome, limits};
+use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pacer::Pacer;

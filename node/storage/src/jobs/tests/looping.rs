@@ -5,9 +5,10 @@ use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use node_common::Failure;
 use raft::OpenSessionError;
-use raft_types::commands::{JobChange, OpenSession, Proposal};
+use raft_types::commands::{JobChange, OpenSession};
+use raft_types::current::{Envelope, Proposal};
 use raft_types::records::ReplicaState;
-use raft_types::{BootNonce, Envelope, Record};
+use raft_types::{BootNonce, Record};
 
 use crate::jobs::keep_session::SessionLost;
 use crate::jobs::{JobId, Jobs};
@@ -186,7 +187,7 @@ async fn a_running_node_that_was_superseded_says_that_it_cannot_go_on() {
         nonce: BootNonce([7; 16]),
     };
     let envelope = Envelope::new(Proposal::OpenSession(open)).encode();
-    world.handle().propose(envelope).await.unwrap();
+    world.handle().submit(envelope).await.unwrap();
     world.find_sealed().await;
     let why = lost.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(why.to_string().contains("a later boot"), "{why}");

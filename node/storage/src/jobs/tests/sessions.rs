@@ -1,9 +1,10 @@
 //! Tests of a session that is fenced while its process is running.
 
 use api::port::{Error, WriteConditions};
-use raft_types::commands::{OpenSession, Proposal, RemoveNode};
+use raft_types::commands::{OpenSession, RemoveNode};
+use raft_types::current::{Command, Envelope, Outcome, Proposal};
 use raft_types::records::SealCause;
-use raft_types::{BootNonce, Command, Envelope, Outcome, Record};
+use raft_types::{BootNonce, Record};
 
 use crate::testing::{Fate, TestBody, World, bytes, collect};
 
@@ -131,7 +132,7 @@ async fn a_process_that_was_superseded_opens_no_other_session() {
         nonce: BootNonce([7; 16]),
     };
     let envelope = Envelope::new(Proposal::OpenSession(open)).encode();
-    let opened = world.handle().propose(envelope).await.unwrap();
+    let opened = world.handle().submit(envelope).await.unwrap();
     assert!(matches!(opened.outcome, Outcome::SessionOpened(_)));
     world.find_sealed().await;
     let why = world.jobs.renew_session().await.unwrap_err();

@@ -6,8 +6,9 @@ use api::documents::Permission;
 use api::port::Error;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
+use raft_types::current::Command;
 use raft_types::records::{Action, BucketDocument, DocumentKind, ObjectRecord, Versioning};
-use raft_types::{BucketId, Command, MillisUtc};
+use raft_types::{BucketId, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
 use crate::objects::access::owned_bucket;
@@ -121,7 +122,7 @@ fn is_declared(tables: &impl ReadTables, decision: &Decision<'_>) -> Result<bool
         Permission::PutLifecycleConfiguration => delete_document(bucket.id, DocumentKind::Lifecycle),
         _ => return Ok(false),
     };
-    queries::overrides_declaration(tables, &change).map_err(state_fault)
+    queries::conflicts_with_declaration(tables, &change).map_err(state_fault)
 }
 
 fn toggle_versioning(bucket: BucketId, current: Versioning) -> Command {

@@ -3,8 +3,9 @@
 use api::port::{Error, WriteConditions};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
+use raft_types::Refusal;
+use raft_types::current::Outcome;
 use raft_types::records::DeathCause;
-use raft_types::{Outcome, Refusal};
 
 use crate::testing::{Fate, TestBody, World, bytes, until};
 

@@ -7,8 +7,9 @@ use api::port::{Error, WriteConditions};
 use node_backend::Operation;
 use node_backend::fault::{Fault, When};
 use raft_types::commands::SetBackendState;
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{BackendState, DeathCause};
-use raft_types::{BlobId, Command, Outcome, PhysicalKey};
+use raft_types::{BlobId, PhysicalKey};
 
 use crate::replicas::EpochLimits;
 use crate::testing::{Fate, Options, TestBody, World, bytes, until};

@@ -9,8 +9,9 @@ use node_backend::{Backend, Operation};
 use node_common::Shortage;
 use raft_machine::queries;
 use raft_types::commands::{DrainBackend, ProposeSettings, SettingsProposal};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::DrainGoal;
-use raft_types::{BlobId, Command, Digest, Outcome};
+use raft_types::{BlobId, Digest};
 
 use crate::replicas::{Discards, EpochLimits, Epochs, EpochsError, Ticket};
 use crate::testing::{Fate, Options, TestBody, World, bytes, hit_limit};

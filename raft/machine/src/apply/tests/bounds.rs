@@ -4,11 +4,10 @@ use raft_types::commands::{
     CommitPart, ConfirmDeleted, DeleteObjects, DeleteTarget, GiveUpAttempts, OpenEpoch, RecordSweep,
     SetBackendState, SweepMark,
 };
+use raft_types::current::{Command, Envelope, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BackendState, SweepPass, Versioning};
-use raft_types::{
-    Attempt, BackendId, BlobAttempt, Command, Envelope, EpochId, Outcome, Record, Rejection, limits,
-};
+use raft_types::{Attempt, BackendId, BlobAttempt, EpochId, Record, limits};
 
 use super::fixture::{MIB, Machine, attempt, key, row_of};
 use crate::apply::context::{Context, Moment};
@@ -28,7 +27,7 @@ fn rows_of(machine: &Machine, command: Command) -> (usize, Outcome) {
         position: 0,
         now: machine.now,
     };
-    let applied = crate::apply(&mut transaction, &at, envelope.encode()).unwrap();
+    let applied = crate::apply_command(&mut transaction, &at, envelope.encode()).unwrap();
     (transaction.len(), applied.outcome)
 }
 
@@ -162,7 +161,7 @@ fn apply_all(machine: &mut Machine, commands: impl Iterator<Item = Command>) {
             position: 0,
             now: machine.now,
         };
-        let applied = crate::apply(&mut transaction, &at, envelope.encode()).unwrap();
+        let applied = crate::apply_command(&mut transaction, &at, envelope.encode()).unwrap();
         assert!(!matches!(applied.outcome, Outcome::Rejected(_)), "{applied:?}");
         log.push((at, envelope.encode()));
     }
@@ -182,7 +181,7 @@ fn steps_of(machine: &Machine, command: Command) -> (usize, Outcome) {
         position: 0,
         now: machine.now,
     };
-    let applied = crate::apply(&mut Transaction::new(&counting), &at, envelope.encode()).unwrap();
+    let applied = crate::apply_command(&mut Transaction::new(&counting), &at, envelope.encode()).unwrap();
     (counting.steps(), applied.outcome)
 }
 
@@ -275,7 +274,7 @@ fn c5_a_version_id_is_unique_within_an_entry_of_many_commands() {
             position: position as u32,
             now: machine.now,
         };
-        let applied = crate::apply(&mut transaction, &at, envelope.encode()).unwrap();
+        let applied = crate::apply_command(&mut transaction, &at, envelope.encode()).unwrap();
         let Outcome::Committed(committed) = applied.outcome else {
             panic!("{:?}", applied.outcome);
         };
@@ -320,7 +319,7 @@ fn m1_a_put_among_many_costs_three_lookups_and_no_scan() {
             now: machine.now,
         };
         let before = transaction.len();
-        let applied = crate::apply(&mut transaction, &at, envelope.encode()).unwrap();
+        let applied = crate::apply_command(&mut transaction, &at, envelope.encode()).unwrap();
         assert!(matches!(applied.outcome, Outcome::Committed(_)));
         lookups.push(counting.take_gets());
         rows.push(transaction.len() - before);

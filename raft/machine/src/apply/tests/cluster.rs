@@ -4,9 +4,8 @@ use bytes::Bytes;
 use raft_types::commands::{
     DismissIncident, GiveUpAttempts, ProposeSettings, RegisterNode, RemoveNode, SettingsProposal,
 };
-use raft_types::{
-    Command, Digest, DiskId, Envelope, NodeId, Outcome, Proposal, Record, Rejection, SettingsVerdict,
-};
+use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
+use raft_types::{Digest, DiskId, NodeId, Record, SettingsVerdict};
 
 use super::fixture::{Machine, attempt, bind};
 use crate::memory::MemoryTables;
@@ -200,6 +199,6 @@ fn an_unknown_version_or_command_halts_the_node() {
         position: 0,
         now: machine.now,
     };
-    let halt = crate::apply(&mut transaction, &at, Bytes::from(bytes));
+    let halt = crate::apply_command(&mut transaction, &at, Bytes::from(bytes));
     assert!(matches!(halt, Err(Halt::Undecodable(_))));
 }

@@ -1,11 +1,10 @@
 //! Draining and abandoning backends.
 
 use bytes::Bytes;
-use raft_types::commands::{
-    AbandonReplicas, AddReplica, Command, DrainBackend, MarkSuspect, SetBackendState,
-};
+use raft_types::commands::{AbandonReplicas, AddReplica, DrainBackend, MarkSuspect, SetBackendState};
+use raft_types::current::{Command, Rejection};
 use raft_types::records::{BackendState, DrainGoal, VersionName, Versioning, WorkKind};
-use raft_types::{BackendId, BlobId, Rejection};
+use raft_types::{BackendId, BlobId};
 
 use super::fixture::{Machine, key, replica, written_of};
 use crate::queries;

@@ -3,8 +3,9 @@
 use raft_types::commands::{
     CloseEpoch, CloseSession, OpenSession, RecordSweep, SealEpoch, SealSession, SweepMark,
 };
+use raft_types::current::{Command, Outcome, Proposal, Rejection};
 use raft_types::records::{SealCause, SweepPass};
-use raft_types::{BackendId, BootNonce, Command, EpochId, NodeId, Outcome, Proposal, Rejection};
+use raft_types::{BackendId, BootNonce, EpochId, NodeId};
 
 use super::fixture::{Machine, replica};
 use crate::queries::{self, EpochState};
@@ -245,5 +246,8 @@ fn a_session_that_ends_in_order_is_sealed_and_its_outcomes_are_removed() {
         .unwrap();
     assert_eq!(seal.cause, SealCause::Ended);
     machine.release_all(1);
-    assert_eq!(queries::outcome(&machine.tables, other.id, 1).unwrap(), None);
+    assert_eq!(
+        queries::stored_outcome(&machine.tables, other.id, 1).unwrap(),
+        None
+    );
 }

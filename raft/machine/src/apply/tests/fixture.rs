@@ -7,6 +7,7 @@ use raft_types::commands::{
     CreateBucket, CreateUpload, DeleteObjects, DeleteTarget, NewBlob, NewObject, NewReplica, OpenEpoch,
     OpenSession, OrderStamp, PartsDigest, SetVersioning, UploadTarget, Written,
 };
+use raft_types::current::{Command, DeleteResult, Envelope, Outcome, Proposal, Rejection};
 use raft_types::keys::GarbageKey;
 use raft_types::records::{
     BlobRecord, Frame, GarbageRecord, ObjectRecord, Piece, ReleaseRecord, StorageClass, Suite, VersionName,
@@ -14,9 +15,8 @@ use raft_types::records::{
 };
 use raft_types::{
     Attempt, BackendId, BackendNonce, BlobAttempt, BlobId, BootNonce, BucketId, BucketName, ClusterId,
-    Command, Committed, DeleteResult, DiskId, ETag, EncryptionDomain, Envelope, EpochId, FeatureLevel,
-    IncarnationCounter, MillisUtc, NodeId, NodeName, ObjectKey, Outcome, PartNumber, Proposal, Record,
-    Rejection, Released, RowId, SessionId, UploadId,
+    Committed, DiskId, ETag, EncryptionDomain, EpochId, FeatureLevel, IncarnationCounter, MillisUtc, NodeId,
+    NodeName, ObjectKey, PartNumber, Record, Released, RowId, SessionId, UploadId,
 };
 
 use crate::apply::recovery::{RecoveryStep, recover};
@@ -58,7 +58,7 @@ impl Drop for Machine {
         let empty = MemoryTables::new();
         let mut transaction = Transaction::new(&empty);
         for (at, envelope) in std::mem::take(&mut self.log) {
-            crate::apply(&mut transaction, &at, envelope).unwrap();
+            crate::apply_command(&mut transaction, &at, envelope).unwrap();
         }
         let mut replayed = empty.clone();
         replayed.write(transaction.into_writes());
@@ -126,7 +126,7 @@ impl Machine {
             now: self.now,
         };
         let mut transaction = Transaction::new(&self.tables);
-        let applied = crate::apply(&mut transaction, &at, envelope.encode())?;
+        let applied = crate::apply_command(&mut transaction, &at, envelope.encode())?;
         let writes: Vec<_> = transaction.into_writes().collect();
         self.tables.write(writes);
         self.log.push((at, envelope.encode()));

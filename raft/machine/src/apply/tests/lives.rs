@@ -3,11 +3,9 @@
 use raft_types::commands::{
     BeginLife, BoundNode, CloseEpoch, EndQuarantine, RecordSweep, RegisterNode, SetBackendState, SweepMark,
 };
+use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
 use raft_types::records::{BackendState, SealCause, SweepPass};
-use raft_types::{
-    BackendId, Command, DiskId, Envelope, EpochId, IncarnationCounter, MillisUtc, NodeId, Outcome, Proposal,
-    Refusal, Rejection,
-};
+use raft_types::{BackendId, DiskId, EpochId, IncarnationCounter, MillisUtc, NodeId, Refusal};
 
 use super::fixture::{Machine, Session};
 use crate::queries::{self, EpochState};
@@ -103,7 +101,7 @@ fn a_life_does_not_begin_before_there_is_a_cluster() {
         now: MillisUtc(5),
     };
     let envelope = raft_types::Record::encode(&Envelope::new(begin(1, 9, "node-1", 1)));
-    let applied = crate::apply(&mut transaction, &at, envelope).unwrap();
+    let applied = crate::apply_command(&mut transaction, &at, envelope).unwrap();
     assert_eq!(applied.outcome, Outcome::Rejected(Rejection::NotBound));
 }
 

@@ -1,9 +1,10 @@
 //! Commands are applied at most once.
 
 use raft_types::commands::{Conditions, ETagCondition, GiveUpAttempts, SealSession, Settle};
+use raft_types::current::{Command, DeleteResult, Envelope, Outcome, Rejection};
 use raft_types::limits::{OUTCOMES_TRIMMED, SEQ_WINDOW};
 use raft_types::records::{DeathCause, ReplicaState, VersionName, Versioning};
-use raft_types::{Command, DeleteResult, Envelope, Gone, Outcome, Refusal, Rejection, SessionId};
+use raft_types::{Gone, Refusal, SessionId};
 
 use super::fixture::{Machine, attempt, replica};
 use crate::queries::{self, AttemptState, attempt_state};
@@ -241,7 +242,7 @@ fn outcomes_below_the_floor_are_trimmed_a_bounded_number_at_a_time() {
     }
     let stored = |machine: &Machine| {
         let stored = |seq: &u64| {
-            queries::outcome(&machine.tables, session, *seq)
+            queries::stored_outcome(&machine.tables, session, *seq)
                 .unwrap()
                 .is_some()
         };
@@ -257,7 +258,7 @@ fn outcomes_below_the_floor_are_trimmed_a_bounded_number_at_a_time() {
         let before = left;
         left = (first..first + count)
             .filter(|seq| {
-                queries::outcome(&machine.tables, session, *seq)
+                queries::stored_outcome(&machine.tables, session, *seq)
                     .unwrap()
                     .is_some()
             })

@@ -1,9 +1,10 @@
 //! Multipart uploads.
 
 use raft_types::commands::{AbortUpload, CompleteUpload, Conditions, ETagCondition, ExpireCompletions};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::limits::COMPLETION_KEPT_MILLIS;
 use raft_types::records::{Content, DeathCause, ReleaseSubject};
-use raft_types::{Command, Outcome, PartNumber, Rejection, Released};
+use raft_types::{PartNumber, Released};
 
 use super::fixture::{MIB, Machine, create_upload, written_of};
 use crate::queries;
@@ -437,7 +438,7 @@ fn a_step_of_a_release_that_takes_the_last_item_finishes() {
     let session = machine.session.clone();
     machine.session = machine.open_session(1, 2);
     let left = (1..session.next).filter(|seq| {
-        queries::outcome(&machine.tables, session.id, *seq)
+        queries::stored_outcome(&machine.tables, session.id, *seq)
             .unwrap()
             .is_some()
     });

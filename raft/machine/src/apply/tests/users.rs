@@ -1,8 +1,9 @@
 //! Managed users and logouts.
 
+use raft_types::MillisUtc;
 use raft_types::commands::{LogOut, PutUser};
+use raft_types::current::{Command, Rejection};
 use raft_types::records::UserRecord;
-use raft_types::{Command, MillisUtc, Rejection};
 
 use super::fixture::Machine;
 use crate::queries;

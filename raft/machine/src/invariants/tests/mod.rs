@@ -17,7 +17,7 @@ use raft_types::records::{
     StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord,
 };
 use raft_types::{
-    Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc, Outcome,
+    Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc,
     PartNumber, SessionId, UploadId,
 };
 
@@ -186,7 +186,7 @@ fn i6_finds_outcomes_outside_of_the_window() {
                     session: SessionId(session),
                     seq,
                 },
-                &Outcome::Done,
+                &raft_types::Outcome::Done,
             );
         });
     }

@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 use raft_types::commands::{
-    ActivateBackend, ActivateKey, BeginBackup, CloseSession, Command, CompleteBackup, DismissIncident,
-    EndQuarantine, ProposeSettings, ProveKey, PutBucketKey, RaiseFeatureLevel, RecordKeyring, RegisterNode,
-    RemoveNode, SealSession, SetBackendState, SettingsProposal, Settle,
+    ActivateBackend, ActivateKey, BeginBackup, CloseSession, CompleteBackup, DismissIncident, EndQuarantine,
+    ProposeSettings, ProveKey, PutBucketKey, RaiseFeatureLevel, RecordKeyring, RegisterNode, RemoveNode,
+    SealSession, SetBackendState, SettingsProposal, Settle,
 };
+use raft_types::current::{Command, Proposal};
 use raft_types::keys::Table;
 use raft_types::records::BackendState;
-use raft_types::{
-    Digest, DiskId, FeatureLevel, IncarnationCounter, KeyVersion, NodeId, Proposal, RowId, SessionId,
-};
+use raft_types::{Digest, DiskId, FeatureLevel, IncarnationCounter, KeyVersion, NodeId, RowId, SessionId};
 
 use super::action::{Action, BACKENDS, NODES};
 use super::dice::Dice;

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use raft_types::BackendId;
 use raft_types::commands::{
-    ActivateKey, AddReplica, ClearSuspect, Command, ExpireCompletions, MarkSuspect, ProveKey, PutBucketKey,
+    ActivateKey, AddReplica, ClearSuspect, ExpireCompletions, MarkSuspect, ProveKey, PutBucketKey,
     RecordKeyring, RemoveReplica,
 };
+use raft_types::current::Command;
 use raft_types::keys::Table;
 
 use super::action::Action;

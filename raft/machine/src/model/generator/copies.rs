@@ -1,9 +1,10 @@
 //! Replicas, epochs and garbage.
 
 use raft_types::commands::{
-    AddReplica, ClearSuspect, CloseEpoch, Command, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts,
+    AddReplica, ClearSuspect, CloseEpoch, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts,
     MarkSuspect, OpenEpoch, RecordSweep, Release, RemoveReplica, SealEpoch, SweepMark,
 };
+use raft_types::current::Command;
 use raft_types::records::SweepPass;
 use raft_types::{EpochId, RowId, SessionId};
 

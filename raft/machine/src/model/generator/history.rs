@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use raft_types::commands::{
-    ActivateBackend, AttachBackend, BeginLife, BindCluster, BoundNode, Command, CreateBucket, Envelope,
-    MemberChange, OpenEpoch, OpenSession, Proposal, UploadTarget,
+    ActivateBackend, AttachBackend, BeginLife, BindCluster, BoundNode, CreateBucket, MemberChange, OpenEpoch,
+    OpenSession, UploadTarget,
 };
+use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
 use raft_types::records::StorageClass;
 use raft_types::{
     BackendNonce, BootNonce, ClusterId, DiskId, EncryptionDomain, FeatureLevel, IncarnationCounter,
-    MillisUtc, NodeId, Outcome, Record, Rejection, SessionId,
+    MillisUtc, NodeId, Record, SessionId,
 };
 
 use super::dice::Dice;
@@ -99,10 +100,10 @@ impl History {
             "no two commands have one place"
         );
         let mut transaction = Transaction::new(&self.tables);
-        let applied = crate::apply(&mut transaction, &self.at, envelope.encode()).unwrap();
+        let applied = crate::apply_command(&mut transaction, &self.at, envelope.encode()).unwrap();
         let writes: Vec<_> = transaction.into_writes().collect();
         self.tables.write(writes);
-        let expected = self.model.apply(&self.at, envelope);
+        let expected = self.model.execute(&self.at, envelope);
         assert_eq!(
             plain(&applied.outcome),
             plain(&expected),
@@ -203,6 +204,7 @@ fn name_of(envelope: &Envelope) -> &'static str {
         Proposal::Member(MemberChange::Join(_)) => "Join",
         Proposal::Member(MemberChange::Remove(_)) => "Remove",
         Proposal::Numbered(numbered) => numbered.command.name(),
+        _ => unreachable!("the proposal is not modelled"),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Joins, removals and voter selection.
 
 use raft_types::commands::{
-    Command, Envelope, IssueToken, JoinCluster, MemberChange, Proposal, RemoveNode, ReplaceNode, RetireNode,
-    RevokeToken, SetNodeVote,
+    IssueToken, JoinCluster, MemberChange, RemoveNode, ReplaceNode, RetireNode, RevokeToken, SetNodeVote,
 };
+use raft_types::current::{Command, Envelope, Proposal};
 use raft_types::records::VoteWish;
 use raft_types::{Digest, DiskId, NodeId, TokenId};
 

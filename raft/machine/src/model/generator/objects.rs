@@ -2,9 +2,10 @@
 
 use raft_types::checksum::{ChecksumAlgorithm, ChecksumScope};
 use raft_types::commands::{
-    AbortUpload, Command, CommitObject, CopyReference, CreateUpload, DeleteBucket, DeleteObjects,
-    DeleteTarget, ExpireCompletions, OrderStamp, SetVersioning, UploadTarget,
+    AbortUpload, CommitObject, CopyReference, CreateUpload, DeleteBucket, DeleteObjects, DeleteTarget,
+    ExpireCompletions, OrderStamp, SetVersioning, UploadTarget,
 };
+use raft_types::current::Command;
 use raft_types::records::{ObjectRecord, VersionName, Versioning};
 use raft_types::{BackendId, BucketId, ETag, IncarnationCounter, ObjectKey, SessionId, UploadId, VersionId};
 

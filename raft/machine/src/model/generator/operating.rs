@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use raft_types::commands::{
-    AbandonReplicas, Command, ControlJob, DrainBackend, JobChange, MoveCursor, RaiseFeatureLevel,
+    AbandonReplicas, ControlJob, DrainBackend, JobChange, MoveCursor, RaiseFeatureLevel,
 };
+use raft_types::current::Command;
 use raft_types::records::DrainGoal;
 use raft_types::{BootNonce, FeatureLevel, limits};
 

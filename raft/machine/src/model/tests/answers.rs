@@ -135,8 +135,8 @@ fn sessions(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
             id
         );
         for seq in record.trimmed..record.floor + 40 {
-            let outcome = queries::outcome(tables, id, seq).unwrap();
-            let expected = model.outcome(id, seq);
+            let outcome = queries::stored_outcome(tables, id, seq).unwrap();
+            let expected = model.stored_outcome(id, seq);
             assert_eq!(
                 outcome.as_ref().map(plain),
                 expected.as_ref().map(plain),

@@ -1,12 +1,13 @@
 //! The end of a history: everything is deleted, reclaimed, collected and swept, and nothing may remain.
 
 use raft_types::commands::{
-    AbortUpload, Command, ConfirmDeleted, DeleteBucket, DeleteObjects, DeleteTarget, EndQuarantine,
-    GarbageRow, RecordSweep, Release, SetBackendState, SweepMark,
+    AbortUpload, ConfirmDeleted, DeleteBucket, DeleteObjects, DeleteTarget, EndQuarantine, GarbageRow,
+    RecordSweep, Release, SetBackendState, SweepMark,
 };
+use raft_types::current::{Command, DeleteResult, Outcome};
 use raft_types::keys::Table;
 use raft_types::records::{BackendState, SweepPass};
-use raft_types::{BootNonce, DeleteResult, DiskId, IncarnationCounter, Outcome, Released};
+use raft_types::{BootNonce, DiskId, IncarnationCounter, Released};
 
 use crate::model::generator::history::History;
 use crate::queries;

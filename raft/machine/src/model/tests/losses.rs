@@ -2,9 +2,10 @@
 //! lose the last replica of a blob.
 
 use proptest::prelude::*;
-use raft_types::commands::{AbandonReplicas, Command, DrainBackend};
+use raft_types::BackendId;
+use raft_types::commands::{AbandonReplicas, DrainBackend};
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{DrainGoal, WorkKind};
-use raft_types::{BackendId, Outcome};
 
 use super::{config, steps};
 use crate::model::generator::action::Action;

@@ -10,8 +10,9 @@ mod reservations;
 mod shards;
 
 use proptest::prelude::*;
-use raft_types::commands::{Command, RaiseFeatureLevel};
-use raft_types::{BootNonce, FeatureLevel, NodeId, Outcome, Record};
+use raft_types::commands::RaiseFeatureLevel;
+use raft_types::current::{Command, Outcome};
+use raft_types::{BootNonce, FeatureLevel, NodeId, Record};
 
 use super::generator::dice::{Dice, WORDS};
 use super::generator::history::History;
@@ -60,7 +61,7 @@ impl History {
                 let base = replayed.clone();
                 let mut transaction = Transaction::new(&base);
                 for (at, envelope) in batch {
-                    crate::apply(&mut transaction, at, envelope.encode()).unwrap();
+                    crate::apply_command(&mut transaction, at, envelope.encode()).unwrap();
                 }
                 replayed.write(transaction.into_writes());
             }

@@ -4,7 +4,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use raft_types::SessionId;
-use raft_types::commands::{Command, Reserve, TrimReservation};
+use raft_types::commands::{Reserve, TrimReservation};
+use raft_types::current::Command;
 
 use super::{Step, config};
 use crate::model::generator::dice::{Dice, WORDS};

@@ -1,8 +1,9 @@
 //! What runs of the job leave in the bucket.
 
+use raft_types::MillisUtc;
 use raft_types::commands::{AdvanceLockClock, JobChange};
+use raft_types::current::Command;
 use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionEntry};
-use raft_types::{Command, MillisUtc};
 
 use super::{
     CURRENT, KEEP_TWO, NONCURRENT, PAGE, UPLOADS, add_markers, configure, execute, go_to, midnight, put,

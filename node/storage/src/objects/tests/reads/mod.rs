@@ -12,8 +12,9 @@ use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
 use node_backend::identity::Identity;
 use node_backend::{BackendKey, ErrorKind, KeyPrefix, Operation};
 use raft_types::commands::RemoveReplica;
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{ReplicaState, WorkKind};
-use raft_types::{BackendId, BlobId, Command, Outcome};
+use raft_types::{BackendId, BlobId};
 
 use crate::jobs::JobTimes;
 use crate::testing::{CHUNK, Options, World, bytes, collect};

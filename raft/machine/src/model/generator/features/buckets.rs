@@ -1,8 +1,9 @@
 //! Bucket configuration, the lock clock and event cursors.
 
 use raft_types::commands::{
-    AdvanceEvents, AdvanceLockClock, BucketTarget, Command, ConfigureBucket, CreateBucket, SetVersioning,
+    AdvanceEvents, AdvanceLockClock, BucketTarget, ConfigureBucket, CreateBucket, SetVersioning,
 };
+use raft_types::current::Command;
 use raft_types::records::{
     BucketDocument, BucketLock, DefaultRetention, DocumentKind, EventCursor, RetentionMode, Versioning,
 };

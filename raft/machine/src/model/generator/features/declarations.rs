@@ -4,8 +4,9 @@ use bytes::Bytes;
 use raft_types::commands::{
     DeclaredBucket, ProposeDeclarations, ProposeSettings, RevokeRoleSessions, SettingsProposal,
 };
+use raft_types::current::Command;
 use raft_types::records::{BucketDocument, DocumentKind, Versioning};
-use raft_types::{Command, Digest, limits};
+use raft_types::{Digest, limits};
 
 use crate::model::generator::action::BUCKETS;
 use crate::model::generator::dice::Dice;

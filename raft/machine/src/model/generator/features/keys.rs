@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use raft_types::commands::{
-    ClearBucketKey, Command, DataKey, PutBucketKey, PutMasterKey, RewrapBucketKeys, RewrapDataKeys,
+    ClearBucketKey, DataKey, PutBucketKey, PutMasterKey, RewrapBucketKeys, RewrapDataKeys,
 };
+use raft_types::current::Command;
 
 use crate::model::generator::dice::Dice;
 use crate::model::generator::history::History;

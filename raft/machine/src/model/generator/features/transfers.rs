@@ -1,9 +1,10 @@
 //! Imports, migrations and exports.
 
 use raft_types::commands::{
-    ChangeTransfer, Command, CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, ObjectKeys,
-    SaveTransfer, TakeOver, TransferChange,
+    ChangeTransfer, CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer,
+    TakeOver, TransferChange,
 };
+use raft_types::current::Command;
 use raft_types::records::{ObjectAttributes, SkippedRecord, TransferPhase, TransferProgress, TransferSpec};
 use raft_types::{BackendId, MillisUtc, SessionId, TransferId, limits};
 

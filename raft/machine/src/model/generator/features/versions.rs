@@ -1,8 +1,9 @@
 //! Commands that lock, change, expire or rewrite versions.
 
 use raft_types::commands::{
-    Acl, ChangeObject, Command, ExpireObjects, ExpireTarget, ObjectChange, ReplaceBlobs, TagSet,
+    Acl, ChangeObject, ExpireObjects, ExpireTarget, ObjectChange, ReplaceBlobs, TagSet,
 };
+use raft_types::current::Command;
 use raft_types::records::{
     AclGrant, AclPermission, Content, Grantee, MetadataPair, ObjectAttributes, ObjectRecord, Retention,
     RetentionMode,

@@ -1,0 +1,92 @@
+//! The features that each [level](crate::feature_level) enables.
+
+use crate::FeatureLevel;
+
+/// Declares each feature as `Name since LEVEL: "summary"`.
+macro_rules! features {
+    ($($(#[$meta:meta])* $name:ident since $level:literal: $summary:literal,)+) => {
+        /// A feature that a level enables.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $($(#[$meta])* $name,)+
+        }
+
+        impl Feature {
+            /// All features, ordered by level.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)+];
+
+            /// The first level that enables the feature.
+            #[must_use]
+            pub const fn since(self) -> FeatureLevel {
+                match self {
+                    $(Self::$name => FeatureLevel($level),)+
+                }
+            }
+
+            /// A short description for operators.
+            #[must_use]
+            pub const fn summary(self) -> &'static str {
+                match self {
+                    $(Self::$name => $summary,)+
+                }
+            }
+        }
+    };
+}
+
+features! {
+    /// Nodes record their addresses in the `nodes` table.
+    NodeAddresses since 2: "nodes register their address with the cluster, each from its next start on",
+    /// Ending a quarantine sweeps everything that its incarnation wrote, including epochs that the restored state does
+    /// not know.
+    WholeLifeSweeps since 3: "`holdfast admin quarantine end`",
+    /// The settings may configure multiple replicas, failure domains and spreading objects across backends.
+    Copies since 4: "multiple replicas, failure domains and `routing_strategy: spread`",
+    /// Backends may have quotas, under which epochs hold reservations.
+    Quotas since 4: "`quota_bytes`",
+    /// The settings may include backends of type `s3`.
+    S3Backends since 4: "backends of type `s3`",
+    /// Backends can be drained, removed and abandoned.
+    Drains since 4: "`holdfast admin backends attach`, `drain` and `remove`",
+    /// Job pauses and cursors are stored in the state.
+    JobControl since 4: "`holdfast admin jobs pause` and `run`",
+    /// Rebuilding from the backends: its report entries, and the ban on writes and deletes until it is accepted.
+    Rebuild since 4: "`holdfast admin rebuild`; a rebuild raises the level automatically",
+    /// Usage is recorded, and the settings may name budgets, prices and provider profiles.
+    Budgets since 5: "usage counters, monthly budgets, prices and `backends[].provider`",
+    /// Backends can be cordoned, and the settings may ask for rebalancing, scrubbing and per-bucket policies.
+    Placement since 5: "cordons, rebalancing, scrubbing, per-bucket policies and expiry of stale uploads",
+    /// Master keys and bucket keys can be rotated, and Vault can hold the master key.
+    KeyRotation since 5: "key rotation and Vault",
+    /// Objects can be imported, migrated and exported.
+    Transfers since 5: "import, migration and export",
+    /// The settings may include backends of type `node`.
+    NodeDisks since 5: "backends of type node",
+    /// Users, access keys and console logouts are stored in the state.
+    Users since 5: "managed users and access keys, and the web console",
+    /// Buckets have documents and Object Lock, objects have attributes and newer checksums, and events are queued.
+    BucketConfiguration since 5:
+        "tags, policies, ACLs, CORS, lifecycle rules, Object Lock, SSE-C and notifications",
+    /// The settings may hold provider credentials, replaced disks, the disk reserve and the pace of background work.
+    ManagedSettings since 6:
+        "invitations, stored provider credentials, `disk_reserve`, `background` and `integrity.scrubber_period`",
+    /// Former names are recorded, buckets can change their owner, and policies can use more condition keys.
+    Tenants since 6: "`holdfast admin buckets set-owner` and `users release`, and more condition keys",
+    /// Transfers can follow a source that is in use, and copy versions, tags and locks.
+    LiveTransfers since 6: "transfers that follow changes and copy versions, tags and locks",
+    /// The name of a webhook's cursor does not depend on the other webhooks, and a new cursor can continue an old one.
+    StableEventCursors since 6: "webhooks that share a URL keep their events when one is removed",
+    /// Buckets store the options of their encryption rule.
+    EncryptionRules since 6: "blocking SSE-C in a bucket",
+    /// The settings may limit their keys, and declare the versioning and documents of buckets.
+    Declarations since 6: "scoped keys, and bucket versioning, policies, CORS and lifecycle rules in the settings",
+    /// The settings may name OpenID Connect issuers and roles.
+    SingleSignOn since 6: "single sign-on and temporary credentials",
+    /// Versions and uploads are placed by storage class.
+    StorageClasses since 6: "storage classes and lifecycle transitions",
+    /// Blobs can be stored as Reed-Solomon shards.
+    ErasureCoding since 6: "erasure coding",
+    /// Blobs can be compressed.
+    Compression since 6: "compression",
+}
