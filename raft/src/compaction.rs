@@ -14,7 +14,7 @@ pub struct CompactionLimits {
     pub snapshot_entries: u64,
     /// Bytes of log since the last snapshot after which another one is built.
     pub snapshot_bytes: u64,
-    /// Not more often than this: a snapshot writes the memtable out and reads new files once.
+    /// Not more often than this: a snapshot writes the memtable out and reads every row.
     pub snapshot_interval: Duration,
     /// Entries kept after the last applied one is in a snapshot: minutes of writes, so that a node that was
     /// restarted catches up from the log.

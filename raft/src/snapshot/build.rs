@@ -123,6 +123,8 @@ impl SnapshotStore {
             let file = files::describe(temporary, name, same).map_err(Error::io("read", temporary))?;
             described.push(file);
         }
+        // A checkpoint links table files unread, so the manifest would vouch for damaged ones.
+        Generation::verify(temporary).map_err(|damage| failed(damage.to_string()))?;
         Ok(Manifest::new(
             inside.identity.map(|identity| identity.cluster.0),
             inside.state.applied,

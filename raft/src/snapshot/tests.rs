@@ -383,3 +383,31 @@ fn a_sent_snapshot_is_removed_on_the_blocking_pool() {
         assert!(published(&store).is_empty());
     });
 }
+
+#[tokio::test]
+async fn a_damaged_block_is_neither_published_nor_copied() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = filled(folder.path(), 2..2_000).await;
+    let generation = store.state.generation();
+    generation.flush().unwrap();
+    let table = generation
+        .db
+        .live_files()
+        .unwrap()
+        .into_iter()
+        .max_by_key(|file| file.size)
+        .unwrap();
+    let path = generation.path_in_use().join(table.name.trim_start_matches('/'));
+    let mut bytes = fs::read(&path).unwrap();
+    // Opening a database reads only the rows at the start of the file.
+    bytes[table.size / 2] ^= 1;
+    fs::write(&path, bytes).unwrap();
+
+    for result in [
+        store.snapshots.copy(&store.state),
+        store.snapshots.build(&store.state),
+    ] {
+        assert!(result.unwrap_err().to_string().contains("checksum"));
+    }
+    assert!(published(&store).is_empty());
+}

@@ -136,6 +136,23 @@ impl Generation {
         Ok(read(&Tables::live(&db)))
     }
 
+    /// Reads every row of a database that is not in use, which checks every block against its checksum.
+    pub(crate) fn verify(path: &Path) -> Result<(), Damage> {
+        let failed = |error: rocksdb::Error| Damage::Database {
+            database: FOLDER,
+            message: error.into_string(),
+        };
+        let db = DB::open_for_read_only(&options::database(), path, false).map_err(failed)?;
+        let mut options = rocksdb::ReadOptions::default();
+        options.fill_cache(false);
+        let mut rows = db.raw_iterator_opt(options);
+        rows.seek_to_first();
+        while rows.valid() {
+            rows.next();
+        }
+        rows.status().map_err(failed)
+    }
+
     /// Its number.
     pub(crate) fn number(&self) -> u64 {
         self.folder.number
