@@ -12,6 +12,7 @@ use raft_types::records::{PartRecord, UploadRecord};
 use raft_types::{Digest, ETag, UploadId};
 
 use super::errors::state_fault;
+use super::lost_copies::has_lost_piece;
 use super::translate;
 
 /// Part rows that are read at a time.
@@ -55,6 +56,9 @@ impl Listed {
                 raft_types::PartNumber::new(stated.number.get()).ok_or(Error::InvalidPart(stated.number))?;
             let part = stored.find(number)?.ok_or(Error::InvalidPart(stated.number))?;
             check_part(&part, stated, record)?;
+            if has_lost_piece(tables, &part.pieces).map_err(state_fault)? {
+                return Err(Error::InvalidPart(stated.number));
+            }
             if place < last && part.size < MIN_PART_SIZE {
                 return Err(too_small(stated.number, part.size));
             }

@@ -73,7 +73,9 @@ impl Gateway {
                 .await?;
             let can_share = request.source.bucket == request.bucket
                 && source.handle.is_shareable()
-                && attributes.customer_key.is_none();
+                && attributes.customer_key.is_none()
+// Reading the bytes shows whether anything of them is left.
+&& !source.handle.is_lost(&view).await?;
             let copied = if !can_share || needs_encrypting || needs_checksum {
                 let checksum = request.checksum.or(algorithm);
                 Box::pin(self.copy_bytes(view, caller.clone(), request, source, checksum))

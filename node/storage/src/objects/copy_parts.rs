@@ -19,6 +19,7 @@ use raft_types::{ETag, PartNumber, limits};
 
 use super::copy_external::ObjectCopy;
 use super::errors::execute_failed;
+use super::lost_copies::has_lost_piece;
 use super::rewrite::RewriteError;
 use super::take_over::check_outcome;
 use super::upload_id;
@@ -76,12 +77,19 @@ impl ObjectCopy<'_> {
         }));
         let mut digest = PartsDigest::new();
         let mut remaining = self.object.size;
+        let mut written = Vec::new();
         for &number in &numbers {
             let size = remaining.min(PART_SIZE);
             let bytes = next_part(Arc::clone(&splitter), size);
             let blobs = self.write_part(&upload.target, number, bytes, size).await?;
             digest.add(number, &blobs);
+            written.extend(blobs);
             remaining -= size;
+        }
+        if has_lost_piece(&upload.metadata.local(), &written)? {
+            return Err(RewriteError::Impossible(
+                "a part was lost while it was copied; run the transfer again",
+            ));
         }
         let parts = CopiedParts {
             upload: upload.target.upload,

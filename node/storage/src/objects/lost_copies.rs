@@ -5,6 +5,7 @@ use node_backend::plain::Version;
 use raft::{Clock, SystemClock};
 use raft_machine::queries::{self, KeyWriter};
 use raft_machine::{Fault, ReadTables};
+use raft_types::records::{BackendRecord, Piece, ReplicaState};
 use raft_types::records::{ObjectAttributes, ObjectRecord, RetentionMode, VersionEntry};
 use raft_types::{BucketId, ObjectKey};
 
@@ -100,8 +101,32 @@ fn has_lost_version(
 /// Whether one of the version's blobs cannot be recovered from its present replicas.
 pub(super) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
     let bodies = StoredBody::all_of(tables, object)?;
-    for piece in bodies.iter().flat_map(|body| &body.record.pieces) {
-        if queries::blob(tables, piece.blob)?.is_none_or(|blob| blob.redundancy() == 0) {
+    has_lost_piece(tables, bodies.iter().flat_map(|body| &body.record.pieces))
+}
+
+/// Whether a piece is known to be unreadable. Every operation that makes an object of stored bytes without reading them
+/// checks this first.
+pub(super) fn has_lost_piece<'a>(
+    tables: &impl ReadTables,
+    pieces: impl IntoIterator<Item = &'a Piece>,
+) -> Result<bool, Fault> {
+    for piece in pieces {
+        let Some(blob) = queries::blob(tables, piece.blob)? else {
+            return Ok(true);
+        };
+        // The rows of an abandoned backend's replicas are removed in the background.
+        let mut abandoned = Vec::new();
+        for file in &blob.replicas {
+            if queries::backend(tables, file.backend)?
+                .as_ref()
+                .is_some_and(BackendRecord::is_abandoned)
+            {
+                abandoned.push(file.backend);
+            }
+        }
+        if !blob
+            .is_recoverable(|file| file.state == ReplicaState::Present && !abandoned.contains(&file.backend))
+        {
             return Ok(true);
         }
     }

@@ -41,6 +41,14 @@ impl ObjectHandle {
         self.external.is_none() && self.key.is_none()
     }
 
+    /// Whether some of its bytes are known to be unreadable.
+    pub(super) async fn is_lost(&self, view: &RequestView) -> Result<bool, Error> {
+        let checked = view.decide(self.record.clone(), |view, record| {
+            super::lost_copies::is_lost(view.tables(), record).map_err(state_fault)
+        });
+        Ok(checked.await?.1)
+    }
+
     /// Returns the memory for reading `range`. The caller reserves it, and then opens exactly that range.
     pub(super) async fn prepay(&mut self, range: ByteRange) -> Result<u64, Error> {
         self.source.budget.is_prepaid = true;
