@@ -134,9 +134,10 @@ check-api: build-deps
 	@CARGO="$(CARGO)" HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
 
 # Runs the combined test on new seeds for MINUTES. SEED=N MINUTES=0 replays one, and HISTORY="put:1 restore" a history.
+# NODES=1 or NODES=3 selects the seeds with that many nodes.
 .PHONY: test-combined
 test-combined: build-deps
-	HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) $(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") \
+	HOLDFAST_NODES="$(NODES)" HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) $(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") \
 		$(PREBUILT) $(CARGO) test --locked --workspace --lib -- --ignored --nocapture combined::new_seeds
 
 # Tests every crash point in every mode, or only those in POINTS, for example POINTS=p5,r1:partition.

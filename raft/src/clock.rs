@@ -25,6 +25,12 @@ pub const TOLERANCE: Duration = Duration::from_secs(2);
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since 1970, as far as this node knows. May jump either way.
     fn now(&self) -> MillisUtc;
+
+    /// Whether all nodes read this same clock, as in a test. Comparing it with theirs would take its jumps for skew.
+    #[doc(hidden)]
+    fn is_shared(&self) -> bool {
+        false
+    }
 }
 
 /// The machine's clock.
@@ -45,7 +51,7 @@ fn system_time() -> MillisUtc {
 /// The calling thread's [`SystemClock`], for use on other threads.
 pub(crate) fn inherited() -> Arc<dyn Clock> {
     match FakeClock::installed() {
-        Some(fake) => fake,
+        Some(fake) => Arc::new(fake::Shared(fake)),
         None => Arc::new(SystemClock),
     }
 }

@@ -39,6 +39,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),
+    ("safety.proto", include_str!("../../proto/safety.proto")),
     ("sign_on.proto", include_str!("../../proto/sign_on.proto")),
     ("tenants.proto", include_str!("../../proto/tenants.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),

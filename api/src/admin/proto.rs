@@ -47,3 +47,12 @@ impl std::fmt::Debug for SignOnChange {
             .finish_non_exhaustive()
     }
 }
+
+/// Omits the settings, which can hold secrets.
+impl std::fmt::Debug for RedundancyChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RedundancyChange")
+            .field("without", &self.without)
+            .finish_non_exhaustive()
+    }
+}

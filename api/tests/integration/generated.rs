@@ -15,7 +15,8 @@ const TOPICS_CODE: &str = "src/admin/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 7] = [
+const SECRET: [&str; 8] = [
+    "holdfast.admin.v1.RedundancyChange",
     "holdfast.admin.v1.SignOnChange",
     "holdfast.admin.v1.ImportedKey",
     "holdfast.admin.v1.Invitation",
@@ -26,7 +27,8 @@ const SECRET: [&str; 7] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 7] = [
+const EXTENSIBLE: [&str; 8] = [
+    "proto/safety.proto",
     "proto/classes.proto",
     "proto/sign_on.proto",
     "proto/tenants.proto",

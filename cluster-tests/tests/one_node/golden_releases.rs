@@ -115,6 +115,10 @@ async fn check_release(archive: &Path, expected: &Expected, source: Source) {
     let late = fixture.node.client().get("/uploads/after-backup").await;
     late.expect(if source == Source::BackupFile { 404 } else { 200 });
 
+    // The hold works at the release's own feature level.
+    let held = admin(&fixture.node, "jobs held --resume --yes").await;
+    let is_restored = matches!(source, Source::BackupFile | Source::AutomaticBackups);
+    assert_eq!(held.contains("lifecycle"), is_restored, "{held}");
     admin(&fixture.node, "upgrade finalize").await;
     fixture.node.kill();
     fixture.start().await;
@@ -127,7 +131,7 @@ async fn check_release(archive: &Path, expected: &Expected, source: Source) {
     // The backend's counters include the imported original, so the audit passes only once that is deleted.
     node.client().delete("/transfers/imported").await.expect(204);
     admin(node, "import commit --bucket transfers --yes").await;
-    if matches!(source, Source::BackupFile | Source::AutomaticBackups) {
+    if is_restored {
         admin(node, "quarantine end 1 --yes").await;
     }
     let node_disk = node.folder().join("node-disk");

@@ -695,7 +695,7 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         INTEGRITY_CHECKS,
         &["operation"],
-        "Integrity checks of stored blobs; operation is read, or scrub for background and requested verification.",
+        "Integrity checks of stored data; operation is read, scrub for background and requested verification, or backup.",
     ),
     counter(
         INTEGRITY_ERRORS,

@@ -317,6 +317,11 @@ impl AdminService {
         if !backend.row.is_fenced() {
             return Err(backend.refuse("is not fenced, so more data may be lost than was listed"));
         }
+        // Unreadable settings must not keep an operator from abandoning a dead backend.
+        if let Ok(settings) = self.current_settings() {
+            self.warn_of_effect(&settings, &settings, Some(backend.row.name.as_str()))
+                .await?;
+        }
         self.begin_drain(backend, DrainGoal::Abandon, 1).await
     }
 

@@ -9,7 +9,7 @@ use raft_types::records::BackendState;
 use raft_types::{BackendId, NodeId};
 
 use super::service::{AdminService, by_node, fault, name_of, no_outcome, require};
-use crate::jobs::JobId;
+use crate::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
 use crate::node_report::JobReport;
 
 impl AdminService {
@@ -45,16 +45,46 @@ impl AdminService {
                 .map(|received| received.report.about.jobs)
                 .unwrap_or_default()
         };
-        self.query(move |tables| {
+        let described = self.query(move |tables| {
             jobs.iter()
                 .map(|job| describe(tables, *job, leader, &reports))
                 .collect()
-        })
-        .await
+        });
+        let mut described: Vec<admin::Job> = described.await?;
+        let held = self.held_jobs(&self.metadata.local())?;
+        for job in &mut described {
+            if held.contains_key(job.name.as_str())
+                && job.held.iter().all(|hold| hold.reason != HELD_AFTER_RECOVERY)
+            {
+                job.held.push(Hold {
+                    reason: HELD_AFTER_RECOVERY.to_owned(),
+                    ..Hold::default()
+                });
+            }
+        }
+        Ok(described)
     }
 
     pub(super) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {
         let ControlJob { job: name, action } = request;
+        let row = name.clone();
+        let is_paused = self
+            .query(move |tables| queries::job(tables, &row).map_err(fault))
+            .await?
+            .paused;
+        match (action, self.held_jobs(&self.metadata.local())?.get(name.as_str())) {
+            // Ending a pause is no consent to the held work.
+            (JobAction::Resume, Some(_)) if !is_paused => {
+                self.resume_held(admin, std::slice::from_ref(&name)).await?;
+                if JobId::ALL.iter().all(|job| job.name() != name) {
+                    return Ok(());
+                }
+            }
+            (JobAction::Run, Some(AfterRecovery::Held)) => {
+                return Err(Error::Refused(format!("job {name} is {HELD_AFTER_RECOVERY}")));
+            }
+            _ => {}
+        }
         if name == crate::backup::position::JOB {
             return self.request_snapshot(admin, action).await;
         }

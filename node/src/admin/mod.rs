@@ -45,6 +45,7 @@ mod probe;
 mod quarantine;
 mod rebuild;
 mod roles;
+mod safety;
 mod sample;
 mod servers;
 mod service;
@@ -58,6 +59,7 @@ mod transfers;
 mod upgrade;
 mod usage;
 mod users;
+mod warnings;
 
 use std::time::Duration;
 

@@ -16,6 +16,7 @@ use raft_machine::queries::{self, PieceSpan};
 use raft_types::BackendId;
 use raft_types::commands::CordonBackend;
 use raft_types::current::{Command, Feature, Outcome};
+use raft_types::records::BlobRecord;
 use raft_types::records::{BackendRecord, BackendState, Counts, ReplicaState, VersionName};
 use tonic::{Request, Response, Status};
 
@@ -135,23 +136,48 @@ impl Placement for Administrator {
                     detail,
                 });
             }
-            if !row.is_recoverable(|_| true) {
-                let result = "damaged".to_owned();
-                let detail = if response.replicas.is_empty() {
-                    "no replica is left".to_owned()
-                } else {
-                    "too few shards are left".to_owned()
-                };
+            for detail in missing_files(&row) {
                 response.replicas.push(ReplicaVerification {
                     blob: blob.to_string(),
                     backend: String::new(),
-                    result,
+                    result: "damaged".to_owned(),
                     detail,
                 });
             }
         }
         Ok(Response::new(response))
     }
+}
+
+/// Describes the files that a blob depends on and that its row does not list.
+fn missing_files(row: &BlobRecord) -> Vec<String> {
+    let files: Vec<_> = row
+        .replicas
+        .iter()
+        .filter(|file| file.state != ReplicaState::Removing)
+        .collect();
+    if files.is_empty() {
+        return vec!["no replica is left".to_owned()];
+    }
+    if !row.has_copy() {
+        return vec!["too few shards are left".to_owned()];
+    }
+    // Beside a whole replica, shards are being written or removed.
+    let Some(shards) = files.iter().map(|file| file.shard).collect::<Option<Vec<_>>>() else {
+        return Vec::new();
+    };
+    let by_coding = shards.iter().map(|shard| shard.coding).map(|coding| {
+        let is_missing = |index: &u8| {
+            !shards
+                .iter()
+                .any(|shard| shard.coding == coding && shard.index == *index)
+        };
+        let missing = (0..coding.data + coding.parity).filter(is_missing);
+        missing
+            .map(|index| format!("shard {index} of {coding} is missing"))
+            .collect()
+    });
+    by_coding.min_by_key(Vec::len).unwrap_or_default()
 }
 
 /// A forgotten cordon leaves capacity unused, so `status` reports it.

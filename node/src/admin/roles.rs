@@ -21,6 +21,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
         "StatObject", "TransferLeadership", "VerifyObject", "FindLocks", "ExplainAccess",
         "ListShards", "PreviewClass", "PreviewTransitions",
+        "ListHeldJobs", "ResumeHeldJobs", "PreviewRedundancy",
     ]),
     (AdminRole::Admin, &[
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",
@@ -67,7 +68,7 @@ pub(super) fn guarded(services: Routes) -> Routes {
         let admin =
             admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"));
         match admin.and_then(|admin| authorize(admin, call)) {
-            Ok(()) => next.run(request).await,
+            Ok(()) => super::warnings::attach_to(next.run(request)).await,
             Err(status) => status.into_http(),
         }
     };

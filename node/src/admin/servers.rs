@@ -12,6 +12,7 @@ use api::admin::proto::explain_server::ExplainServer;
 use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::logging_server::LoggingServer;
 use api::admin::proto::placement_server::PlacementServer;
+use api::admin::proto::safety_server::SafetyServer;
 use api::admin::proto::sign_on_server::SignOnServer;
 use api::admin::proto::tenants_server::TenantsServer;
 use api::admin::proto::transfer_runs_server::TransferRunsServer;
@@ -49,6 +50,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(TransferRunsServer::new(administrator.clone()))
         .add_service(TransfersServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
+        .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))
         .add_service(UsersServer::new(administrator.clone()));

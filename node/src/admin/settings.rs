@@ -12,6 +12,7 @@ use super::service::{AdminService, fault, name_of, no_outcome};
 use super::status::is_recent;
 use super::tenants::name_refused;
 use super::{LONGEST_WAIT, LOOK_EVERY};
+use crate::config::ClusterSettings;
 use crate::config::SettingChange;
 use crate::lifecycle::chain;
 use crate::settings::agreement::SettingsError;
@@ -40,8 +41,7 @@ impl AdminService {
         let (present, taken_by) = self.present().await?;
         let old = self.agreement.open(&present).map_err(unreadable)?;
         let is_managed = self.config.lock().cluster.file.is_managed();
-        let new = old.revised(&request.yaml, is_managed || !old.credentials.is_empty());
-        let new = new.map_err(|problems| Error::Invalid(problems.to_string()))?;
+        let new = self.revised(&old, &request.yaml)?;
         if present.revision != request.seen {
             return Err(Error::Changed(format!(
                 "the settings are no longer at revision {}: {taken_by} changed them, and the current revision is \
@@ -58,6 +58,7 @@ impl AdminService {
         if is_managed {
             Box::pin(self.try_backends(&old, &new, &changes)).await?;
         }
+        self.warn_of_effect(&old, &new, None).await?;
         let mut applied = SettingsApplied {
             revision: present.revision,
             at_restart: changes
@@ -72,16 +73,30 @@ impl AdminService {
             self.agreement.check_names(&new).await.map_err(refused)?;
             return Ok(applied);
         }
-        // Create the buckets first, so that a failure leaves the settings unchanged.
-        Box::pin(self.agreement.prepare(&new)).await.map_err(refused)?;
-        self.agreement.replace(&present, &new).await.map_err(refused)?;
-        applied.revision = self.agreement.revision().map_err(fault)?;
+        applied.revision = self.commit_settings(&present, &new).await?;
         audit!(INFO, "admin.settings.apply", %admin, revision = applied.revision, "admin replaced the cluster settings");
         let wait = Duration::from_millis(request.wait_ms).min(LONGEST_WAIT);
-        applied.waiting_for = self
-            .until_adopted(applied.revision, Instant::now() + wait)
-            .await?;
+        applied.waiting_for = self.until_adopted(applied.revision, wait).await?;
         Ok(applied)
+    }
+
+    /// The settings that `yaml` makes of `old`.
+    pub(super) fn revised(&self, old: &ClusterSettings, yaml: &str) -> Result<ClusterSettings, Error> {
+        let stores_credentials = self.config.lock().cluster.file.is_managed() || !old.credentials.is_empty();
+        old.revised(yaml, stores_credentials)
+            .map_err(|problems| Error::Invalid(problems.to_string()))
+    }
+
+    /// Replaces the settings that were `seen`, and returns the new revision.
+    pub(super) async fn commit_settings(
+        &self,
+        seen: &SettingsRecord,
+        new: &ClusterSettings,
+    ) -> Result<u64, Error> {
+        // Create the buckets first, so that a failure leaves the settings unchanged.
+        Box::pin(self.agreement.prepare(new)).await.map_err(refused)?;
+        self.agreement.replace(seen, new).await.map_err(refused)?;
+        self.agreement.revision().map_err(fault)
     }
 
     /// The current settings and the node that proposed them.
@@ -97,13 +112,22 @@ impl AdminService {
     }
 
     /// Waits until every reachable node has applied this revision. Returns the nodes that have not.
-    async fn until_adopted(&self, revision: u64, deadline: Instant) -> Result<Vec<String>, Error> {
+    pub(super) async fn until_adopted(&self, revision: u64, wait: Duration) -> Result<Vec<String>, Error> {
+        let deadline = Instant::now() + wait;
         loop {
             let received = self.latest_reports().await?;
             let view = self.metadata.local();
             let mut waiting = Vec::new();
             let mut may_come = false;
             for (node, record) in queries::nodes(&view).map_err(fault)? {
+                if node == self.agreement.node {
+                    // Its own report may be late. The revision is 0 while it does not follow the settings.
+                    let own = self.local_status.describe(0, 0).settings_revision;
+                    if own >= revision {
+                        continue;
+                    }
+                    may_come |= own > 0;
+                }
                 let received = received.get(&node);
                 if received.is_some_and(|received| received.report.about.settings_revision >= revision) {
                     continue;

@@ -107,6 +107,7 @@ impl AdminService {
             .problems
             .extend(super::losses::too_few_backends(&facts.backends, factor));
         status.problems.extend(super::jobs::problems(&view)?);
+        status.problems.extend(self.hold_problem(&view)?);
         status.problems.extend(super::rebuild::problem(&view)?);
         status
             .problems

@@ -90,6 +90,9 @@ impl Context<'_> {
     /// Returns `None` if automatic backups are off.
     pub(super) fn backup_shipper(&self, backup: &Backup) -> Option<Arc<Shipper>> {
         self.local.backup.enabled.then(|| {
+            self.local_status
+                .job_status
+                .declare(crate::backup::position::JOB, crate::jobs::AfterRecovery::Limited);
             Arc::new(Shipper {
                 backup: backup.clone(),
                 backends: Arc::clone(&self.backends),

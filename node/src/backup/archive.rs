@@ -5,16 +5,21 @@
 //! | `<incarnation>-<index>-<time>.<n>.part` | a piece of a snapshot, which is a backup of the state at `index` |
 //! | `<incarnation>-<index>-<time>.<n>.last` | its last piece |
 //! | `<incarnation>-<first>-<last>.0.log` | a [`raft::LogSegment`], sealed like a backup |
+//! | `0-0-0.0.head` | how far the log has been written |
 //!
 //! The files of one backup can be spread over several backends.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use node_backend::{Backend, BackendKey, ByteRange, GetOptions, KeyPrefix, ListRequest, Listing, Target};
+use node_crypto::ClusterSecret;
 
+use super::open::{Continuation, verify_file};
 use crate::lifecycle::AssembleError as Error;
+use crate::lifecycle::chain;
 
 const FOLDER: &str = "backups";
 /// About the largest file. One is in memory at a time.
@@ -38,9 +43,15 @@ pub(super) enum Kind {
     Part,
     Last,
     Log,
+    Head,
 }
 
-const KINDS: [(Kind, &str); 3] = [(Kind::Part, "part"), (Kind::Last, "last"), (Kind::Log, "log")];
+const KINDS: [(Kind, &str); 4] = [
+    (Kind::Part, "part"),
+    (Kind::Last, "last"),
+    (Kind::Log, "log"),
+    (Kind::Head, "head"),
+];
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,6 +64,14 @@ impl fmt::Display for Name {
 }
 
 impl Name {
+    pub(super) const HEAD: Self = Self {
+        incarnation: 0,
+        index: 0,
+        end: 0,
+        number: 0,
+        kind: Kind::Head,
+    };
+
     fn parse(text: &str) -> Option<Self> {
         let [incarnation, index, end, number, kind] = text.split(['-', '.']).collect::<Vec<_>>()[..] else {
             return None;
@@ -64,6 +83,7 @@ impl Name {
             number: number.parse().ok()?,
             kind: KINDS.iter().find(|(_, word)| *word == kind)?.0,
         })
+        .filter(|name| name.kind != Kind::Log || name.number == 0)
     }
 
     pub(super) fn key(&self, folder: &KeyPrefix) -> Result<BackendKey, Error> {
@@ -83,7 +103,7 @@ impl Name {
 
     /// Whether a restore from the snapshot `oldest` or a later one can need this file.
     pub(super) fn is_needed_from(&self, oldest: &Self) -> bool {
-        (self.incarnation, self.last_index()) >= (oldest.incarnation, oldest.index)
+        self.kind == Kind::Head || (self.incarnation, self.last_index()) >= (oldest.incarnation, oldest.index)
     }
 
     pub(super) fn last_index(&self) -> u64 {
@@ -131,6 +151,14 @@ pub(super) fn snapshots<V>(files: &BTreeMap<Name, V>) -> impl DoubleEndedIterato
         .filter(|name| name.kind == Kind::Last && name.pieces().all(|piece| files.contains_key(&piece)))
 }
 
+/// The last file of each complete snapshot and of each log segment, in order.
+pub(super) fn backups<V>(files: &BTreeMap<Name, V>) -> Vec<Name> {
+    let logs = files.keys().copied().filter(|name| name.kind == Kind::Log);
+    let mut backups: Vec<_> = snapshots(files).chain(logs).collect();
+    backups.sort_unstable();
+    backups
+}
+
 /// The time of the oldest snapshot from which the log leads, without a gap, to the entry before `next`.
 pub(super) fn complete_since<V>(files: &BTreeMap<Name, V>, incarnation: u32, next: u64) -> Option<u64> {
     let mut first = next;
@@ -146,6 +174,71 @@ pub(super) fn complete_since<V>(files: &BTreeMap<Name, V>, incarnation: u32, nex
     let oldest = snapshots(files)
         .find(|name| name.incarnation == incarnation && name.index.saturating_add(1) >= first);
     oldest.map(|snapshot| snapshot.end)
+}
+
+/// One copy of a file.
+#[derive(Clone, Debug)]
+pub(super) struct FileCopy {
+    pub(super) backend: Arc<dyn Backend>,
+    pub(super) folder: KeyPrefix,
+    pub(super) size: u64,
+}
+
+/// Why a copy cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CopyFault {
+    #[error("{0}")]
+    Damaged(String),
+    /// Its backend has failed, so the copy may be intact.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+impl FileCopy {
+    /// Reads and verifies the copy. `after` comes from the previous piece of its snapshot.
+    pub(super) async fn read(
+        &self,
+        name: &Name,
+        after: Option<Continuation>,
+        secret: &ClusterSecret,
+    ) -> Result<(Bytes, Option<Continuation>), CopyFault> {
+        let is_continued = name.kind == Kind::Part;
+        let truncated = || CopyFault::Damaged("the file is truncated".to_owned());
+        if self.size == 0 || (is_continued && self.size < FILE_BYTES as u64) {
+            return Err(truncated());
+        }
+        let bytes = read(&*self.backend, &self.folder, name, self.size)
+            .await
+            .map_err(
+                |error| match error.downcast_ref().map(node_backend::Error::class) {
+                    Some(node_backend::Class::Suspect) => CopyFault::Damaged(chain(&*error)),
+                    _ => CopyFault::Unreadable(chain(&*error)),
+                },
+            )?;
+        let next = verify_file(&bytes, after, secret).map_err(|error| CopyFault::Damaged(chain(&error)))?;
+        if next.is_some() != is_continued {
+            return Err(truncated());
+        }
+        Ok((bytes, next))
+    }
+}
+
+/// Reads the first intact copy. The file counts as damaged only if every copy could be read.
+pub(super) async fn read_any(
+    copies: &[FileCopy],
+    name: &Name,
+    after: Option<Continuation>,
+    secret: &ClusterSecret,
+) -> Result<(Bytes, Option<Continuation>), CopyFault> {
+    let mut failure = CopyFault::Damaged("no copy is intact".to_owned());
+    for copy in copies {
+        match copy.read(name, after, secret).await {
+            Err(CopyFault::Damaged(_)) => {}
+            Err(fault) => failure = fault,
+            read => return read,
+        }
+    }
+    Err(failure)
 }
 
 pub(super) async fn read(

@@ -1,27 +1,22 @@
 //! Reads a state from the automatic backups on the backends, without a running node.
 
-use std::collections::BTreeMap;
-
-use std::io::{BufReader, Read, Seek, Write};
+use std::io::Write;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use node_backend::identity::{Found, read_identity};
-use node_backend::{Backend, BodyMemory, KeyPrefix, Listing};
+use raft_types::current::Proposal;
+
 use node_crypto::ClusterSecret;
-use prost::Message;
-use raft::{LogSegment, RollForward, Store};
+use raft::{RollForward, Store};
 use raft_machine::queries;
 use raft_types::records::BackendState;
 use raft_types::{BackendName, IncarnationCounter, MillisUtc};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::SealedReader;
-use super::archive::{self, Kind, Name};
+use super::archive;
 use super::seal::SealedPieces;
+use super::stored::{Reached, Reader, Stored};
 use crate::attachment::access::BackendAccess;
-use crate::attachment::open::open;
 use crate::config::{Config, NodeConfig};
 use crate::lifecycle::{AssembleError as Error, chain};
 use crate::secret;
@@ -78,17 +73,6 @@ fn cluster_secret(local: &NodeConfig) -> Result<ClusterSecret, String> {
     })
 }
 
-/// Where a replay has stopped.
-#[derive(PartialEq, Eq)]
-enum Reached {
-    Time,
-    End,
-    Gap,
-}
-
-/// Each file with its copies.
-type Files = BTreeMap<Name, Vec<(Arc<dyn Backend>, KeyPrefix, u64)>>;
-
 /// The newest state up to `until`, `only` of one incarnation if given;
 /// `None` if the backends hold no backup. Reports to `warn` what it could not use, and
 /// blocks on the disk.
@@ -99,184 +83,154 @@ pub(crate) async fn fetch(
     warn: &dyn Fn(String),
 ) -> Result<Option<Fetched>, Error> {
     let access = BackendAccess::new(config)?;
-    let mut files = Files::new();
-    let mut unread = Vec::new();
-    let mut newest_incarnation = 0;
-    for settings in &config.cluster.backends {
-        let listed = async {
-            let backend = open(
-                settings,
-                config.cluster.backend_timeout,
-                &BodyMemory::unbounded(),
-                &access,
-                None,
-            )
-            .await?;
-            let Found::Identity(identity) = read_identity(&*backend, &settings.prefix()).await? else {
-                return Err("it has no identity".into());
-            };
-            newest_incarnation = newest_incarnation.max(identity.incarnation.counter.0);
-            let folder = archive::folder(&settings.prefix(), identity.cluster)?;
-            for (name, size, _) in archive::list(&*backend, &folder, Listing::Objects).await? {
-                files
-                    .entry(name)
-                    .or_default()
-                    .push((Arc::clone(&backend), folder.clone(), size));
-            }
-            Ok::<_, Error>(())
-        };
-        if let Err(error) = listed.await {
-            unread.push((&settings.name, chain(&*error)));
-        }
-    }
-    let report = |unread: &[(&BackendName, String)]| {
-        for (name, why) in unread {
-            warn(format!(
-                "backend {name} may hold a newer backup, but cannot be read: {why}"
-            ));
-        }
-    };
-    files.retain(|name, _| only.is_none_or(|only| name.incarnation == only.0));
-    if files.is_empty() {
-        report(&unread);
+    let mut stored = Stored::list(config, &access).await;
+    stored
+        .files
+        .retain(|name, _| only.is_none_or(|only| name.incarnation == only.0));
+    if stored.files.is_empty() {
+        report_unread(&stored.unread, warn);
         return Ok(None);
     }
-    let secret = cluster_secret(&config.node)?;
-    let oldest = archive::snapshots(&files).map(|snapshot| snapshot.end).min();
-    let mut failure = match oldest {
+    let reader = Reader {
+        stored: &stored,
+        secret: cluster_secret(&config.node)?,
+        warn,
+    };
+    let snapshots = || archive::snapshots(&stored.files);
+    let mut failure = match snapshots().map(|snapshot| snapshot.end).min() {
         Some(time) => format!(
             "no complete snapshot is that old; choose a time after {}",
             crate::human::moment(time + 999)
         ),
         None => "the backends hold no complete snapshot".to_owned(),
     };
-    for snapshot in archive::snapshots(&files)
-        .rev()
-        .filter(|snapshot| snapshot.end <= until.0)
-    {
-        // One more try for each further copy, in case the first is damaged.
-        for copy in 0..snapshot
-            .pieces()
-            .map(|piece| files[&piece].len())
-            .max()
-            .unwrap_or(0)
-        {
-            let folder = temporary_folder()?;
-            match load(&files, snapshot, copy, &secret, &folder).await {
-                Ok(state) => {
-                    let reached = replay(&files, snapshot, &state, until, &secret, warn).await;
-                    let rows = queries::backends(&state.view())?;
-                    unread.retain(|(name, _)| {
-                        rows.iter()
-                            .rfind(|(_, row)| row.name == **name)
-                            .is_none_or(|(_, row)| row.state != BackendState::Removed)
-                    });
-                    for (_, row) in rows.iter().filter(|(_, row)| row.state == BackendState::Active) {
-                        if config
-                            .cluster
-                            .backends
-                            .iter()
-                            .all(|settings| settings.name != row.name)
-                        {
-                            unread.push((&row.name, "it is not in this configuration".to_owned()));
-                        }
-                    }
-                    if reached == Reached::Time {
-                        unread.clear();
-                    }
-                    report(&unread);
-                    let successor =
-                        archive::snapshots(&files).find(|other| other.incarnation > snapshot.incarnation);
-                    let has_later_incarnation = only.is_none()
-                        && reached != Reached::Time
-                        && newest_incarnation > snapshot.incarnation
-                        && successor.is_none_or(|successor| successor.end <= until.0);
-                    if has_later_incarnation {
-                        warn(format!(
-                            "the cluster went on as incarnation {newest_incarnation}, of which no backup can be read"
-                        ));
-                    }
-                    let may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
-                    return Ok(Some(Fetched {
-                        state,
-                        folder,
-                        may_be_stale,
-                    }));
-                }
-                Err(error) => {
-                    warn(format!("cannot use snapshot {snapshot}: {}", chain(&*error)));
-                    failure = "no snapshot can be used".into();
-                }
+    for snapshot in snapshots().rev().filter(|snapshot| snapshot.end <= until.0) {
+        let folder = temporary_folder()?;
+        let state = match reader.load(snapshot, &folder).await {
+            Ok(state) => state,
+            Err(error) => {
+                warn(format!("cannot use snapshot {snapshot}: {}", chain(&*error)));
+                failure = "no snapshot can be used".into();
+                continue;
             }
+        };
+        let reached = reader
+            .replay(&state, |segment| Ok(state.apply(segment, until)?))
+            .await;
+        if reached == Reached::Time {
+            return Ok(Some(Fetched {
+                state,
+                folder,
+                may_be_stale: false,
+            }));
         }
+        let unread = unread_backends(config, &stored, &state)?;
+        report_unread(&unread, warn);
+        let newest = stored.newest_incarnation;
+        let successor = snapshots().find(|other| other.incarnation > snapshot.incarnation);
+        let has_later_incarnation = only.is_none()
+            && newest > snapshot.incarnation
+            && successor.is_none_or(|successor| successor.end <= until.0);
+        if has_later_incarnation {
+            warn(format!(
+                "the cluster went on as incarnation {newest}, of which no backup can be read"
+            ));
+        }
+        let may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
+        return Ok(Some(Fetched {
+            state,
+            folder,
+            may_be_stale,
+        }));
     }
-    report(&unread);
+    report_unread(&stored.unread, warn);
     Err(failure.into())
 }
 
-async fn read(files: &Files, name: &Name, copy: usize) -> Result<Bytes, Error> {
-    let (backend, prefix, size) = &files[name][copy % files[name].len()];
-    archive::read(&**backend, prefix, name, *size).await
-}
-
-async fn load(
-    files: &Files,
-    snapshot: Name,
-    copy: usize,
-    secret: &ClusterSecret,
-    folder: &TempDir,
-) -> Result<RollForward, Error> {
-    let mut sealed = tempfile::tempfile_in(folder)?;
-    for piece in snapshot.pieces() {
-        sealed.write_all(&read(files, &piece, copy).await?)?;
-    }
-    sealed.rewind()?;
-    Ok(RollForward::new(
-        &mut SealedReader::new(BufReader::new(sealed), secret)?,
-        folder.path(),
-    )?)
-}
-
-///  Segments can overlap after a change of leader.
-async fn replay(
-    files: &Files,
-    snapshot: Name,
+/// The backends of `state` whose files are unknown, with the reason.
+fn unread_backends(
+    config: &Config,
+    stored: &Stored,
     state: &RollForward,
-    until: MillisUtc,
-    secret: &ClusterSecret,
+) -> Result<Vec<(BackendName, String)>, Error> {
+    let rows = queries::backends(&state.view())?;
+    let mut unread = stored.unread.clone();
+    unread.retain(|(name, _)| {
+        let row = rows.iter().rfind(|(_, row)| row.name == *name);
+        row.is_none_or(|(_, row)| row.state != BackendState::Removed)
+    });
+    for (_, row) in rows {
+        let is_configured = config
+            .cluster
+            .backends
+            .iter()
+            .any(|settings| settings.name == row.name);
+        if row.state == BackendState::Active && !is_configured {
+            unread.push((row.name, "it is not in this configuration".to_owned()));
+        }
+    }
+    Ok(unread)
+}
+
+fn report_unread(unread: &[(BackendName, String)], warn: &dyn Fn(String)) {
+    for (name, why) in unread {
+        warn(format!(
+            "backend {name} may hold a newer backup, but cannot be read: {why}"
+        ));
+    }
+}
+
+/// Reads every copy of the automatic backups. Returns their number, and how many cannot be used.
+pub(crate) async fn verify_all(config: &Config, warn: &dyn Fn(String)) -> Result<(usize, usize), Error> {
+    let access = BackendAccess::new(config)?;
+    let stored = Stored::list(config, &access).await;
+    let reader = Reader {
+        stored: &stored,
+        secret: cluster_secret(&config.node)?,
+        warn,
+    };
+    Ok(reader.verify_all().await)
+}
+
+/// Replays the backed-up log after `earlier`, and shows `seen` each proposal with the state after its entry.
+pub(crate) async fn trace_after(
+    config: &Config,
+    earlier: &Fetched,
     warn: &dyn Fn(String),
-) -> Reached {
-    for (name, copies) in files
-        .iter()
-        .filter(|(name, _)| name.kind == Kind::Log && name.incarnation == snapshot.incarnation)
-    {
-        if name.index > state.next() {
-            warn(format!(
-                "log entries {} to {} are missing, so the later ones cannot be used",
-                state.next(),
-                name.index - 1
-            ));
-            return Reached::Gap;
+    mut seen: impl FnMut(&Proposal, &raft::View) -> Result<(), raft_machine::Fault>,
+) -> Result<(), Error> {
+    let access = BackendAccess::new(config)?;
+    let stored = Stored::list(config, &access).await;
+    let reader = Reader {
+        stored: &stored,
+        secret: cluster_secret(&config.node)?,
+        warn,
+    };
+    let (incarnation, index) = earlier.position();
+    let start = (incarnation.0, index);
+    let snapshots = || archive::snapshots(&stored.files);
+    let first = snapshots().rfind(|snapshot| (snapshot.incarnation, snapshot.index) <= start);
+    let mut reached = (0, 0);
+    // A later snapshot continues after a gap, or in another incarnation.
+    for snapshot in snapshots().filter(|snapshot| Some(*snapshot) >= first) {
+        if (snapshot.incarnation, snapshot.index) < reached {
+            continue;
         }
-        for copy in (0..copies.len()).take_while(|_| name.end >= state.next()) {
-            let applied = async {
-                let mut plain = Vec::new();
-                SealedReader::new(&read(files, name, copy).await?[..], secret)?.read_to_end(&mut plain)?;
-                Ok::<_, Error>(state.apply(&LogSegment::decode(Bytes::from(plain))?, until)?)
-            };
-            match applied.await {
-                Ok(true) => {}
-                Ok(false) => return Reached::Time,
-                Err(error) => warn(format!("cannot use a copy of {name}: {}", chain(&*error))),
+        let folder = temporary_folder()?;
+        let Ok(state) = reader.load(snapshot, &folder).await else {
+            continue;
+        };
+        let apply = |segment: &raft::LogSegment| {
+            while let Some(proposals) = state.apply_next(segment)? {
+                if (snapshot.incarnation, state.next() - 1) > start {
+                    let view = state.view();
+                    proposals.iter().try_for_each(|proposal| seen(proposal, &view))?;
+                }
             }
-        }
+            Ok(true)
+        };
+        reader.replay(&state, apply).await;
+        reached = (snapshot.incarnation, state.next());
     }
-    let later = files
-        .keys()
-        .filter(|name| name.incarnation == snapshot.incarnation && name.kind != Kind::Part);
-    if later.map(Name::last_index).any(|index| index >= state.next()) {
-        warn(format!("the log cannot be read from entry {} on", state.next()));
-        return Reached::Gap;
-    }
-    Reached::End
+    Ok(())
 }

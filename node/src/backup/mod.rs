@@ -9,16 +9,19 @@
 //! wrong secret from a damaged backup. The concatenated plaintext is the state copy produced by `raft`.
 //!
 //! `stream` takes a backup on a running node. `shipper` keeps automatic ones on the backends, in the layout of `archive`,
-//! and `fetch` turns those into one backup file again.
+//! `scrub` reads them back, and `fetch` turns those into one backup file again.
 
 pub(crate) mod archive;
 mod budget;
 pub(crate) mod fetch;
+mod head;
 mod open;
 pub(crate) mod position;
 mod prologue;
+mod scrub;
 mod seal;
 pub(crate) mod shipper;
+mod stored;
 mod stream;
 mod survey;
 mod tail;

@@ -104,6 +104,41 @@ impl<R: Read> Read for SealedReader<'_, R> {
     }
 }
 
+/// Where the next file of a backup begins. Files end between pieces.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Continuation {
+    prologue: Prologue,
+    number: u64,
+}
+
+/// Verifies every piece in one file of a backup. `after` is the result for the previous file. Returns `None` if the
+/// backup ends with this file.
+pub(super) fn verify_file(
+    source: &[u8],
+    after: Option<Continuation>,
+    secret: &ClusterSecret,
+) -> io::Result<Option<Continuation>> {
+    let mut reader = match after {
+        None => SealedReader::new(source, secret)?,
+        Some(Continuation { prologue, number }) => SealedReader {
+            source,
+            secret,
+            prologue,
+            number,
+            piece: Zeroizing::default(),
+            taken: 0,
+            ended: false,
+        },
+    };
+    while !reader.source.is_empty() {
+        reader.next_piece()?;
+    }
+    Ok((!reader.ended).then_some(Continuation {
+        prologue: reader.prologue,
+        number: reader.number,
+    }))
+}
+
 fn invalid(what: InvalidBackup) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }

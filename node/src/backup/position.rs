@@ -6,11 +6,15 @@ use raft_types::BackendId;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::Command;
 
+use super::archive::{Kind, Name};
 use crate::lifecycle::AssembleError as Error;
 use crate::metadata::Metadata;
 
 /// The row in `jobs` that holds the [`Position`].
 pub(crate) const JOB: &str = "backup";
+
+/// More would not fit the row.
+const LOST_SNAPSHOTS: usize = 32;
 
 /// What is on the backends.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -54,6 +58,15 @@ pub(crate) struct Position {
     /// When the files were last listed.
     #[prost(uint64, tag = "14")]
     pub(crate) surveyed_ms: u64,
+    /// When every copy was last read back.
+    #[prost(uint64, tag = "15")]
+    pub(crate) scrubbed_ms: u64,
+    /// The log up to this index does not count, because one of its files has no intact copy.
+    #[prost(uint64, tag = "16")]
+    pub(crate) log_lost_until: u64,
+    /// The indexes of the snapshots that have no intact copy, in ascending order.
+    #[prost(uint64, repeated, tag = "17")]
+    pub(crate) lost_snapshots: Vec<u64>,
 }
 
 impl Position {
@@ -72,6 +85,26 @@ impl Position {
             || self.surveyed.is_empty()
             || self.surveyed.contains(&id)
             || self.holders.contains(&id)
+    }
+
+    /// Records that a file of this incarnation has no intact copy.
+    pub(super) fn record_loss(&mut self, name: &Name) {
+        if name.kind == Kind::Log {
+            self.log_lost_until = self.log_lost_until.max(name.end);
+        } else if let Err(place) = self.lost_snapshots.binary_search(&name.index) {
+            self.lost_snapshots.insert(place, name.index);
+        }
+        if self.lost_snapshots.len() > LOST_SNAPSHOTS {
+            self.log_lost_until = self.log_lost_until.max(self.lost_snapshots.remove(0) + 1);
+        }
+    }
+
+    pub(super) fn is_lost(&self, name: &Name) -> bool {
+        name.incarnation == self.incarnation
+            && match name.kind {
+                Kind::Log => name.end <= self.log_lost_until,
+                _ => name.index < self.log_lost_until || self.lost_snapshots.contains(&name.index),
+            }
     }
 
     /// If another leader has saved its position meanwhile, the next step goes on from that.

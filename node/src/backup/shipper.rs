@@ -4,6 +4,7 @@
 //! the usage that its requests cause, are no such changes, so an idle cluster sends nothing. The log is written whole,
 //! whether or not a snapshot covers it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,7 @@ use tokio::task::spawn_blocking;
 use super::Backup;
 use super::archive::{FILE_BYTES, Kind, Name};
 use super::position::{JOB, Position};
+use super::scrub::Scrub;
 use super::seal::SealedPieces;
 use super::tail::Tail;
 use super::targets::NO_TARGET;
@@ -53,7 +55,14 @@ pub(crate) struct Progress {
     /// When a failed survey is repeated.
     survey_after: Option<Instant>,
     /// Whether this leader has listed the files.
-    has_surveyed: bool,
+    pub(super) has_surveyed: bool,
+    /// Whether this leader has begun to read them back.
+    pub(super) has_scrubbed: bool,
+    pub(super) scrub: Option<Scrub>,
+    /// The backups that an unfinished survey has made independent of draining backends.
+    pub(super) rescued: BTreeSet<Name>,
+    /// Whether the newest snapshot has no intact copy.
+    needs_snapshot: bool,
 }
 
 impl Shipper {
@@ -124,7 +133,14 @@ impl Shipper {
         if !metadata.leads() || queries::rebuild_pending(&metadata.local())? {
             *progress = Progress::default();
             self.status.set_problem("backup files", None);
+            self.status.set_problem(super::scrub::SUBJECT, None);
             return Ok(());
+        }
+        if let Some(mut scrub) = progress.scrub.take() {
+            let losses = self.scrub_some(&mut scrub).await?;
+            progress.has_surveyed &= !losses.any_file;
+            progress.needs_snapshot |= losses.newest_snapshot;
+            progress.scrub = Some(scrub).filter(|scrub| !scrub.is_finished());
         }
         let mut position = Position::read(&metadata.local())?;
         let tail = self.follow(&mut progress, &position).await?;
@@ -147,8 +163,14 @@ impl Shipper {
         let can_improve = self.can_add_copies(&position, age)?;
         let runs = queries::job(&metadata.local(), JOB)?.runs_requested;
         let is_requested = std::mem::replace(&mut position.runs, runs) < runs;
+        if is_requested {
+            position.scrubbed_ms = 0;
+        } else if position.next == 0 {
+            position.scrubbed_ms = now_ms();
+        }
         if !is_continuous
             || can_improve
+            || progress.needs_snapshot
             || is_requested
             || (is_due && is_outgrown)
             || self.has_lost_files(&position)?
@@ -158,8 +180,7 @@ impl Shipper {
         }
 
         if progress.survey_after.is_none_or(|time| time <= Instant::now()) {
-            let is_first = !std::mem::replace(&mut progress.has_surveyed, true);
-            let failure = self.survey_if_due(position, is_first).await.err();
+            let failure = self.survey_if_due(&mut progress, position).await.err();
             progress.survey_after = failure.as_ref().map(|_| Instant::now() + 5 * LONGEST_DELAY);
             let problem = failure.map(|error| {
                 format!(
@@ -182,6 +203,9 @@ impl Shipper {
             self.step().await?;
         } else if tail.changed.is_some() || tail.is_full() {
             self.write_log(&mut progress, &mut position).await?;
+            self.write_head(&position, true).await;
+        } else if position.written_ms > position.surveyed_ms {
+            self.write_head(&position, true).await;
         }
         Ok(())
     }
@@ -211,6 +235,7 @@ impl Shipper {
                 break;
             }
             self.write_segment(segment, position).await?;
+            self.write_head(position, false).await;
             progress.tail = None;
         }
         Ok(())
@@ -254,8 +279,12 @@ impl Shipper {
             runs: position.runs,
             affordable_ms: position.affordable_ms,
             since_ms: position.since_ms,
+            scrubbed_ms: position.scrubbed_ms,
+            log_lost_until: position.log_lost_until,
+            lost_snapshots: std::mem::take(&mut position.lost_snapshots),
             ..snapshot
         };
+        progress.needs_snapshot = false;
         self.write_log(progress, position).await?;
         if position.next < after_snapshot {
             position.next = after_snapshot;

@@ -7,11 +7,15 @@ use std::time::{Duration, Instant};
 
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_backend::{KeyPrefix, Listing, Target};
+use raft_machine::RecoveryHold;
 use raft_machine::queries;
 use raft_types::records::BackendState;
 
-use super::archive::{self, Name};
+use super::archive::{self, CopyFault, FileCopy, Name};
+use super::position::JOB;
 use super::position::Position;
+use super::scrub::{self, Copies, Extent, Scrub};
+use super::shipper::Progress;
 use super::shipper::{Shipper, now_ms};
 use crate::jobs::RestoreFloor;
 use crate::lifecycle::{AssembleError as Error, chain};
@@ -30,6 +34,7 @@ struct Holder {
     attached: Arc<AttachedBackend>,
     folder: KeyPrefix,
     is_draining: bool,
+    is_listed: bool,
     /// With their sizes.
     files: BTreeMap<Name, u64>,
     /// Every version and incomplete upload of them.
@@ -37,7 +42,11 @@ struct Holder {
 }
 
 impl Shipper {
-    pub(super) async fn survey_if_due(&self, mut position: Position, is_first: bool) -> Result<(), Error> {
+    pub(super) async fn survey_if_due(
+        &self,
+        progress: &mut Progress,
+        mut position: Position,
+    ) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
         let reachable: Vec<_> = self
             .active()?
@@ -45,9 +54,23 @@ impl Shipper {
             .filter(|id| self.backends.is_usable(*id))
             .map(|id| id.0)
             .collect();
+        let is_first = !std::mem::replace(&mut progress.has_surveyed, true);
+        // A copy on a backend that is still being attached would look missing.
+        let is_all_reachable = reachable.len() == self.active()?.len();
+        let unscrubbed_for = now_ms().abs_diff(position.scrubbed_ms);
+        let patience = if is_all_reachable { 0 } else { INTERVAL_MS };
+        let extent = if progress.scrub.is_some() {
+            None
+        } else if unscrubbed_for > scrub::INTERVAL_MS + patience {
+            Some(Extent::All)
+        } else {
+            (is_all_reachable && !progress.has_scrubbed).then_some(Extent::Free)
+        };
         let unlisted_for = position.written_ms.saturating_sub(position.surveyed_ms);
         let is_old = unlisted_for > INTERVAL_MS && unlisted_for > FILES_PER_SURVEY * self.spacing()?;
-        if reachable.is_empty() || (reachable == position.surveyed && !is_first && !is_old) {
+        if reachable.is_empty()
+            || (reachable == position.surveyed && !is_first && !is_old && extent.is_none())
+        {
             return Ok(());
         }
         if RestoreFloor::read(&metadata.local())?.time_ms == 0 {
@@ -60,30 +83,34 @@ impl Shipper {
         }
 
         let holders = self.list_holders().await?;
-        let all = holders.iter().flat_map(|holder| holder.files.clone()).collect();
+        let mut all: BTreeMap<_, _> = holders.iter().flat_map(|holder| holder.files.clone()).collect();
+        all.retain(|name, _| !position.is_lost(name));
         let limit =
             now_ms().saturating_sub(self.config.retention.max(self.config.restore_window).as_millis() as u64);
         let oldest = archive::snapshots(&all)
             .rfind(|snapshot| snapshot.end <= limit && snapshot.incarnation <= position.incarnation);
-        let is_needed = |name: &Name| oldest.is_none_or(|oldest| name.is_needed_from(&oldest));
+        // After a recovery, the backups of earlier incarnations can be the only record of later changes.
+        let is_held = RecoveryHold::on(&metadata.local(), JOB)?.is_some();
+        let incarnation = position.incarnation;
+        let is_needed = |name: &Name| {
+            (is_held && name.incarnation < incarnation)
+                || oldest.is_none_or(|oldest| name.is_needed_from(&oldest))
+        };
 
-        let staying = holders.iter().filter(|holder| !holder.is_draining);
-        let mut kept: BTreeMap<_, _> = staying.flat_map(|holder| holder.files.clone()).collect();
+        let mut kept = all;
         kept.retain(|name, _| is_needed(name));
-        let began = Instant::now();
-        for holder in &holders {
-            for (name, size) in &holder.files {
-                if !is_needed(name) || kept.insert(*name, *size).is_some() {
-                    continue;
-                }
-                let bytes = archive::read(&*holder.attached.backend, &holder.folder, name, *size).await?;
-                self.put_copies(*name, bytes).await?;
-                if began.elapsed() > MOVE_SLICE {
-                    return Ok(());
-                }
-            }
+        let copies = self.copies_of(&kept, &holders);
+        if !self.rescue(progress, &holders, &kept, &copies).await? {
+            return Ok(());
         }
-
+        if let Some(extent) = extent {
+            progress.has_scrubbed = true;
+            let knows_all_copies = is_all_reachable
+                && holders
+                    .iter()
+                    .all(|holder| holder.is_listed && !holder.is_draining);
+            progress.scrub = Some(Scrub::new(extent, copies, knows_all_copies));
+        }
         // A snapshot that was just written exists even if no listing shows it.
         let unlisted = if position.surveyed.is_empty() {
             position.written_ms
@@ -95,9 +122,81 @@ impl Shipper {
         for holder in &holders {
             holder.delete(|name| holder.is_draining || !is_needed(name)).await;
         }
+        progress.rescued.clear();
+        self.write_head(&position, true).await;
         position.surveyed = reachable;
         position.surveyed_ms = now_ms();
         position.save(metadata).await
+    }
+
+    /// Moves the `needed` files off draining backends, unless a `staying` copy is intact. Returns whether it has finished.
+    async fn rescue(
+        &self,
+        progress: &mut Progress,
+        holders: &[Holder],
+        needed: &BTreeMap<Name, u64>,
+        staying: &BTreeMap<Name, Copies>,
+    ) -> Result<bool, Error> {
+        let leaving = |name: &Name| -> Vec<FileCopy> {
+            let draining = holders.iter().filter(|holder| holder.is_draining);
+            draining
+                .filter_map(|holder| Some(holder.copy(*holder.files.get(name)?)))
+                .collect()
+        };
+        let secret = &self.backup.secret;
+        let began = Instant::now();
+        for last in archive::backups(needed) {
+            if progress.rescued.contains(&last) || last.pieces().all(|name| leaving(&name).is_empty()) {
+                continue;
+            }
+            if began.elapsed() > MOVE_SLICE {
+                return Ok(false);
+            }
+            let mut after = None;
+            for name in last.pieces() {
+                let kept: Vec<_> = staying
+                    .get(&name)
+                    .into_iter()
+                    .flatten()
+                    .map(|(_, copy)| copy.clone())
+                    .collect();
+                if let Ok((_, next)) = archive::read_any(&kept, &name, after, secret).await {
+                    after = next;
+                    continue;
+                }
+                match archive::read_any(&leaving(&name), &name, after, secret).await {
+                    Ok((bytes, next)) => {
+                        self.put_copies(name, bytes).await?;
+                        after = next;
+                    }
+                    // The next survey finds out what this costs of the span.
+                    Err(CopyFault::Damaged(_)) => {
+                        progress.has_scrubbed = false;
+                        break;
+                    }
+                    Err(fault) => return Err(fault.into()),
+                }
+            }
+            progress.rescued.insert(last);
+        }
+        Ok(true)
+    }
+
+    /// The copies of these files that stay where they are, those that are free to read first.
+    fn copies_of(&self, files: &BTreeMap<Name, u64>, holders: &[Holder]) -> BTreeMap<Name, Copies> {
+        let mut staying: Vec<_> = holders.iter().filter(|holder| !holder.is_draining).collect();
+        staying.sort_by_key(|holder| !self.is_free(&holder.attached));
+        let mut copies = BTreeMap::<Name, Copies>::new();
+        for holder in staying {
+            for (name, size) in holder.files.iter().filter(|(name, _)| files.contains_key(name)) {
+                let copy = holder.copy(*size);
+                copies
+                    .entry(*name)
+                    .or_default()
+                    .push((Arc::clone(&holder.attached), copy));
+            }
+        }
+        copies
     }
 
     async fn list_holders(&self) -> Result<Vec<Holder>, Error> {
@@ -111,6 +210,7 @@ impl Shipper {
                 folder: archive::folder(&attached.prefix, self.identity.cluster)?,
                 attached,
                 is_draining: row.state == BackendState::Draining,
+                is_listed: false,
                 files: BTreeMap::new(),
                 targets: Vec::new(),
             };
@@ -122,6 +222,7 @@ impl Shipper {
                     listed = holder.list().await;
                 }
             }
+            holder.is_listed = listed.is_ok();
             if let Err(error) = listed {
                 tracing::warn!(backend = %row.name, error = chain(&*error), "cannot list the backups");
             }
@@ -132,13 +233,21 @@ impl Shipper {
 }
 
 impl Holder {
+    fn copy(&self, size: u64) -> FileCopy {
+        FileCopy {
+            backend: Arc::clone(&self.attached.backend),
+            folder: self.folder.clone(),
+            size,
+        }
+    }
+
     async fn list(&mut self) -> Result<(), Error> {
         for listing in [Listing::Objects, Listing::Versions, Listing::Incomplete] {
             for (name, size, target) in archive::list(&*self.attached.backend, &self.folder, listing).await? {
-                if listing == Listing::Objects {
-                    self.files.insert(name, size);
-                } else {
+                if listing != Listing::Objects {
                     self.targets.push((name, target));
+                } else if name != Name::HEAD {
+                    self.files.insert(name, size);
                 }
             }
         }

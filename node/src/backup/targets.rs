@@ -93,15 +93,56 @@ impl Shipper {
                     .affords(cost(Operation::Put, 1))
             });
         let targets = if funded.is_empty() { spent } else { funded };
-        if self.parity().is_none() {
-            return Ok(targets);
-        }
+        Ok(distinct_domains_first(targets, |target| self.domain_of(target)))
+    }
+
+    fn domain_of(&self, target: &AttachedBackend) -> Option<String> {
+        let name: &BackendName = target.backend.name();
         let policy = self.backends.policy();
-        Ok(distinct_domains_first(targets, |target| {
-            let name: &BackendName = target.backend.name();
-            let listed = policy.backends.iter().find(|listed| listed.name == *name)?;
-            listed.domain.as_deref()
-        }))
+        policy
+            .backends
+            .iter()
+            .find(|listed| listed.name == *name)?
+            .domain
+            .clone()
+    }
+
+    /// Whether requests to the backend are neither billed nor budgeted.
+    pub(super) fn is_free(&self, target: &AttachedBackend) -> bool {
+        let name: &BackendName = target.backend.name();
+        let policy = self.backends.policy();
+        let is_provider = policy
+            .backends
+            .iter()
+            .any(|listed| listed.name == *name && listed.is_provider);
+        !is_provider && self.backends.usage().account(name).settings().budgets.is_empty()
+    }
+
+    /// Where a file on `holders` needs copies to be in as many backends and failure domains as a new file.
+    pub(super) fn further_targets(
+        &self,
+        mut holders: Vec<Arc<AttachedBackend>>,
+    ) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
+        let domains = |holders: &[Arc<AttachedBackend>]| -> BTreeSet<_> {
+            holders
+                .iter()
+                .map(|holder| self.domain_of(holder).ok_or(holder.id))
+                .collect()
+        };
+        let existing = holders.len();
+        let targets = self.targets()?;
+        for target in &targets {
+            let covered = domains(&holders);
+            if covered.len() < self.copies() && !covered.contains(&self.domain_of(target).ok_or(target.id)) {
+                holders.push(Arc::clone(target));
+            }
+        }
+        for target in targets {
+            if holders.len() < self.copies() && holders.iter().all(|holder| holder.id != target.id) {
+                holders.push(target);
+            }
+        }
+        Ok(holders.split_off(existing))
     }
 
     /// Whether a new snapshot may get more copies than the files have now.
@@ -163,7 +204,7 @@ impl Shipper {
         }
     }
 
-    async fn put_copy(
+    pub(super) async fn put_copy(
         &self,
         target: Arc<AttachedBackend>,
         name: Name,

@@ -13,8 +13,11 @@ use super::{CommandError, print_line};
 use crate::assembly::Restore;
 use crate::backup::fetch::Fetched;
 use crate::config::{Config, NodeConfig};
+use crate::rebuild::draft::Draft;
+use crate::rebuild::later_writes;
 use crate::rebuild::{Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, offline};
-use crate::recovery::destination::{Destination, read_folder};
+use crate::recovery::destination::{Destination, replaced_folders};
+use crate::recovery::revocations::LaterStates;
 
 #[derive(Args)]
 pub(super) struct RebuildArgs {
@@ -53,7 +56,7 @@ pub(super) struct RebuildArgs {
     #[arg(long, value_name = "ACTION")]
     unencrypted: Option<Unencrypted>,
     /// Continue even if blobs have more replicas than the configured replication factor. The surplus is deleted once
-    /// the rebuild is accepted.
+    /// the job `replicate` is resumed.
     #[arg(long)]
     drop_surplus: bool,
     /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
@@ -112,6 +115,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     } else {
         None
     };
+
     let newest = automatic.into_iter().chain(own).max_by_key(Fetched::position);
     if let Some(newest) = &newest {
         print_time(
@@ -123,6 +127,17 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
             newest,
         )?;
     }
+    let later_writes = match earlier.as_ref().zip(newest.as_ref()) {
+        Some((earlier, newest)) => {
+            runtime.block_on(later_writes::find(&config, earlier, &newest.state.view(), &warn))?
+        }
+        None => Vec::new(),
+    };
+    let mut later = LaterStates::default();
+    runtime.block_on(later.add_replaced(&config));
+    if let Some(named) = &named {
+        runtime.block_on(later.add_backups(&config, named.about.incarnation.counter));
+    }
     let file = newest.map(|newest| newest.into_file(local)).transpose()?;
     let backup = named.or(file.as_ref().map(|file| check(file.path())).transpose()?);
 
@@ -131,8 +146,26 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         |done: Progress| spinner.set_message(format!("{} replicas, {}", done.copies, HumanBytes(done.bytes)));
     let view = earlier.as_ref().map(|earlier| earlier.state.view());
     let members = destination.members(&arguments.dead);
+    let amend = |draft: &mut Draft| {
+        later_writes::note_missing(draft, &later_writes)?;
+        if let Some(backup) = &backup {
+            let access = later.carry_revocations(&config, draft, backup.position(), &backup.secret)?;
+            spinner.suspend(|| super::recover::print_access(&access));
+        }
+        Ok(())
+    };
+    let hooks = offline::Hooks {
+        progress: &show,
+        amend: &amend,
+    };
     let rebuilt = runtime.block_on(offline::rebuild(
-        &config, store, backup, view, members, &choices, &show,
+        &config,
+        store,
+        backup.as_ref(),
+        view,
+        members,
+        &choices,
+        hooks,
     ));
     spinner.finish_and_clear();
     let Rebuilt { incarnation, summary } = rebuilt?;
@@ -150,18 +183,9 @@ fn is_unaccepted(metadata: &Fetched) -> bool {
 
 /// The newest metadata of the same cluster that was in use and has been moved aside.
 async fn last_replaced(local: &NodeConfig, earlier: &Fetched) -> Option<Fetched> {
-    let mut newest = None;
-    for entry in std::fs::read_dir(&local.data_dir).ok()?.flatten() {
-        if entry.file_name().to_string_lossy().starts_with("replaced-")
-            && entry.path().join("IDENTITY").is_file()
-            && let Ok(found) = read_folder(local, &entry.path()).await
-            && found.state.identity().0 == earlier.state.identity().0
-            && !is_unaccepted(&found)
-        {
-            newest = newest.into_iter().chain([found]).max_by_key(Fetched::position);
-        }
-    }
-    newest
+    let mut folders = replaced_folders(local).await;
+    folders.retain(|found| found.state.identity().0 == earlier.state.identity().0 && !is_unaccepted(found));
+    folders.into_iter().max_by_key(Fetched::position)
 }
 
 fn state_at(config: &Config, time: jiff::Timestamp) -> Result<Fetched, CommandError> {
@@ -197,7 +221,7 @@ fn found(summary: &Summary) -> String {
     if summary.surplus > 0 {
         lines.push(format!(
             "warning: {} blobs have more replicas than replication.factor {} {settings}; raise it with `holdfast \
-             admin settings apply`, or the surplus is deleted once the rebuild is accepted",
+             admin settings apply`, or the surplus is deleted once the job `replicate` is resumed",
             summary.surplus, summary.factor
         ));
     }

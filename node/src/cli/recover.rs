@@ -12,8 +12,10 @@ use crate::assembly::{LifeSign, Others, Recovery};
 use crate::backup::fetch::{Fetched, fetch};
 use crate::config::{Config, Loader, NodeConfig, PeerConfig, Problems};
 use crate::rebuild::RebuildError;
+use crate::rebuild::draft::Draft;
 use crate::recovery::destination::Destination;
 use crate::recovery::incarnation::NewLifeError;
+use crate::recovery::revocations::{AccessReport, LaterStates};
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]
@@ -83,9 +85,36 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
         );
         return Ok(());
     }
-    let begun = recovery.begin().map_err(IncarnationError::from)?;
+    let begun = match recovery.completed().map_err(IncarnationError::from)? {
+        Some(begun) => begun,
+        None => begin(&config, recovery)?,
+    };
     report(local, &begun);
     Ok(())
+}
+
+/// The automatic backups can be ahead of a survivor that was cut off.
+fn begin(config: &Config, recovery: Recovery) -> Result<NewLife, CommandError> {
+    let survey = recovery.survey.clone();
+    let secret =
+        crate::recovery::incarnation::earlier_secret(&config.node).map_err(IncarnationError::from)?;
+    let mut draft = Draft::new(recovery.stage().map_err(IncarnationError::from)?);
+    let mut later = LaterStates::default();
+    runtime()?.block_on(later.add_backups(config, survey.incarnation.counter));
+    let position = (survey.incarnation.counter, survey.last_index);
+    print_access(&later.carry_revocations(config, &mut draft, position, &secret)?);
+    Ok(draft.commit()?)
+}
+
+/// Prints which revocations a recovery has kept, and what it may have undone.
+pub(super) fn print_access(report: &AccessReport) {
+    let revoked = report.revoked.iter().map(|what| format!("stays revoked {what}"));
+    let valid = report.valid.iter().map(|what| format!("valid         {what}"));
+    for line in revoked.chain(valid) {
+        // A closed output must not interrupt the recovery.
+        let _ = print_line(&super::printable(&line));
+    }
+    report.warnings.iter().cloned().for_each(warn);
 }
 
 /// Reads the automatic backups on the backends, if there are any.
@@ -137,6 +166,9 @@ pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
          rejoin: with the line from `holdfast admin nodes invite --replace NAME` or, without cluster.settings_file, \
          with their metadata moved aside, using `cluster.discovery`, or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
+    );
+    eprintln!(
+        "holdfast: jobs that delete or overwrite data are held; review and resume them with `holdfast admin jobs held`"
     );
 }
 

@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::rebuild::RebuildError;
 use crate::recovery::destination::{Destination, read_folder};
 use crate::recovery::incarnation::open_folder;
+use crate::recovery::revocations::LaterStates;
 use crate::restore::{Report, Staged, Totals};
 
 const STALE: &str = "this may not be the newest state, so nothing was changed; remove the cause of the warnings, or \
@@ -64,7 +65,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     ))?;
 
     let scratch = arguments.dry_run.then(temporary_folder).transpose()?;
-    let (destination, store) = match &scratch {
+    let (mut destination, store) = match &scratch {
         Some(folder) => (
             Destination::default(),
             runtime
@@ -92,19 +93,44 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     let mut staged = runtime.block_on(Staged::new(&config, store, &source.backup, &report))?;
     // With a time, leaving out later versions is the purpose, unless they are locked.
     let only_locked = arguments.until.is_some();
-    let newest = if only_locked {
-        runtime.block_on(fetch(&config, MillisUtc(u64::MAX), None, &drop))?
-    } else {
-        None
+    let mut later = LaterStates {
+        own: destination.old.take(),
+        ..LaterStates::default()
     };
-    let known = newest
-        .iter()
-        .chain(&destination.old)
-        .max_by_key(|state| state.position());
+    if !arguments.dry_run {
+        runtime.block_on(later.add_replaced(&config));
+    }
+    let is_earlier = arguments.until.is_some() || arguments.backup.is_some();
+    if is_earlier {
+        runtime.block_on(later.add_backups(&config, about.incarnation.counter));
+    }
+    let backups = later.backups.iter().filter(|_| only_locked);
+    let known = backups.chain(&later.own).max_by_key(|state| state.position());
     if let Some(newer) = known.filter(|state| state.position() > (about.incarnation.counter, about.index)) {
         staged.compare(&newer.state.view(), only_locked, &report)?;
     }
     print_totals(&staged)?;
+    // A drill of the newest state goes back behind no revocation.
+    if !arguments.dry_run || is_earlier {
+        super::recover::print_access(&later.carry_revocations(
+            &config,
+            &mut staged.draft,
+            source.backup.position(),
+            &source.backup.secret,
+        )?);
+    }
+    if arguments.dry_run && arguments.backup.is_none() {
+        let (copies, unusable) = runtime.block_on(crate::backup::fetch::verify_all(&config, &warn))?;
+        print_line(&format!(
+            "backup files  {copies} copies read, {unusable} unusable"
+        ))?;
+        if unusable > 0 {
+            warn(
+                "`holdfast admin jobs run backup` rewrites damaged copies and takes a new snapshot"
+                    .to_owned(),
+            );
+        }
+    }
 
     let stale = (source.may_be_stale && !arguments.accept_stale).then(|| STALE.to_owned());
     let loss = describe_loss(staged.totals).filter(|_| !arguments.accept_loss);

@@ -199,8 +199,8 @@ pub(crate) fn add_later_classes(policy: &mut StoragePolicy, file: &StoragePolicy
     policy.classes.defined.append(&mut later);
     (!names.is_empty()).then(|| {
         format!(
-            "the backup's settings do not define the storage classes {}; run `holdfast admin settings apply` as \
-             soon as the node is up, or repair stores their data like the backup's STANDARD",
+            "the backup's settings do not define the storage classes {}; run `holdfast admin settings apply` \
+             before you resume the job `replicate`, or it stores their data like the backup's STANDARD",
             names.join(", ")
         )
     })

@@ -50,7 +50,7 @@ impl Draft {
     }
 
     /// Raises the feature level, because stored data shows that the cluster finalized an upgrade after the backup.
-    pub(super) fn enable(&mut self, feature: Feature) -> Result<(), RebuildError> {
+    pub(crate) fn enable(&mut self, feature: Feature) -> Result<(), RebuildError> {
         if queries::has_feature(&self.view(), feature)? {
             return Ok(());
         }

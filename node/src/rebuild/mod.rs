@@ -16,6 +16,7 @@ pub(crate) mod classes;
 pub(crate) mod draft;
 mod error;
 mod inspect;
+pub(crate) mod later_writes;
 pub(crate) mod offline;
 mod remains;
 mod rewrites;
@@ -58,6 +59,9 @@ pub(crate) type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<Mast
 
 /// Returns the largest replication factor and the policy of stored settings.
 pub(crate) type OpenSettings<'a> = &'a dyn Fn(&SettingsRecord) -> Result<(u32, StoragePolicy), RebuildError>;
+
+/// Changes the finished draft before it is committed.
+pub(crate) type Amend<'a> = &'a dyn Fn(&mut Draft) -> Result<(), RebuildError>;
 
 /// Options supplied by the operator.
 #[derive(Debug, Clone, Default)]
@@ -111,7 +115,7 @@ pub(crate) struct Summary {
     pub(crate) keeps_settings: bool,
     /// The factor of those settings.
     pub(crate) factor: u32,
-    /// Blobs with more copies than that. Those beyond it are deleted once the rebuild is accepted.
+    /// Blobs with more copies than that. Those beyond it are deleted once `replicate` is resumed.
     pub(crate) surplus: u64,
     /// Names the storage classes that those settings lack.
     pub(crate) class_warning: Option<String>,
@@ -136,6 +140,7 @@ pub(crate) struct Rebuild<'a> {
     /// Where peers reach this node.
     pub(crate) address: String,
     pub(crate) progress: &'a dyn Fn(Progress),
+    pub(crate) amend: Amend<'a>,
 }
 
 impl Rebuild<'_> {
@@ -231,6 +236,7 @@ impl Rebuild<'_> {
             });
         }
         salvage::mark_suspects(draft, &catalog)?;
+        (self.amend)(draft)?;
         Ok(Summary {
             undeleted,
             record: queries::rebuild(&draft.view())?.ok_or(RebuildError::Lost("its own record"))?,

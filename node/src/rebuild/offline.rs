@@ -14,19 +14,25 @@ use crate::recovery::destination::Members;
 use crate::recovery::incarnation::{self, Restore};
 use crate::settings::{agreement as settings, storage_policy};
 
-/// Begins a new life of the cluster that the configured backends belong to, in the empty data directory of this
-/// node.  Blocks on the disk.
+/// The caller's part in a rebuild.
+pub(crate) struct Hooks<'a> {
+    pub(crate) progress: &'a dyn Fn(Progress),
+    pub(crate) amend: super::Amend<'a>,
+}
+
+/// Starts a new incarnation of the cluster that the configured backends belong to, in the empty data directory of
+/// this node. Blocks on the disk.
 ///
 /// # Errors
 /// A member of that cluster lives or may, or see [`Rebuild::run`].
 pub(crate) async fn rebuild(
     config: &Config,
     store: Store,
-    backup: Option<Restore>,
+    backup: Option<&Restore>,
     earlier: Option<View>,
     members: Members<'_>,
     choices: &Choices,
-    progress: &dyn Fn(Progress),
+    hooks: Hooks<'_>,
 ) -> Result<Rebuilt, RebuildError> {
     let Config { node: local, cluster } = config;
     let master = |keyring: &KeyringContents| crate::master_keys::for_keyring(local, keyring);
@@ -58,9 +64,10 @@ pub(crate) async fn rebuild(
         earlier,
         choices,
         address: incarnation::beginning(local, None).address,
-        progress,
+        progress: hooks.progress,
+        amend: hooks.amend,
     };
-    let mut copy = backup.as_ref().map(Restore::copy).transpose()?;
+    let mut copy = backup.map(Restore::copy).transpose()?;
     let copy = copy.as_mut().map(|copy| copy as &mut dyn Read);
     rebuild.run(store, about.zip(copy)).await
 }

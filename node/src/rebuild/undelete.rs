@@ -7,11 +7,10 @@ use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_machine::{Fault, listed};
-use raft_types::commands::{ControlJob, JobChange, NewReplica, NewShard, Release};
+use raft_types::commands::{NewReplica, NewShard, Release};
 use raft_types::keys::{PartKey, TransferKey};
 use raft_types::records::{
-    BlobContent, BucketRecord, Content, DocumentKind, FindingKind, FindingRecord, ObjectRecord, VersionEntry,
-    VersionName,
+    BlobContent, BucketRecord, Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
 };
 use raft_types::{AttemptAddress, BlobId, BucketId, ObjectKey, TransferId};
 
@@ -21,10 +20,6 @@ use super::catalog::Catalog;
 use super::draft::Draft;
 use super::scan::Scan;
 use super::{RebuildError, keys_of, rows, shards};
-use crate::jobs::JobId;
-
-const PAUSE_REASON: &str =
-    "deleted objects were brought back; check the lifecycle rules, then resume this job";
 
 fn put_back(draft: &mut Draft, row: Undelete) -> Result<(), RebuildError> {
     draft.apply(
@@ -136,14 +131,8 @@ fn bring_back_bucket(
 /// Returns how many deletions it has undone.
 pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Result<u64, RebuildError> {
     let mut count = 0;
-    // The job also runs for rules in the settings.
-    let mut has_rules = !queries::job(&draft.view(), JobId::Lifecycle.name())?
-        .cursor
-        .is_empty();
+
     for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
-        has_rules |= queries::bucket_documents(&draft.view(), bucket)?
-            .iter()
-            .any(|document| document.kind == DocumentKind::Lifecycle);
         let mut walk = Walk {
             scan,
             draft,
@@ -155,14 +144,7 @@ pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Resul
         walk.remove_markers()?;
         walk.bring_back_versions()?;
     }
-    // A rule may be what deleted them.
-    let pause = ControlJob {
-        job: JobId::Lifecycle.name().to_owned(),
-        change: JobChange::Pause(PAUSE_REASON.to_owned()),
-    };
-    if has_rules {
-        draft.apply(RecoveryStep::ControlJob(pause), "the lifecycle job")?;
-    }
+
     Ok(count)
 }
 
@@ -212,7 +194,16 @@ impl Walk<'_> {
             let position = (entry.version().incarnation.0.into(), entry.version().index);
             if matches!(entry, VersionEntry::DeleteMarker(_)) && position > self.earlier.position() {
                 self.note(FindingKind::Object, &key, &entry, "removed the delete marker")?;
-                put_back(self.draft, Undelete::Unmark(self.bucket, key, name_of(&entry)))?;
+                let name = name_of(&entry);
+                let replaced = queries::lookup(&self.earlier.view, self.bucket, &key, Some(&name))?;
+                put_back(self.draft, Undelete::Unmark(self.bucket, key.clone(), name))?;
+                // A marker `null` may have replaced an earlier one, which still hides the older versions.
+                if let Lookup::DeleteMarker(marker) = replaced {
+                    put_back(
+                        self.draft,
+                        Undelete::Version(self.bucket, key, VersionEntry::DeleteMarker(marker)),
+                    )?;
+                }
                 *self.count += 1;
             }
         }

@@ -99,6 +99,19 @@ pub(crate) async fn read_folder(local: &NodeConfig, folder: &Path) -> Result<Fet
     Fetched::from_store(&open(&earlier).await?)
 }
 
+/// Copies of all metadata that was moved aside and can be read.
+pub(crate) async fn replaced_folders(local: &NodeConfig) -> Vec<Fetched> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(&local.data_dir).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with("replaced-")
+            && entry.path().join("IDENTITY").is_file()
+        {
+            found.extend(read_folder(local, &entry.path()).await);
+        }
+    }
+    found
+}
+
 impl Members<'_> {
     pub(crate) async fn check_gone(
         &self,

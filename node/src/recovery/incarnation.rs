@@ -164,11 +164,24 @@ impl Recovery {
     /// # Errors
     /// Another member lives or may, or the disk is full or fails.
     pub fn begin(self) -> Result<NewLife, NewLifeError> {
+        match self.completed()? {
+            Some(begun) => Ok(begun),
+            None => Ok(self.stage()?.commit()?),
+        }
+    }
+
+    /// Checks that a new incarnation may start. Returns the one that an interrupted recovery has started.
+    pub(crate) fn completed(&self) -> Result<Option<NewLife>, NewLifeError> {
         self.check_others()?;
-        if let Some((backend, later)) = self.later {
+        if let Some((backend, later)) = self.later.clone() {
             return Err(NewLifeError::Past { backend, later });
         }
-        Ok(self.store.recover(&self.beginning)?)
+        Ok(self.store.completed_life()?)
+    }
+
+    /// Prepares the new incarnation, after [`completed`](Self::completed) has found none.
+    pub(crate) fn stage(self) -> Result<raft::Rebuilding, NewLifeError> {
+        Ok(self.store.stage_recovery(&self.beginning)?)
     }
 }
 
@@ -187,13 +200,15 @@ impl Restore {
     /// # Errors
     /// The secret is missing, or the backup cannot be used.
     pub fn check(local: &NodeConfig, file: &Path) -> Result<Self, NewLifeError> {
-        let secret = secret::of_earlier_incarnation(local).map_err(|source| NewLifeError::Secret {
-            path: secret::place(local),
-            source,
-        })?;
+        let secret = earlier_secret(local)?;
         let about = read(file, &secret, check_copy)?;
         let file = file.to_owned();
         Ok(Self { file, secret, about })
+    }
+
+    /// Its incarnation and last log index.
+    pub(crate) fn position(&self) -> (raft_types::IncarnationCounter, u64) {
+        (self.about.incarnation.counter, self.about.index)
     }
 
     /// What the backup holds, from its beginning.
@@ -224,6 +239,13 @@ impl Restore {
             .map_err(|error| raft::Error::NewLife(error.to_string()))?;
         Ok(restored??)
     }
+}
+
+pub(crate) fn earlier_secret(local: &NodeConfig) -> Result<ClusterSecret, NewLifeError> {
+    secret::of_earlier_incarnation(local).map_err(|source| NewLifeError::Secret {
+        path: secret::place(local),
+        source,
+    })
 }
 
 /// Opens a backup and hands over what it holds.

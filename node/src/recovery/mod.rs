@@ -3,3 +3,4 @@
 pub(crate) mod destination;
 pub(crate) mod incarnation;
 pub(crate) mod other_members;
+pub(crate) mod revocations;

@@ -31,7 +31,7 @@ pub(crate) struct Report<'a> {
 
 /// Dropping it leaves the store empty.
 pub(crate) struct Staged {
-    draft: Draft,
+    pub(crate) draft: Draft,
     pub(crate) totals: Totals,
     /// Replicas that were found where the backup has none.
     pub(crate) moved: u64,

@@ -151,10 +151,12 @@ impl Adopted {
         drop(tables);
         // Before the policy lets a new backend take writes.
         self.backends.quotas().adopt(revision, present.quotas());
-        self.backends.set_policy(storage_policy(
-            &present,
-            &self.agreement.metadata.handle().identity().name,
-        ));
+        let policy = storage_policy(&present, &self.agreement.metadata.handle().identity().name);
+        // A reloaded file has no caller to warn.
+        for warning in super::redundancy::weakened(&self.backends.policy(), &policy) {
+            tracing::warn!(revision, warning, "the new settings lower redundancy");
+        }
+        self.backends.set_policy(policy);
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;

@@ -326,8 +326,7 @@ impl Agreement {
     }
 
     pub(crate) fn fingerprint(&self, settings: &ClusterSettings) -> Digest {
-        let mac = |statement: &[u8]| self.secret.mac(Purpose::Fingerprints, statement);
-        Digest(settings.fingerprint(mac).0)
+        fingerprint(settings, &self.secret)
     }
 
     /// Settings as the cluster keeps them.
@@ -348,6 +347,11 @@ impl Agreement {
     pub(crate) fn open(&self, present: &SettingsRecord) -> Result<ClusterSettings, SettingsError> {
         open(present, &self.secret)
     }
+}
+
+pub(crate) fn fingerprint(settings: &ClusterSettings, secret: &ClusterSecret) -> Digest {
+    let mac = |statement: &[u8]| secret.mac(Purpose::Fingerprints, statement);
+    Digest(settings.fingerprint(mac).0)
 }
 
 /// The settings that a row holds.

@@ -5,6 +5,7 @@ pub(crate) mod agreement;
 pub(crate) mod buckets;
 mod declarations;
 pub(crate) mod managed;
+pub(crate) mod redundancy;
 pub(crate) mod role_stamps;
 pub(crate) mod standalone;
 mod storage_policy;

@@ -23,6 +23,7 @@ mod compat;
 mod counting;
 mod effect;
 mod fault;
+mod hold;
 mod memory;
 mod port;
 mod rows;
@@ -32,6 +33,8 @@ pub use apply::{EntryContext, apply, apply_command};
 pub use compat::Applied;
 pub use effect::{Applied as AppliedCommand, Effect};
 pub use fault::{Fault, Halt};
+#[doc(hidden)]
+pub use hold::RecoveryHold;
 pub use memory::{MemoryCursor, MemoryTables};
 pub use port::{Cursor, ReadTables, StorageFault};
 pub use transaction::{HotRows, MergedCursor, Transaction};

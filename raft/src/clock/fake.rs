@@ -62,3 +62,16 @@ impl Clock for FakeClock {
         MillisUtc(base.0.saturating_add_signed(self.offset.load(Ordering::SeqCst)))
     }
 }
+
+/// An installed clock, which every node of the test inherits.
+pub(super) struct Shared(pub(super) Arc<FakeClock>);
+
+impl Clock for Shared {
+    fn now(&self) -> MillisUtc {
+        self.0.now()
+    }
+
+    fn is_shared(&self) -> bool {
+        true
+    }
+}

@@ -60,6 +60,11 @@ fn batch_of(entry: &Entry) -> Option<CommandBatch> {
     CommandBatch::from_bytes(proposal.0.clone()).ok()
 }
 
+fn proposals_of(entry: &Entry) -> impl Iterator<Item = Proposal> {
+    let commands = batch_of(entry).into_iter().flat_map(|batch| batch.commands);
+    commands.filter_map(|bytes| Some(Envelope::decode(bytes).ok()?.proposal))
+}
+
 impl MetadataHandle {
     /// Appends some of the applied entries that follow, and shows `seen` their proposals. Returns `false` if the log
     /// no longer has them. Blocks on the disk.
@@ -86,10 +91,7 @@ impl MetadataHandle {
             return Ok(false);
         }
         for entry in entries.iter().take_while(|entry| entry.log_id.index() <= applied) {
-            let commands = batch_of(entry).into_iter().flat_map(|batch| batch.commands);
-            commands
-                .filter_map(|bytes| Envelope::decode(bytes).ok())
-                .for_each(|envelope| seen(&envelope.proposal));
+            proposals_of(entry).for_each(|proposal| seen(&proposal));
             let mut bytes = Vec::new();
             record::encode(entry, &mut bytes);
             segment.records.push(bytes.into());
@@ -161,6 +163,25 @@ impl RollForward {
     /// # Errors
     /// The segment is damaged, of another incarnation, or begins after a gap.
     pub fn apply(&self, segment: &LogSegment, until: MillisUtc) -> Result<bool, Error> {
+        let entries = self.new_entries(segment, until, usize::MAX)?;
+        if !entries.is_empty() {
+            self.state.apply_offline(entries)?;
+        }
+        Ok(self.next() >= segment.end())
+    }
+
+    /// Applies one new entry, and returns its proposals; `None` at the segment's end.
+    #[doc(hidden)]
+    pub fn apply_next(&self, segment: &LogSegment) -> Result<Option<Vec<Proposal>>, Error> {
+        let Some(entry) = self.new_entries(segment, MillisUtc(u64::MAX), 1)?.pop() else {
+            return Ok(None);
+        };
+        let proposals = proposals_of(&entry).collect();
+        self.state.apply_offline(vec![entry])?;
+        Ok(Some(proposals))
+    }
+
+    fn new_entries(&self, segment: &LogSegment, until: MillisUtc, limit: usize) -> Result<Vec<Entry>, Error> {
         let wrong = |why: String| Error::from(CopyError::Header(why));
         if (&segment.cluster[..], segment.incarnation_tag) != (&self.cluster.0[..], self.incarnation.tag)
             || segment.first > self.next()
@@ -168,10 +189,11 @@ impl RollForward {
             return Err(wrong("the log segment does not follow this state".to_owned()));
         }
         let mut entries = Vec::new();
-        for (index, bytes) in (segment.first..)
-            .zip(&segment.records)
-            .skip((self.next() - segment.first) as usize)
-        {
+        let records = segment
+            .records
+            .iter()
+            .skip((self.next() - segment.first) as usize);
+        for (index, bytes) in (self.next()..).zip(records).take(limit) {
             let entry = record::decode(index, bytes)
                 .map_err(|problem| wrong(format!("log entry {index}: {problem}")))?;
             if batch_of(&entry).is_some_and(|batch| batch.now > until.0) {
@@ -179,10 +201,7 @@ impl RollForward {
             }
             entries.push(entry);
         }
-        if !entries.is_empty() {
-            self.state.apply_offline(entries)?;
-        }
-        Ok(self.next() >= segment.end())
+        Ok(entries)
     }
 
     /// Exports the state as it is now.

@@ -102,11 +102,19 @@ impl Store {
 
     /// As [`Store::recover`]; `after` is called after each durable step.
     pub(crate) fn recover_with(self, beginning: &Beginning, after: After<'_>) -> Result<NewLife, Error> {
-        if self.identity.life_phase() != Phase::Member {
-            return Err(Error::NotAMember { path: self.path });
-        }
         if self.renewed {
             return self.present_life();
+        }
+        let (stage, state) = self.stage_own_state(after)?;
+        self.begin_life(&stage, state, beginning, after)
+    }
+
+    /// Copies this node's state, and applies the rest of its log to the copy.
+    fn stage_own_state(&self, after: After<'_>) -> Result<(Stage, StateStore), Error> {
+        if self.identity.life_phase() != Phase::Member {
+            return Err(Error::NotAMember {
+                path: self.path.clone(),
+            });
         }
         let stage = Stage::begin(&self.path, &self.lock)?;
         stage.copy_state(&self.state, &self.snapshots)?;
@@ -114,7 +122,7 @@ impl Store {
         let state = stage.open_state()?;
         stage::apply_rest(&self.path, &state, &self.log)?;
         after(Step::LogApplied)?;
-        self.begin_life(&stage, state, beginning, after)
+        Ok((stage, state))
     }
 
     /// Starts a new incarnation from the state of a backup, in an empty data directory. `copy` is the output of

@@ -69,19 +69,32 @@ impl Store {
     ) -> Result<(Rebuilding, View), Error> {
         let (stage, state) = self.stage(Some(backup))?;
         let before = state.view();
+        Ok((self.begin_staged(stage, state, beginning)?, before))
+    }
+
+    /// Like [`Store::recover`], but stops before the commit.
+    #[doc(hidden)]
+    pub fn stage_recovery(self, beginning: &Beginning) -> Result<Rebuilding, Error> {
+        let (stage, state) = self.stage_own_state(&mut |_| Ok(()))?;
+        self.begin_staged(stage, state, beginning)
+    }
+
+    fn begin_staged(
+        self,
+        stage: Stage,
+        state: StateStore,
+        beginning: &Beginning,
+    ) -> Result<Rebuilding, Error> {
         let begun = stage.begin_life(&state, &self.name, self.disk_id(), beginning)?;
         // Cluster time stands still until the node runs.
         let now = MillisUtc(0);
-        Ok((
-            Rebuilding {
-                state,
-                stage,
-                begun,
-                now,
-                store: self,
-            },
-            before,
-        ))
+        Ok(Rebuilding {
+            state,
+            stage,
+            begun,
+            now,
+            store: self,
+        })
     }
 
     /// Begins to rebuild a cluster in this empty directory, on the state of a backup or on none. Returns the state of

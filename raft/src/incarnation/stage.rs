@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
+use raft_types::MillisUtc;
 use raft_types::commands::{BeginLife, BoundNode};
 use raft_types::current::{Envelope, Proposal as Command};
 use raft_types::{DiskId, NodeName, Record};
@@ -80,6 +82,7 @@ impl Stage {
 
     /// Opens the state that was put there.
     pub(crate) fn open_state(&self) -> Result<StateStore, Error> {
+        Generation::verify(&self.state_folder()).map_err(|damage| Error::damaged(&self.path, damage))?;
         write_pointer(&self.path.join(state::FOLDER), FIRST)?;
         StateStore::open(&self.path, Arc::clone(&self.lock))
     }
@@ -169,6 +172,8 @@ impl Stage {
     /// Completes the stage: a snapshot for those who join, and a log that begins after it. Closes the state.
     /// Durable when this returns.
     pub(super) fn prepare(&self, state: StateStore, identity: &Identity, begun: &Begun) -> Result<(), Error> {
+        // Every restore, rebuild and recovery passes through here.
+        state.recover(begun.last, MillisUtc(0), RecoveryStep::HoldJobs)?;
         SnapshotStore::create(&self.path)?;
         drop(SnapshotStore::open(&self.path)?.build(&state)?);
         let generation = state.generation();

@@ -166,6 +166,7 @@ fn kept(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<(Vec<u8>, Vec<u8>)> {
         Table::Incarnations,
         Table::Nodes,
         Table::NodeNames,
+        Table::Jobs,
     ];
     let changed = changed.map(Table::number);
     rows.into_iter()

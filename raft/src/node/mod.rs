@@ -301,8 +301,8 @@ impl Launch {
             PeerNetwork::start(peering, &store, Arc::clone(&options.clock), stopping.subscribe())
         });
         let clocks = match &network {
-            Some(network) => network.clocks(),
-            None => Arc::new(PeerClocks::without_peers()),
+            Some(network) if !options.clock.is_shared() => network.clocks(),
+            _ => Arc::new(PeerClocks::without_peers()),
         };
         let clock = ComparedClock {
             clock: options.clock,

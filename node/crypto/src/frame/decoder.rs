@@ -176,6 +176,12 @@ impl Decoder {
         self.next > self.map.last_chunk()
     }
 
+    /// The start of the range that [`resume`](Self::resume) would return. All bytes before it are verified.
+    #[doc(hidden)]
+    pub fn resume_offset(&self) -> u64 {
+        self.map.stored_from(self.next.min(self.map.last_chunk())).start
+    }
+
     /// Discards the partial chunk and any error. Returns the stored range to read from the next source, or `None`
     /// if the read is complete.
     pub fn resume(&mut self) -> Option<Range<u64>> {

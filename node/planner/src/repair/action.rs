@@ -43,7 +43,7 @@ pub enum Action {
     },
     /// Write a whole replica of a blob that its present files cannot recover.
     Salvage {
-        /// One whole replica that is being removed, or the shards of one coding in any state.
+        /// Whole replicas, or the shards of one coding, in any state.
         sources: Vec<Replica>,
         /// Where the replica goes.
         target: BackendId,
@@ -115,6 +115,12 @@ pub enum Hold {
     Undecodable,
     /// A change of class would exceed a budget or the housekeeping share.
     Budget,
+    /// No operator has resumed the job since a recovery.
+    Recovery,
+    /// Its row is full of replaced files, which await garbage collection.
+    AwaitsCollection,
+    /// Encoding or decoding it would take the free capacity that is kept for clients.
+    Headroom,
 }
 
 impl From<Obstacle> for Hold {
@@ -136,6 +142,14 @@ impl fmt::Display for Hold {
             }
             Self::Undecodable => {
                 "the shards do not decode to the blob's checksum, so nothing is removed; the leader's log names the blob"
+            }
+            Self::Recovery => "held since a recovery; see `holdfast admin jobs held`",
+            Self::AwaitsCollection => {
+                "stays replicated until its replaced files are collected; see `holdfast admin garbage`"
+            }
+            Self::Headroom => {
+                "encoding or decoding would take the free space that is kept for clients; raise a quota, add storage, \
+                 or see what `holdfast admin garbage` waits for"
             }
             Self::Budget => {
                 "moving to its storage class would exceed a monthly budget or housekeeping.share; raise it or wait \

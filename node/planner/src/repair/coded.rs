@@ -22,14 +22,18 @@ pub fn next_action(
     pending: &[BackendId],
     findings: &Findings,
 ) -> Result<Option<Action>, Hold> {
-    regular_action(goal, record, pending, findings).or_else(|hold| {
+    let planned = match goal.removable_from {
+        Some(drained) => super::held::next_action(goal, drained, record, pending, findings),
+        None => regular_action(goal, record, pending, findings),
+    };
+    planned.or_else(|hold| {
         salvage(goal.policy, record, pending, findings)
             .map(Some)
             .ok_or(hold)
     })
 }
 
-fn regular_action(
+pub(super) fn regular_action(
     goal: Goal<'_>,
     record: &BlobRecord,
     pending: &[BackendId],
@@ -97,7 +101,7 @@ impl Blob<'_> {
         if has_other_coding || stays_replicated {
             return self
                 .towards_replicas(&shards.keepers)?
-                .ok_or(Hold::NoShardTarget)
+                .ok_or_else(|| shards.why_incomplete())
                 .map(Some);
         }
         // A duplicate may occupy the only backend that could take a missing shard.

@@ -256,3 +256,33 @@ fn random_changes_converge_without_losing_redundancy() {
         assert_eq!(found, vec![coding; entries], "seed {seed}");
     }
 }
+
+#[test]
+fn a_full_row_waits_for_collection() {
+    let mut cluster = Cluster::new(5);
+    let replicas = &mut cluster.state.after.replicas;
+    let mut garbage = replicas[0].clone();
+    garbage.state = ReplicaState::Removing;
+    garbage.backend = BackendId(9);
+    replicas.resize(raft_types::limits::REPLICAS - 4, garbage);
+    assert_eq!(cluster.settle().0, []);
+    assert_eq!(cluster.state.hold, Some(Hold::AwaitsCollection));
+}
+
+#[test]
+fn a_held_drain_keeps_the_replicas_that_it_finds() {
+    for (backends, expected) in [(5, vec![0, 1, 3]), (3, vec![0, 1])] {
+        let mut cluster = Cluster::new(backends);
+        cluster.set_coding(1, 0);
+        cluster.policy.backends[2].state = BackendState::Draining;
+        let goal = Goal {
+            removable_from: Some(&[BackendId(2)]),
+            ..cluster.goal()
+        };
+        cluster.state = super::preview(goal, &cluster.state.after);
+        assert_eq!(
+            (cluster.holders(), cluster.state.hold),
+            (expected, Some(Hold::Recovery))
+        );
+    }
+}

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use raft_types::BucketId;
 use raft_types::records::{BackendState, BlobRecord, ClassSet, Coding, Replica, ReplicaState, StorageClass};
+use raft_types::{BackendId, BucketId};
 
 use super::shards::{ShardSet, codings, has_shards};
 use super::{Findings, Hold, Policies, Policy, Preview};
@@ -37,6 +37,8 @@ pub struct Goal<'a> {
     pub erasure: Option<Erasure>,
     /// Whether a storage class sets this goal.
     pub is_class: bool,
+    /// After a recovery, the only backends from which sound files may be removed.
+    pub(super) removable_from: Option<&'a [BackendId]>,
 }
 
 impl<'a> Goal<'a> {
@@ -46,6 +48,7 @@ impl<'a> Goal<'a> {
             policy,
             erasure,
             is_class: true,
+            removable_from: None,
         }
     }
 
@@ -54,6 +57,7 @@ impl<'a> Goal<'a> {
             policy,
             erasure: None,
             is_class: false,
+            removable_from: None,
         }
     }
 
@@ -128,7 +132,7 @@ impl<'a> Goal<'a> {
             return Some(Hold::TooFewDomains);
         }
         let shards = ShardSet::new(self.policy, record, coding);
-        (!shards.can_complete(&Findings::default())).then_some(Hold::NoShardTarget)
+        (!shards.can_complete(&Findings::default())).then(|| shards.why_incomplete())
     }
 
     /// The failure domains, then the backends, whose loss makes a blob at this goal unrecoverable.
@@ -170,6 +174,7 @@ pub struct Goals {
     /// The policies of blobs without a configured class.
     pub policies: Policies,
     classes: BTreeMap<ClassKey, (Policy, Option<Erasure>)>,
+    removable_from: Option<Vec<BackendId>>,
 }
 
 impl Goals {
@@ -178,7 +183,14 @@ impl Goals {
         Self {
             policies,
             classes: BTreeMap::new(),
+            removable_from: None,
         }
+    }
+
+    /// Limits the goals to restoring redundancy and to emptying the `drained` backends.
+    #[doc(hidden)]
+    pub fn keep_files_except_on(&mut self, drained: Vec<BackendId>) {
+        self.removable_from = Some(drained);
     }
 
     /// Defines a class for a bucket that has its own policy or, with `None`, for all other buckets.
@@ -199,9 +211,13 @@ impl Goals {
 
     /// The goal of a blob.
     pub fn of(&self, record: &BlobRecord) -> Goal<'_> {
-        match record.content.as_ref().filter(|_| self.has_classes()) {
+        let goal = match record.content.as_ref().filter(|_| self.has_classes()) {
             Some(content) => self.of_classes(content.bucket, record.classes(), content.stored),
             None => Goal::without_class(self.policies.of(record)),
+        };
+        Goal {
+            removable_from: self.removable_from.as_deref(),
+            ..goal
         }
     }
 
@@ -225,6 +241,7 @@ impl Goals {
     pub fn differs_from(&self, earlier: &Self) -> bool {
         let mut pairs = self.classes.values().zip(earlier.classes.values());
         self.policies.differs_from(&earlier.policies)
+            || self.removable_from != earlier.removable_from
             || self.classes.keys().ne(earlier.classes.keys())
             || pairs.any(|(now, then)| now.0.differs_from(&then.0) || now.1 != then.1)
     }

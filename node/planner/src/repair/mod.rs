@@ -10,6 +10,7 @@ mod coded;
 mod coded_tests;
 mod findings;
 mod goal;
+mod held;
 mod page;
 mod policy;
 mod preview;

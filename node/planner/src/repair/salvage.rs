@@ -22,15 +22,18 @@ pub(super) fn salvage(
     let mut untried = record.replicas.clone();
     untried
         .retain(|file| policy.is_source(file.backend) && !findings.unsalvageable.contains(&file.address()));
-    let sources = removed_replica(&untried).or_else(|| enough_shards(&untried))?;
+    let sources = whole_replicas(&untried).or_else(|| enough_shards(&untried))?;
     let stored = record.content.as_ref()?.stored;
     let target = Copies::new(policy, record, findings, stored).target(pending)?;
     Some(Action::Salvage { sources, target })
 }
 
-fn removed_replica(files: &[Replica]) -> Option<Vec<Replica>> {
-    let is_removed = |file: &&Replica| file.shard.is_none() && file.state == ReplicaState::Removing;
-    files.iter().find(is_removed).map(|file| vec![file.clone()])
+/// A replica that is being removed may be intact, and several corrupt ones may have every chunk between them.
+fn whole_replicas(files: &[Replica]) -> Option<Vec<Replica>> {
+    let mut whole = files.to_vec();
+    whole.retain(|file| file.shard.is_none());
+    let may_suffice = whole.len() > 1 || whole.iter().any(|file| file.state == ReplicaState::Removing);
+    may_suffice.then_some(whole)
 }
 
 /// All shards of a coding that has k distinct indexes. Corrupt shards count, because their other blocks may be intact.

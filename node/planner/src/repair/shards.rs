@@ -3,6 +3,7 @@
 use raft_types::records::{BlobRecord, Coding, Replica, ReplicaState};
 use raft_types::{BackendId, limits};
 
+use super::action::Hold;
 use super::step::DEAD_ATTEMPTS;
 use super::{Findings, Policy};
 use crate::{Placement, Precedence, place};
@@ -144,6 +145,15 @@ impl<'a> ShardSet<'a> {
     pub(super) fn can_complete(&self, findings: &Findings) -> bool {
         let missing = self.missing();
         self.targets(&missing, findings).len() == missing.len()
+    }
+
+    /// Why the missing shards cannot all be written.
+    pub(super) fn why_incomplete(&self) -> Hold {
+        if self.free_entries() < self.missing().len() {
+            Hold::AwaitsCollection
+        } else {
+            Hold::NoShardTarget
+        }
     }
 
     /// A backend for as many of `indexes` as possible.

@@ -1,7 +1,5 @@
 //! Validates the change of a storage class and simulates its effect.
 
-use std::sync::Arc;
-
 use api::admin::proto::{ClassChange, MovePreview};
 use api::port::admin::Error;
 use raft_types::BackendName;
@@ -9,8 +7,7 @@ use raft_types::current::Feature;
 use raft_types::records::{SettingsRecord, StorageClass};
 use serde_json::{Value as Json, json};
 
-use super::simulation::{MAX_BLOBS, Simulation, warn_of_peak};
-use crate::admin::service::{AdminService, fault, require};
+use crate::admin::service::{AdminService, require};
 use crate::admin::settings::refused;
 use crate::config::ClusterSettings;
 use crate::replicas::StoragePolicy;
@@ -32,16 +29,11 @@ impl AdminService {
         let old = self.agreement.open(&seen).map_err(refused)?;
         let settings = changed(&old, change)?;
         self.agreement.validate(&settings).map_err(refused)?;
-        let policy = self.policy_of(&settings);
-        let warnings = weakened(&self.policy_of(&old), &policy);
-        let backends = Arc::clone(&self.backends);
-        let preview = self.query(move |view| {
-            let simulation = Simulation::new(view, &backends, &policy).map_err(fault)?;
-            simulation.run_on_sample(MAX_BLOBS).map_err(fault)
-        });
-        let mut preview = preview.await?;
-        preview.warnings.extend(warnings);
-        warn_of_peak(&mut preview, settings.garbage.min_age);
+        let preview = match self.redundancy_effect(&old, &settings, None).await?.moves {
+            Some(moves) => moves,
+            // An earlier change may still be in progress.
+            None => self.simulate(&settings, None).await?,
+        };
         Ok(ClassPlan {
             seen,
             settings,
@@ -50,36 +42,14 @@ impl AdminService {
     }
 
     /// The policy of the latest settings, which this node may not have applied yet.
-    pub(super) async fn committed_policy(&self) -> Result<StoragePolicy, Error> {
+    pub(in crate::admin) async fn committed_policy(&self) -> Result<StoragePolicy, Error> {
         let (row, _) = self.present().await?;
         Ok(self.policy_of(&self.agreement.open(&row).map_err(refused)?))
     }
 
-    fn policy_of(&self, settings: &ClusterSettings) -> StoragePolicy {
+    pub(in crate::admin) fn policy_of(&self, settings: &ClusterSettings) -> StoragePolicy {
         storage_policy(settings, &self.config.lock().node.name)
     }
-}
-
-/// A warning for each class that would survive fewer failures, even if it holds no data yet.
-fn weakened(old: &StoragePolicy, new: &StoragePolicy) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for &class in StorageClass::ALL {
-        let survivable = |policy: &StoragePolicy| {
-            let implicit = (class == StorageClass::Standard).then_some(policy.replication.factor);
-            let defined = policy
-                .class_placement(None, class)
-                .map(|placement| placement.factor);
-            defined.or(implicit).map(|factor| factor.saturating_sub(1))
-        };
-        if let Some((before, after)) = survivable(old).zip(survivable(new))
-            && after < before
-        {
-            warnings.push(format!(
-                "this weakens {class}: the backend failures that it survives drop from {before} to {after}"
-            ));
-        }
-    }
-    warnings
 }
 
 fn changed(old: &ClusterSettings, change: &ClassChange) -> Result<ClusterSettings, Error> {

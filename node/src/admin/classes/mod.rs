@@ -2,10 +2,11 @@
 
 mod change;
 mod list;
-mod simulation;
+pub(super) mod simulation;
 mod transitions;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::admin::authenticated_admin;
 use api::admin::proto::classes_server::Classes;
@@ -17,7 +18,9 @@ use node_common::audit;
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
-use super::settings::refused;
+
+/// How long a change waits for every reachable node to apply it.
+const ADOPTION_WAIT: Duration = Duration::from_secs(10);
 
 #[tonic::async_trait]
 impl Classes for Administrator {
@@ -30,16 +33,16 @@ impl Classes for Administrator {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
         let change = request.into_inner();
-        let plan = Box::pin(service.plan_class(&change)).await?;
-        Box::pin(service.agreement.prepare(&plan.settings))
-            .await
-            .map_err(refused)?;
-        service
-            .agreement
-            .replace(&plan.seen, &plan.settings)
-            .await
-            .map_err(refused)?;
+        let mut plan = Box::pin(service.plan_class(&change)).await?;
+        let revision = service.commit_settings(&plan.seen, &plan.settings).await?;
         audit!(INFO, "admin.class_change", %admin, ?change, "admin changed a storage class");
+        let waiting_for = service.until_adopted(revision, ADOPTION_WAIT).await?;
+        if !waiting_for.is_empty() {
+            plan.preview.warnings.push(format!(
+                "not yet in effect on these nodes: {}",
+                waiting_for.join(", ")
+            ));
+        }
         Ok(Response::new(plan.preview))
     }
 

@@ -17,9 +17,9 @@ use crate::jobs::goals;
 use crate::replicas::{Backends, StoragePolicy};
 
 /// Blobs that one preview examines.
-pub(super) const MAX_BLOBS: usize = 100_000;
+pub(in crate::admin) const MAX_BLOBS: usize = 100_000;
 /// Time for one phase of a preview. Two phases stay within the timeout of a query.
-pub(super) const MAX_TIME: Duration = Duration::from_secs(8);
+pub(in crate::admin) const MAX_TIME: Duration = Duration::from_secs(8);
 const PAGE: usize = 1000;
 
 /// The effect on one backend.
@@ -32,10 +32,11 @@ struct Tally {
     traffic: Counts,
 }
 
-pub(super) struct Simulation<'a> {
+pub(in crate::admin) struct Simulation<'a> {
     view: &'a View,
     policy: &'a StoragePolicy,
     goals: Goals,
+    abandoned: Option<BackendId>,
     tallies: BTreeMap<BackendId, Tally>,
     holds: BTreeMap<Hold, u64>,
     /// Blobs that their sound replicas and shards cannot recover.
@@ -47,7 +48,11 @@ pub(super) struct Simulation<'a> {
 }
 
 impl<'a> Simulation<'a> {
-    pub(super) fn new(view: &'a View, backends: &Backends, policy: &'a StoragePolicy) -> Result<Self, Fault> {
+    pub(in crate::admin) fn new(
+        view: &'a View,
+        backends: &Backends,
+        policy: &'a StoragePolicy,
+    ) -> Result<Self, Fault> {
         Ok(Self {
             view,
             policy,
@@ -55,14 +60,28 @@ impl<'a> Simulation<'a> {
             tallies: BTreeMap::new(),
             holds: BTreeMap::new(),
             lost: 0,
+            abandoned: None,
             weakened: 0,
             result: MovePreview::default(),
             began: Instant::now(),
         })
     }
 
+    /// Assumes that a backend is gone with all its files.
+    pub(in crate::admin) fn without(mut self, abandoned: Option<BackendId>) -> Self {
+        for policy in self.goals.policies_mut() {
+            policy
+                .backends
+                .retain(|candidate| Some(candidate.backend) != abandoned);
+        }
+        Self { abandoned, ..self }
+    }
+
     /// Simulates the given blobs; all others stay as they are.
-    pub(super) fn run_on(mut self, records: impl Iterator<Item = BlobRecord>) -> Result<MovePreview, Fault> {
+    pub(in crate::admin) fn run_on(
+        mut self,
+        records: impl Iterator<Item = BlobRecord>,
+    ) -> Result<MovePreview, Fault> {
         for record in records {
             if self.began.elapsed() > MAX_TIME {
                 self.result.partial = true;
@@ -74,7 +93,7 @@ impl<'a> Simulation<'a> {
     }
 
     /// Simulates all blobs, or extrapolates from `limit` of them. Blob ids are random, so the first are a fair sample.
-    pub(super) fn run_on_sample(mut self, limit: usize) -> Result<MovePreview, Fault> {
+    pub(in crate::admin) fn run_on_sample(mut self, limit: usize) -> Result<MovePreview, Fault> {
         let mut after = None;
         loop {
             let page = queries::blobs_after(self.view, after, PAGE)?;
@@ -108,9 +127,18 @@ impl<'a> Simulation<'a> {
         self.result.examined_blobs += 1;
         for replica in &record.replicas {
             if replica.state != ReplicaState::Removing {
-                self.tallies.entry(replica.backend).or_default().examined += replica.stored(content);
+                let tally = self.tallies.entry(replica.backend).or_default();
+                tally.examined += replica.stored(content);
+                if Some(replica.backend) == self.abandoned {
+                    tally.removed += replica.stored(content);
+                }
             }
         }
+        let mut remaining = record.clone();
+        remaining
+            .replicas
+            .retain(|replica| Some(replica.backend) != self.abandoned);
+        let record = &remaining;
         // The planner's preview assumes that every suspect replica turns out to be sound.
         if record.redundancy() == 0 {
             self.lost += 1;
@@ -190,6 +218,14 @@ impl<'a> Simulation<'a> {
                     row.name
                 );
                 self.result.warnings.push(warning);
+            } else if traffic.ingress > 0
+                && self
+                    .quota(id)
+                    .is_some_and(|quota| before + traffic.ingress > quota - quota / 5)
+            {
+                self.result.warnings.push(format!(
+                    "backend {} would pass 80 % of its quota or disk; encoding and decoding pause near the limit, to \
+                     leave space for clients", row.name));
             }
         }
         if self.lost > 0 {
@@ -236,7 +272,7 @@ impl<'a> Simulation<'a> {
 }
 
 /// Warns if the move needs more space than its result. The peak assumes that no garbage is collected meanwhile.
-pub(super) fn warn_of_peak(preview: &mut MovePreview, min_age: Duration) {
+pub(in crate::admin) fn warn_of_peak(preview: &mut MovePreview, min_age: Duration) {
     let sum = |field: fn(&BackendPreview) -> u64| preview.backends.iter().map(field).sum::<u64>();
     let written = sum(|backend| backend.ingress_bytes);
     let peak = sum(|backend| backend.bytes_before) + written;

@@ -11,7 +11,12 @@ use crate::jobs::{JobId, goals};
 impl Findings<'_> {
     pub(super) fn blocked_coding(&mut self) -> Result<(), Fault> {
         let leader = self.facts.leader().and_then(|leader| self.facts.about(leader));
-        for hold in [Hold::TooFewDomains, Hold::NoShardTarget, Hold::Undecodable] {
+        for hold in [
+            Hold::TooFewDomains,
+            Hold::NoShardTarget,
+            Hold::Undecodable,
+            Hold::Headroom,
+        ] {
             let mut jobs = leader.iter().flat_map(|about| &about.jobs);
             if jobs.any(|job| job.job == JobId::Replicate.name() && job.held.contains_key(&hold.to_string()))
             {

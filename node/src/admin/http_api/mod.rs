@@ -77,7 +77,11 @@ impl HttpApi {
             services: self.services.clone(),
             admin,
         });
-        let Ok(response) = self.router.clone().oneshot(request.map(Body::from)).await;
+        let response = super::warnings::attach_to(async {
+            let Ok(response) = self.router.clone().oneshot(request.map(Body::from)).await;
+            response
+        })
+        .await;
         let (head, body) = response.into_parts();
         http::Response::from_parts(head, body.collect().await.unwrap_or_default().to_bytes())
     }

@@ -216,7 +216,12 @@ async fn empty_cluster_is_judged_by_its_default_class() {
 async fn weaker_definition_gets_a_warning() {
     let (world, admin) = cluster().await;
     let stronger = admin.change_class(request(coded("GLACIER", "2+1"))).await;
-    assert!(stronger.unwrap().into_inner().warnings.is_empty());
+    // This test's node does not follow the settings.
+    let pending = format!(
+        "not yet in effect on these nodes: {}",
+        world.handle().identity().name
+    );
+    assert_eq!(stronger.unwrap().into_inner().warnings, [pending]);
     let mut change = ClassChange::default();
     change.name = "GLACIER".to_owned();
     let weaker = admin.preview_class(request(change)).await.unwrap();

@@ -3,13 +3,14 @@
 use api::admin::proto::{Transfer, TransferOptions, TransferStatus};
 use api::port::admin::Error;
 use raft::{Clock, SystemClock};
+use raft_machine::RecoveryHold;
 use raft_machine::{ReadTables, queries};
 use raft_types::keys::TransferKey;
 use raft_types::records::{Tally, TransferPhase, TransferRecord};
 
 use crate::admin::service::fault;
 use crate::human::span;
-use crate::jobs::JobId;
+use crate::jobs::{HELD_AFTER_RECOVERY, JobId, holds_transfer};
 
 /// How far a transfer may lag beyond its interval before that is a problem.
 const TOLERATED_LAG_MS: u64 = 86_400_000;
@@ -96,6 +97,9 @@ pub(super) fn describe(
         && queries::job(tables, JobId::Transfer.name())
             .map_err(fault)?
             .paused;
+    let hold = RecoveryHold::on(tables, JobId::Transfer.name()).map_err(fault)?;
+    let is_held = (progress.phase != TransferPhase::Done || is_following(row))
+        && hold.is_some_and(|hold| holds_transfer(&hold, row));
     Ok(Transfer {
         bucket: queries::bucket(tables, key.bucket)
             .map_err(fault)?
@@ -132,6 +136,7 @@ pub(super) fn describe(
         remaining_ms: estimate(work(done.objects, done.bytes), work(left.objects, left.bytes))
             .filter(|_| progress.phase == TransferPhase::Copying),
         waits_for: match &progress.waits_for {
+            _ if is_held => Some(HELD_AFTER_RECOVERY.to_owned()),
             _ if is_paused => Some("paused; `holdfast admin jobs resume transfer` continues it".to_owned()),
             reason => Some(reason.clone()).filter(|reason| !reason.is_empty()),
         },

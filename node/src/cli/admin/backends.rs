@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::admin::proto::cluster_client::ClusterClient;
-use api::admin::proto::{VersionLock, VersionLocks};
+use api::admin::proto::{RedundancyChange, VersionLock, VersionLocks};
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{BackendAction, ChangeBackend, Drain, Error, ListLosses, Loss};
 use clap::{Args, Subcommand};
@@ -150,6 +150,9 @@ impl Leaving {
             losses.len()
         );
         point_out_locks(node, &losses).await?;
+        let mut change = RedundancyChange::default();
+        change.without = Some(self.name.clone());
+        super::classes::print_effect(node, change).await?;
         Ok(losses)
     }
 

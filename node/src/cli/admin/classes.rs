@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use api::admin::AdminClient;
 use api::admin::proto::classes_client::ClassesClient;
+use api::admin::proto::safety_client::SafetyClient;
 use api::admin::proto::{
     BackendPreview, ClassChange, ClassList, ListClassesRequest, MovePreview, PreviewTransitionsRequest,
+    RedundancyChange,
 };
 use api::documents::{DAY_MILLIS, Lifecycle, LifecycleFields, RuleEdit};
 use clap::{Args, Subcommand};
@@ -167,6 +169,18 @@ pub(super) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
         Err(status) if is_unknown_call(&status) => Ok(String::new()),
         Err(status) => Err(status.into()),
     }
+}
+
+/// Prints the effect of a change on redundancy and space. Returns whether it lowers redundancy.
+pub(super) async fn print_effect(node: &AdminClient, change: RedundancyChange) -> Result<bool, AdminError> {
+    let effect = match SafetyClient::new(node.channel()).preview_redundancy(change).await {
+        Err(status) if is_unknown_call(&status) => return Ok(false),
+        response => response?.into_inner(),
+    };
+    if let Some(moves) = &effect.moves {
+        eprintln!("{}", printable(&show_preview(moves)));
+    }
+    Ok(effect.lowers)
 }
 
 /// A node checks the role first, and requires `admin` for a call that it does not know.

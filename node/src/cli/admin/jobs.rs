@@ -21,11 +21,13 @@ pub(super) struct JobsArgs {
 enum JobsCommand {
     /// Pause a job after its current batch. It stays paused until it is resumed, even if the leader changes.
     Pause(Named),
-    /// Resume a paused job.
+    /// Resume a job that is paused, or held after a recovery.
     Resume(Named),
     /// Run a job now instead of waiting for its schedule. Work deferred for safety stays deferred. `run backup` writes a
     /// snapshot of the automatic backups.
     Run(Named),
+    /// Show what the jobs that are held after a restore, rebuild or recovery would do, and resume them.
+    Held(super::held_jobs::HeldArgs),
 }
 
 #[derive(Args)]
@@ -38,6 +40,7 @@ impl JobsArgs {
     pub(super) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         if let Some(command) = self.command {
             let (action, Named { job }) = match command {
+                JobsCommand::Held(arguments) => return arguments.at(node, form).await,
                 JobsCommand::Pause(named) => (JobAction::Pause, named),
                 JobsCommand::Resume(named) => (JobAction::Resume, named),
                 JobsCommand::Run(named) => (JobAction::Run, named),

@@ -11,6 +11,7 @@ mod connect;
 mod consent;
 mod explain;
 mod follow;
+mod held_jobs;
 mod import_users;
 mod incidents;
 mod jobs;

@@ -1,8 +1,10 @@
 //! `holdfast admin settings`.
 
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::admin::proto::RedundancyChange;
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{ApplyMode, ApplySettings, Settings, SettingsApplied};
 use clap::{Args, Subcommand};
@@ -36,6 +38,9 @@ pub(super) struct ApplyArgs {
     /// Show the changes without applying them.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before lowering redundancy. Without a terminal, or with --json, the command only warns.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// Settings that were read.
@@ -43,6 +48,7 @@ pub(super) struct Apply {
     request: ApplySettings,
     seen: Option<u64>,
     node_keys: Vec<String>,
+    yes: bool,
 }
 
 impl ApplyArgs {
@@ -64,6 +70,7 @@ impl ApplyArgs {
             },
             seen,
             node_keys: settings.node_keys,
+            yes: self.yes,
         })
     }
 }
@@ -87,6 +94,7 @@ impl Apply {
             mut request,
             seen,
             node_keys,
+            yes,
         } = self;
         if !node_keys.is_empty() {
             eprintln!("holdfast: node keys are not applied: {}", node_keys.join(", "));
@@ -96,6 +104,16 @@ impl Apply {
             None => node.settings().await?.revision,
         };
         let mode = request.mode;
+        let mut change = RedundancyChange::default();
+        change.yaml = Some(request.yaml.clone());
+        let lowers = super::classes::print_effect(node, change).await?;
+        // Scripts have used this command without a confirmation.
+        let is_interactive = std::io::stdin().is_terminal()
+            && std::io::stderr().is_terminal()
+            && !matches!(form, OutputFormat::Json);
+        if lowers && mode == ApplyMode::Replace && is_interactive && !yes {
+            super::consent::obtain("lower the redundancy").await?;
+        }
         let applied = node.apply_settings(request).await?;
         form.write(&applied, changes)?;
         eprintln!("holdfast: {}", summary(mode, &applied));
@@ -176,6 +194,7 @@ pub(super) async fn edit(
             file,
             seen: Some(shown.revision),
             dry_run: false,
+            yes: false,
         }
         .read(wait)?;
         if let Some(key) = apply.node_keys.first() {

@@ -110,6 +110,7 @@ impl Site {
             ))
         };
         let rebuild = Rebuild {
+            amend: &|_| Ok(()),
             remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
             master: &master,
             encryption: if self.options.encrypted {
@@ -204,6 +205,8 @@ async fn accept(world: &World) {
         .execute(Command::AcceptRebuild(AcceptRebuild {}))
         .await;
     assert_eq!(accepted, Ok(Outcome::Done));
+    let resumed = world.metadata.execute(raft_machine::RecoveryHold::end()).await;
+    assert_eq!(resumed, Ok(Outcome::Done));
 }
 
 /// Accepts and ends all quarantines: then the backends hold what the rows say, checksums included, and no more.

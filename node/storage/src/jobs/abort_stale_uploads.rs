@@ -13,6 +13,9 @@ use raft_types::current::{Command, Outcome};
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, millis, now};
 
+/// The name of this job.
+pub const UPLOAD_EXPIRY: &str = "abort_stale_uploads";
+
 const LONGEST_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Rows per page, and uploads aborted per step.
 const BATCH: usize = 1_000;
@@ -23,7 +26,7 @@ pub(super) struct AbortStaleUploads {
 }
 
 impl Job for AbortStaleUploads {
-    const SCOPE: Scope = Scope::Leader("abort_stale_uploads");
+    const SCOPE: Scope = Scope::Leader(UPLOAD_EXPIRY);
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         let Some(timeout) = shared.backends.policy().maintenance.stale_uploads else {
@@ -36,8 +39,7 @@ impl Job for AbortStaleUploads {
             return Ok(());
         }
         let view = shared.metadata.local();
-        let before = MillisUtc(now().0.saturating_sub(millis(timeout)));
-        let stale = tokio::task::spawn_blocking(move || started_before(&view, before)).await??;
+        let stale = tokio::task::spawn_blocking(move || stale_uploads(&view, timeout, BATCH)).await??;
         let is_last_batch = stale.len() < BATCH;
         self.scanned = Some(Instant::now());
         for target in stale.into_iter().take_while(|_| !*stopped.borrow()) {
@@ -58,11 +60,13 @@ impl Job for AbortStaleUploads {
     }
 }
 
-fn started_before(view: &View, before: MillisUtc) -> Result<Vec<UploadTarget>, Fault> {
+/// The uploads that are older than `timeout`. Stops after the page that reaches `limit`.
+pub fn stale_uploads(view: &View, timeout: Duration, limit: usize) -> Result<Vec<UploadTarget>, Fault> {
+    let before = MillisUtc(now().0.saturating_sub(millis(timeout)));
     let mut stale = Vec::new();
     for (bucket, _) in queries::buckets_after(view, None, usize::MAX)? {
         let mut next = Some(UploadStart::Beginning);
-        while let Some(start) = next.filter(|_| stale.len() < BATCH) {
+        while let Some(start) = next.filter(|_| stale.len() < limit) {
             let query = UploadsQuery {
                 bucket,
                 prefix: Bytes::new(),

@@ -9,7 +9,7 @@ use raft_types::records::BackendState;
 use raft_types::{BackendId, SessionId};
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::jobs::next_tick;
 
 /// How often the leader looks for a backend that waits.
@@ -19,6 +19,7 @@ pub(super) struct ActivateBackends;
 
 impl Job for ActivateBackends {
     const SCOPE: Scope = Scope::Leader("activate");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         next_tick(INTERVAL).await;

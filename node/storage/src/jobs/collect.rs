@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::deletion::delete_attempts;
 use super::runner::{Job, Scope, Turn};
 use super::stuck::{Halves, met_broken_row};
-use super::{JobError, JobId, Pass, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Pass, Shared, millis, now};
 use crate::replicas::AttachedBackend;
 
 /// Results of completed uploads that are forgotten in one step.
@@ -40,6 +40,8 @@ pub(super) struct Reclaim;
 
 impl Job for Reclaim {
     const SCOPE: Scope = Scope::Controlled(JobId::Release);
+    /// The garbage that it queues dates from the deletion, so `collect` holds it.
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         if shared.may_go_by_clock(JobId::Release, None) {
@@ -56,6 +58,7 @@ pub(super) struct Collect;
 
 impl Job for Collect {
     const SCOPE: Scope = Scope::Controlled(JobId::Collect);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let holds_garbage = |row: &BackendRecord| row.state != BackendState::Removed && !row.is_abandoned();
@@ -189,8 +192,14 @@ impl Shared {
     /// Everything that is due on a backend, in batches; ends early when the node stops, or when the
     /// backend fails as a whole.
     pub(super) async fn collect_from(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
-        let mut after = None;
         let pass = self.begin_pass(JobId::Collect, Some(attached.id));
+        let mut after = match self.end_of_held_garbage(attached.id) {
+            Ok(end) => end,
+            Err(fault) => return pass.fail(&fault.into()),
+        };
+        if after.is_some() {
+            pass.hold(super::HELD_AFTER_RECOVERY, 0);
+        }
         while !*stopped.borrow() && self.may_run(JobId::Collect) {
             match self.collect_batch(attached, after, &pass).await {
                 Ok(Some(last)) => after = Some(last),

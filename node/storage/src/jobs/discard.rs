@@ -8,7 +8,7 @@ use raft_types::limits::ATTEMPTS;
 use tokio::sync::mpsc;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::replicas::Discarded;
 
 pub(super) struct Discard {
@@ -19,6 +19,7 @@ pub(super) struct Discard {
 
 impl Job for Discard {
     const SCOPE: Scope = Scope::EveryNode("discard");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         if !self.batch.is_empty() {

@@ -12,13 +12,14 @@ use tokio::sync::watch;
 
 use super::runner::{Job, Scope, Turn};
 use super::sweep::Swept;
-use super::{JobError, JobId, Pass, Shared};
+use super::{AfterRecovery, JobError, JobId, Pass, Shared};
 use crate::replicas::AttachedBackend;
 
 pub(super) struct Drain;
 
 impl Job for Drain {
     const SCOPE: Scope = Scope::Controlled(JobId::Drain);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         for backend in turn.shared.due_for_removal() {
@@ -76,6 +77,11 @@ impl Shared {
         else {
             return Ok(());
         };
+        let hold = self.recovery_hold(JobId::Drain.name())?;
+        if hold.is_some_and(|hold| super::holds_drain(&hold, &row)) {
+            pass.hold(super::HELD_AFTER_RECOVERY, 0);
+            return Ok(());
+        }
         if row.is_abandoned() {
             self.forget_contents(backend, pass, stopped).await?;
         }

@@ -13,7 +13,7 @@ use raft_types::commands::SealSession;
 use raft_types::current::{Command, Outcome, Rejection};
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 
 /// Since when this node leads, and in which term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,7 @@ pub(super) struct FenceSilent(Option<LeaderTenure>);
 
 impl Job for FenceSilent {
     const SCOPE: Scope = Scope::Leader("seal_silent");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         self.0 = LeaderTenure::next(self.0, turn.shared.metadata.leading_term(), Instant::now());

@@ -1,12 +1,13 @@
 //! Closes and fences this session's epochs when they are used up.
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 
 pub(super) struct KeepEpochs;
 
 impl Job for KeepEpochs {
     const SCOPE: Scope = Scope::EveryNode("epochs");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         let _ = tokio::time::timeout(shared.times.tick, shared.epochs.changed()).await;

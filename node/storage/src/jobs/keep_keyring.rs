@@ -2,11 +2,13 @@
 
 use super::JobError;
 use super::runner::{Job, Scope, Turn};
+use crate::jobs::AfterRecovery;
 
 pub(super) struct KeepKeyring;
 
 impl Job for KeepKeyring {
     const SCOPE: Scope = Scope::Leader("keyring");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         Ok(turn.shared.keys.keep_keyring().await?)

@@ -6,6 +6,7 @@ use raft_machine::queries;
 
 use super::JobError;
 use super::runner::{Job, Scope, Turn};
+use crate::jobs::AfterRecovery;
 use crate::jobs::next_tick;
 
 /// The most time that the clock loses, besides the downtime, when all nodes stop.
@@ -15,6 +16,7 @@ pub(super) struct KeepLockClock;
 
 impl Job for KeepLockClock {
     const SCOPE: Scope = Scope::EveryNode("keep_lock_clock");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &super::Shared) {
         next_tick(shared.times.repair_tick).await;

@@ -6,7 +6,7 @@ use raft_machine::queries;
 use tokio::sync::watch;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 
 /// Why this process cannot go on with another session.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +38,7 @@ pub(super) struct KeepSession(pub(super) watch::Sender<Option<Failure>>);
 
 impl Job for KeepSession {
     const SCOPE: Scope = Scope::EveryNode("session");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         if self.0.borrow().is_some() {

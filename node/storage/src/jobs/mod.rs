@@ -29,6 +29,7 @@ mod notify;
 mod per_backend;
 mod progress;
 mod prove_keys;
+mod recovery_hold;
 mod relabel;
 mod repair;
 mod report;
@@ -53,11 +54,13 @@ mod transfer;
 mod watch_backends;
 mod watch_load;
 
+pub use abort_stale_uploads::{UPLOAD_EXPIRY, stale_uploads};
 pub use backup_hold::{Backups, RestoreFloor};
 pub use control::JobId;
 pub use lifecycle::{DueTransition, Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
+pub use recovery_hold::{AfterRecovery, HELD_AFTER_RECOVERY, holds_drain, holds_sweep, holds_transfer};
 pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};
 pub use schedule::{Schedule, SteppedJob};
 pub(crate) use status_registry::JobStatusRegistry;
@@ -314,6 +317,9 @@ impl Jobs {
         jobs.spawn(watch_backends::FollowHints::default());
         jobs.spawn(watch_backends::ProbeBackends::default());
 
+        if schedule == Schedule::SteppedWithPeers {
+            jobs.spawn(report::SendReports::default());
+        }
         jobs.add(|_| rotate_masters::FollowMasters::default());
         jobs.add(|_| report::SendReports::default());
         jobs.add(|_| rotate_masters::RotateMasters::default());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::keys::Proved;
 
 /// How often, while the state changes: the first upload into a bucket waits for it on every node.
@@ -20,6 +20,7 @@ pub(super) struct ProveKeys {
 
 impl Job for ProveKeys {
     const SCOPE: Scope = Scope::EveryNode("prove");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         tokio::time::sleep(INTERVAL).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::jobs::next_tick;
 use crate::node_report::{About, NodeReport};
 
@@ -17,6 +17,7 @@ pub(super) struct SendReports {
 
 impl Job for SendReports {
     const SCOPE: Scope = Scope::EveryNode("report");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(INTERVAL.min(shared.times.tick)).await;

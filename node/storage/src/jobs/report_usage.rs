@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use node_common::{UsageFlush, names};
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::jobs::next_tick;
 use crate::usage::Account;
 
@@ -27,6 +27,7 @@ pub(super) struct ReportUsage {
 
 impl Job for ReportUsage {
     const SCOPE: Scope = Scope::EveryNode("usage");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         next_tick(TICK).await;

@@ -12,7 +12,7 @@ use raft_types::current::{Command, Feature, Outcome};
 use raft_types::limits::REWRAPPED_KEYS;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Progress, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Progress, Shared, millis, now};
 use crate::jobs::next_tick;
 use crate::keys::{BucketKeyState, count_rewrapped};
 
@@ -59,6 +59,7 @@ impl Rewrap {
 
 impl Job for Rewrap {
     const SCOPE: Scope = Scope::Controlled(JobId::Rewrap);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;

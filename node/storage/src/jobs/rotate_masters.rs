@@ -6,7 +6,7 @@ use node_common::chain;
 use raft_machine::queries;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::keys::Rotation;
 use crate::node_report::{LIVE_WITHIN, NodeReport};
 
@@ -22,6 +22,7 @@ pub(super) struct FollowMasters {
 
 impl Job for FollowMasters {
     const SCOPE: Scope = Scope::EveryNode("master-keys");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         if self.has_failed {
@@ -62,6 +63,7 @@ pub(super) struct RotateMasters {
 
 impl Job for RotateMasters {
     const SCOPE: Scope = Scope::Leader("master-rotation");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         if self.has_failed {

@@ -9,6 +9,7 @@ use raft_trace::{Instrument, Span};
 use raft_types::BackendId;
 use tokio::sync::watch;
 
+use super::AfterRecovery;
 use super::per_backend::PerBackend;
 use super::{JobError, JobId, Shared};
 use crate::jobs::next_tick;
@@ -40,6 +41,9 @@ impl Scope {
 /// is the retry.
 pub(super) trait Job: Send + Sized + 'static {
     const SCOPE: Scope;
+
+    /// A job waits for the operator after a recovery, unless it declares otherwise.
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
     /// A job whose steps can take days starts a trace for each piece of work instead.
     const TRACES_STEPS: bool = true;
 
@@ -166,7 +170,8 @@ async fn take_turn<J: Job>(job: &mut J, turn: &mut Turn) -> Result<(), JobError>
             turn.shared.may_run(id)
         }
     };
-    if !may_run {
+    let can_be_held = J::AFTER_RECOVERY == AfterRecovery::Held;
+    if !may_run || (can_be_held && turn.shared.recovery_hold(J::SCOPE.name())?.is_some()) {
         return job.stand_by(turn).await;
     }
     // The per-node jobs only poll and report. The exporter discards steps that had nothing to do.

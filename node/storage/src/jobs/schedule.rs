@@ -19,6 +19,8 @@ pub enum Schedule {
     Timed,
     /// Background work runs only in [`SteppedJob::step`].
     Stepped,
+    /// Like `Stepped`, but nodes also report on their timer, because their peers wait for that.
+    SteppedWithPeers,
 }
 
 #[derive(Clone)]
@@ -70,8 +72,17 @@ impl Registry {
         }
     }
 
+    fn declare<J: Job>(&self) {
+        self.inputs
+            .shared
+            .local_status
+            .job_status
+            .declare(J::SCOPE.name(), J::AFTER_RECOVERY);
+    }
+
     /// Runs a job on its timer, whatever the schedule.
-    pub(super) fn spawn(&mut self, job: impl Job) {
+    pub(super) fn spawn<J: Job>(&mut self, job: J) {
+        self.declare::<J>();
         let Inputs { shared, stopped, .. } = self.inputs.clone();
         self.tasks.spawn(runner::run(job, shared, stopped));
     }
@@ -80,6 +91,7 @@ impl Registry {
         if self.schedule == Schedule::Timed {
             return self.spawn(build(&self.inputs));
         }
+        self.declare::<J>();
         let inputs = self.inputs.clone();
         let next = Arc::new(Mutex::new(None::<J>));
         let step = move || {

@@ -11,7 +11,7 @@ use raft_types::{BackendId, BlobId};
 
 use super::repair::{file_of, verify_on_owner};
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Pass, Progress, Shared, now};
+use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared, now};
 use crate::jobs::next_tick;
 use crate::replicas::{Depth, Verification};
 
@@ -24,6 +24,7 @@ pub(super) struct Scrub;
 
 impl Job for Scrub {
     const SCOPE: Scope = Scope::Controlled(JobId::Scrub);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;

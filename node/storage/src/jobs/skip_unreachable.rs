@@ -13,7 +13,7 @@ use raft_types::keys::Table;
 use raft_types::records::KeyState;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::jobs::next_tick;
 
 /// How often the leader looks for a key that waits: an upload waits with it.
@@ -29,6 +29,7 @@ pub(super) struct SkipUnreachable {
 
 impl Job for SkipUnreachable {
     const SCOPE: Scope = Scope::Leader("excuse");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         next_tick(INTERVAL).await;

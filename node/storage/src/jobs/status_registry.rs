@@ -11,6 +11,7 @@ use node_common::chain;
 use parking_lot::Mutex;
 use raft_types::BackendId;
 
+use super::AfterRecovery;
 use super::{JobError, JobId, now};
 use crate::node_report::JobReport;
 
@@ -32,6 +33,7 @@ pub struct JobStatusRegistry {
     lanes: Mutex<BTreeMap<Lane, Status>>,
     /// How many of each job's requests to run this process has followed.
     runs: Mutex<BTreeMap<JobId, u64>>,
+    holdable: Mutex<BTreeMap<&'static str, AfterRecovery>>,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +83,18 @@ pub(super) struct Pass {
 }
 
 impl JobStatusRegistry {
+    /// Records what a job of this node does after a recovery.
+    pub fn declare(&self, job: &'static str, behaviour: AfterRecovery) {
+        if behaviour != AfterRecovery::Harmless {
+            self.holdable.lock().insert(job, behaviour);
+        }
+    }
+
+    /// The jobs that a recovery holds, wholly or in part.
+    pub fn holdable(&self) -> BTreeMap<&'static str, AfterRecovery> {
+        self.holdable.lock().clone()
+    }
+
     pub(super) fn begin(self: &Arc<Self>, job: JobId, backend: Option<BackendId>) -> Pass {
         let lane = (job, backend);
         let mut lanes = self.lanes.lock();

@@ -6,7 +6,7 @@ use raft_types::current::{Command, Outcome};
 use tokio::sync::mpsc;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::replicas::Suspicion;
 
 pub(super) struct MarkSuspects {
@@ -16,6 +16,7 @@ pub(super) struct MarkSuspects {
 
 impl Job for MarkSuspects {
     const SCOPE: Scope = Scope::EveryNode("suspect");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         self.next = self.queue.recv().await;

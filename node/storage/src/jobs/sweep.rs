@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::per_backend::PerBackend;
 use super::runner::{Job, Scope, Turn};
 use super::sweep_range::SweepRange;
-use super::{JobError, JobId, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Shared, millis, now};
 use crate::replicas::AttachedBackend;
 
 /// Sweeps that are carried out on one view.
@@ -63,6 +63,7 @@ impl Sweep {
 
 impl Job for Sweep {
     const SCOPE: Scope = Scope::Controlled(JobId::Sweep);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let is_requested = self.has_new_request(&turn.shared);
@@ -125,6 +126,14 @@ impl Shared {
             if done == SWEEPS_PER_LOOK || !self.may_run(JobId::Sweep) {
                 return;
             }
+            match self.is_sweep_held(task) {
+                Ok(false) => {}
+                Ok(true) => {
+                    pass.hold(super::HELD_AFTER_RECOVERY, 1);
+                    continue;
+                }
+                Err(fault) => return pass.fail(&fault.into()),
+            }
             let swept = match self.sweep(attached, task, stopped).await {
                 Ok(Swept::Clean | Swept::Wholly) => self.record(attached, task).await,
                 Ok(Swept::Partly(error)) => {
@@ -158,6 +167,13 @@ impl Shared {
             Ok(Swept::Stopped) => {}
             Ok(Swept::Partly(error)) => warn(&error),
             Err(error) => warn(&error),
+        }
+    }
+
+    fn is_sweep_held(&self, task: &SweepTask) -> Result<bool, Fault> {
+        match self.recovery_hold(JobId::Sweep.name())? {
+            Some(hold) => super::holds_sweep(&hold, &self.metadata.local(), task.incarnation),
+            None => Ok(false),
         }
     }
 

@@ -10,7 +10,7 @@ use raft_types::{BackendId, NodeId, SessionId};
 
 use super::per_backend::PerBackend;
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, Shared};
+use super::{AfterRecovery, JobError, Shared};
 use crate::jobs::next_tick;
 use crate::node_report::NodeReport;
 
@@ -32,6 +32,7 @@ pub(super) struct ProbeBackends(PerBackend);
 
 impl Job for ProbeBackends {
     const SCOPE: Scope = Scope::EveryNode("probe");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
         next_tick(PROBE_INTERVAL).await;
@@ -60,6 +61,7 @@ pub(super) struct FollowHints {
 
 impl Job for FollowHints {
     const SCOPE: Scope = Scope::EveryNode("hints");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     /// Fetches the reports here, so that an unresponsive leader does not delay shutdown.
     async fn wait(&mut self, shared: &Shared) {

@@ -52,7 +52,7 @@ impl StoragePolicy {
     }
 
     /// The rank and failure domain of a listed backend. A domain's number is the rank of its first member.
-    pub(super) fn locate(&self, name: &BackendName) -> Option<(u32, Domain)> {
+    pub fn locate(&self, name: &BackendName) -> Option<(u32, Domain)> {
         let ranked = || (0..).zip(&self.backends);
         let (rank, listed) = ranked().find(|(_, listed)| listed.name == *name)?;
         let first = ranked().find(|(_, other)| other.domain.is_some() && other.domain == listed.domain);

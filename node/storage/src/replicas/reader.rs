@@ -2,6 +2,7 @@
 
 mod cached;
 mod coded;
+mod intact;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -133,12 +134,16 @@ pub struct PieceStream {
     shards: Vec<Replica>,
     coded: Option<Box<CodedSource>>,
     tried: Vec<AttemptAddress>,
+    /// The files that failed verification, each with the stored offset of its corrupt chunk.
+    corrupt: Vec<(u64, Replica)>,
     reopenings: u32,
     has_second_try: bool,
     /// The rest of the plaintext, if it comes from the cache.
     cached: Option<Bytes>,
     /// Collects the stored bytes for the cache.
     recording: Option<Vec<u8>>,
+    /// The stored offset at which the recording begins.
+    recorded_from: u64,
     source: Option<Source>,
     last: Option<ReplicaError>,
 }
@@ -220,6 +225,8 @@ impl BlobReader {
         Ok(PieceStream {
             reader,
             cipher_time: CipherTime::decrypting(piece.content.frame.sealing.is_some()),
+            recorded_from: decoder.map().stored().start,
+            corrupt: Vec::new(),
             piece,
             decoder,
             untried,
@@ -334,7 +341,7 @@ impl PieceStream {
                 None => match self.next_source().await {
                     Ok(Some(source)) => source,
                     Ok(None) => return Ok(None),
-                    Err(_) if !self.shards.is_empty() => continue,
+                    Err(_) if !self.shards.is_empty() || self.retry_corrupt() => continue,
                     Err(error) => return Err(error),
                 },
             };
@@ -392,7 +399,7 @@ impl PieceStream {
         let range = self.decoder.resume()?;
         if let Some(recording) = &mut self.recording {
             // Drops what the last source sent beyond its last good chunk.
-            recording.truncate((range.start - self.decoder.map().stored().start) as usize);
+            recording.truncate((range.start - self.recorded_from) as usize);
         }
         Some(range)
     }
@@ -523,6 +530,9 @@ impl PieceStream {
         let in_doubt = error.is_evidence();
         if let ReplicaError::Damaged(_) = &error {
             count_damage(&self.piece);
+        }
+        if in_doubt {
+            self.set_aside(replica.clone());
         }
         // Replicas that are already suspect or being removed need no report.
         if in_doubt && replica.state == ReplicaState::Present {

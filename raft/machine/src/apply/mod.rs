@@ -37,6 +37,7 @@ mod recovery;
 mod references;
 mod release;
 mod reservation;
+mod revocation;
 mod role;
 mod rotation;
 mod session;
@@ -70,6 +71,8 @@ use stop::{Broken, Stop};
 
 #[doc(hidden)]
 pub use recovery::{RecoveryStep, recover};
+#[doc(hidden)]
+pub use revocation::Revocation;
 #[doc(hidden)]
 pub use undelete::Undelete;
 

@@ -20,6 +20,7 @@ use super::{
 use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::transaction::Transaction;
+use crate::{RecoveryHold, queries};
 
 /// One change of a staged state.
 #[derive(Debug)]
@@ -55,6 +56,10 @@ pub enum RecoveryStep {
     AddShards(AddShards),
     /// Applies a step and adopts shards, atomically. The blobs of these shards need no whole replica.
     WithShards(Box<RecoveryStep>, Vec<AddShards>),
+    /// Holds every destructive job. The last step of each recovery.
+    HoldJobs,
+    /// Repeats a revocation that came after the state.
+    Revoke(Box<super::Revocation>),
 }
 
 /// Applies one step.
@@ -123,6 +128,21 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             let mut identity = required(context.get(&IdentityKey)?, Rejection::NotBound)?;
             identity.feature_level = identity.feature_level.max(feature.since());
             context.put(&IdentityKey, &identity);
+            Ok(Outcome::Done)
+        }
+        RecoveryStep::HoldJobs => {
+            // A transfer's progress is stamped by a wall clock, which can be ahead of cluster time.
+            let transfers = queries::transfers(&*context.tx)?;
+            let time = transfers
+                .iter()
+                .map(|(_, row)| row.progress.saved)
+                .fold(context.now, Ord::max);
+            let (key, record) = RecoveryHold::row(context.index, time);
+            context.put(&key, &record);
+            Ok(Outcome::Done)
+        }
+        RecoveryStep::Revoke(revocation) => {
+            super::revocation::apply(context, *revocation);
             Ok(Outcome::Done)
         }
         RecoveryStep::SetClass(command) => class::set_class(context, &command),

@@ -61,7 +61,7 @@ pub use uploads::{
 };
 pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
-pub use users::{former_name, is_logged_out, object_grantees, user, users};
+pub use users::{former_name, is_logged_out, logouts, object_grantees, user, users};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 pub use crate::compat::{has_feature_v2, outcome, overrides_declaration};

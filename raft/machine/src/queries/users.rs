@@ -73,3 +73,10 @@ pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (Buc
     }
     Ok(found)
 }
+
+/// The console sessions that were logged out.
+#[doc(hidden)]
+pub fn logouts(tables: &impl ReadTables) -> Result<Vec<LogoutKey>, Fault> {
+    let rows = rows::page(tables, &KeyRange::of_table(Table::Logouts), None, usize::MAX)?;
+    Ok(rows.into_iter().map(|(key, _)| key).collect())
+}

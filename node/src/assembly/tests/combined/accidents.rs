@@ -120,6 +120,36 @@ pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
     Some(())
 }
 
+/// Damages both replicas of a blob, in different chunks. Reads must combine them, and so must the repair.
+pub(super) fn corrupt_both_replicas(world: &mut World) -> Option<()> {
+    heal(world);
+    scrub_all(world);
+    let rows = Rows::read(&world.node().view()).unwrap();
+    let (key, _) = rows.blobs.iter().find(|(_, row)| {
+        let has_two_chunks = row
+            .content
+            .as_ref()
+            .is_some_and(|content| content.stored > 70_000);
+        has_two_chunks && row.present() == 2 && row.replicas.len() == 2
+    })?;
+    let folders = rows.backends.values().map(|row| world.path(row.name.as_str()));
+    let mut files: Vec<_> = folders.flat_map(|folder| stored_attempts(&folder)).collect();
+    files.retain(|(blob, _)| *blob == key.blob);
+    (files.len() == 2).then_some(())?;
+    for ((_, path), position) in files.iter().zip([1_000, 68_000]) {
+        let mut bytes = fs::read(path).unwrap();
+        bytes[position] ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    world.check();
+    scrub_all(world);
+    // Earlier states would refer to the damaged files.
+    super::operators::wait_a_month(world);
+    assert!(files.iter().all(|(_, path)| !path.exists()));
+    world.coverage.events.insert(Event::Merged);
+    Some(())
+}
+
 /// Damages one shard of an encoded blob. Reads must decode around it, and the scrub must lead to its reconstruction.
 pub(super) fn corrupt_shard(world: &mut World) -> Option<()> {
     heal(world);

@@ -143,6 +143,13 @@ pub(super) fn upload_in_parts(world: &mut World) -> Option<()> {
     let body = world.new_body();
     world.change(&format!("PUT {target}&partNumber=1"), &key, b"unlisted")?;
     let part = world.change(&format!("PUT {target}&partNumber=2"), &key, &body)?;
+    // A restore can go back to the time when the upload was open.
+    world
+        .bodies
+        .entry(write.key.clone())
+        .or_default()
+        .insert(digest(&body));
+    world.end_action();
     let response = complete(world, &target, part.header("etag").unwrap())?;
     write.record(world, &response, digest(&body));
     Some(())

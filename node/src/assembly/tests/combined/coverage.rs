@@ -21,6 +21,8 @@ pub(super) enum Event {
     Spared,
     /// A blob with too few intact shards got all of them back.
     Salvaged,
+    /// An intact replica was assembled from corrupt ones.
+    Merged,
     Transitioned,
 }
 

@@ -1,6 +1,4 @@
 //! Transfers whose source changes or vanishes.
-//!
-//! No action leaves a transfer following. After a restore it would change the bucket or the export unasked.
 
 use std::fs;
 use std::time::Duration;
@@ -8,12 +6,12 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::accidents::heal;
-use super::model::{NULL, Name, Object, digest};
+use super::model::{Name, Object, digest};
 use super::node::elements;
 use super::transfers::check_export;
 use super::world::World;
 
-const INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const INTERVAL: Duration = Duration::from_secs(60);
 
 /// The migration of a new folder of the remote.
 struct Migration {
@@ -75,7 +73,7 @@ impl Migration {
 }
 
 /// Runs the jobs, and returns the status of the folder's transfer.
-fn finished(world: &mut World, folder: &str) -> Value {
+pub(super) fn finished(world: &mut World, folder: &str) -> Value {
     world.settle();
     let prefix = format!("{folder}/");
     let all = world.admin("transfers");
@@ -158,22 +156,7 @@ pub(super) fn follow_bucket(world: &mut World) -> Option<()> {
         "export {bucket} --to remote --prefix {folder}/ --follow --detach"
     ));
     let transfer = finished(world, &folder);
-    let key = format!("{folder}-late");
-    let body = world.new_body();
-    let response = world.change(&format!("PUT /{bucket}/{key}"), &[], &body)?;
-    let id = response.header("x-amz-version-id").unwrap_or(NULL).to_owned();
-    let object = Object {
-        body: Some(digest(&body)),
-        ..Object::default()
-    };
-    world.model.add(
-        &Name {
-            bucket: bucket.clone(),
-            key,
-            id,
-        },
-        Some(object),
-    );
+    world.write_key(&bucket, &format!("{folder}-late"))?;
 
     world.advance(INTERVAL);
     assert_eq!(finished(world, &folder)["copied_objects"], 1);

@@ -1,19 +1,24 @@
 //! The combined test: random histories of clients, operators and accidents on a real node, checked against an oracle.
 //!
-//! The node runs in this process on directory backends, with a fake clock and stepped jobs. Clients send signed S3
-//! requests, and operators run command lines. After every action, all that clients can see must equal the [`model`].
+//! One node on directories, or three on node disks, run in this process with a fake clock and stepped jobs. Clients send
+//! signed S3 requests, and operators run command lines. After every action, all that clients can see must equal the
+//! [`model`]. After every recovery, all jobs run before the comparison.
 //!
 //! To add a feature, write an action that uses it and updates `World::model`, and list it in [`ACTIONS`]. An action
 //! that does not apply returns `None`, so any subset of a history can run.
 
 mod accidents;
 mod audit;
+mod backup_checks;
 mod classes;
 mod clients;
+mod cluster;
 mod coded_recoveries;
 mod coverage;
 mod declarations;
+mod held_jobs;
 mod history;
+mod holds;
 mod idle_jobs;
 mod live_transfers;
 mod model;
@@ -21,12 +26,15 @@ mod node;
 mod observe;
 mod operators;
 mod recoveries;
+mod redundancy;
+mod revocations;
 mod rules;
 mod salvages;
 mod scenarios;
 mod tenants;
 mod transfer_rules;
 mod transfers;
+mod undeletes;
 mod world;
 
 use std::time::{Duration, Instant};
@@ -91,6 +99,13 @@ const ACTIONS: &[Action] = actions! {
     2 recoveries::rebuild_from_file,
     2 recoveries::rebuild_without_backup,
     3 recoveries::undelete,
+    1 recoveries::recover,
+    1 holds::export_overwrite,
+    1 holds::undo_export,
+    1 holds::undo_expiry,
+    1 holds::undo_completion,
+    1 holds::undo_factor,
+    1 accidents::corrupt_both_replicas,
 };
 
 /// Further actions for seeds with the bit [`CLASSES`].
@@ -130,9 +145,13 @@ fn new_seeds() {
         return;
     }
     let end = Instant::now() + Duration::from_mins(number("HOLDFAST_MINUTES").unwrap_or(0));
-    for seed in first.. {
+    let nodes = |seed: &u64| if seed & cluster::THREE_NODES > 0 { 3 } else { 1 };
+    let wanted = number("HOLDFAST_NODES");
+    assert!(matches!(wanted, None | Some(1 | 3)), "NODES must be 1 or 3");
+    let seeds = (first..).filter(|seed| wanted.is_none_or(|wanted| nodes(seed) == wanted));
+    for (count, seed) in (1..).zip(seeds) {
         History::generate(seed).check();
-        println!("seed {seed} passed; {} histories so far", seed - first + 1);
+        println!("seed {seed} passed; {count} histories so far");
         if Instant::now() >= end {
             break;
         }

@@ -1,6 +1,7 @@
-//! One run of the node, on a runtime of its own.
+//! One run of the node and of its peers, each on a runtime of its own.
 
-use std::path::Path;
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use api::s3::{RequestObserver, RequestRecord, S3Service};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use cluster_tests_kit::sigv4::{self, Signer};
+use cluster_tests_kit::wait;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
 use raft::{FakeClock, View};
@@ -20,7 +22,21 @@ use crate::jobs::{Schedule, SteppedJob};
 use crate::lifecycle::Lifecycle;
 use crate::objects::Gateway;
 
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(10);
+
+/// The node that operators use, and its peers. Clients use them all in turn.
 pub(super) struct Node {
+    members: Vec<Member>,
+    requests: Cell<usize>,
+}
+
+/// A node that has no cluster yet.
+pub(super) struct Waiting {
+    _runtime: Runtime,
+}
+
+struct Member {
     s3: S3Service<Gateway>,
     running: Arc<RunningNode>,
     runtime: Runtime,
@@ -51,57 +67,40 @@ fn load(file: &Path) -> Config {
     config
 }
 
-impl Node {
-    pub(super) fn start(file: &Path, clock: Arc<FakeClock>) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .on_thread_start(move || clock.install())
-            .enable_all()
-            .build()
-            .unwrap();
-        let assembly = NodeAssembly {
-            observer: Arc::new(Unobserved),
-        };
-        let (s3, running) = runtime
-            .block_on(Box::pin(assembly.start_with(load(file), Schedule::Stepped)))
-            .unwrap();
-        let node = Self { s3, running, runtime };
-        node.runtime.block_on(node.running.settings.follow()).unwrap();
-        node
-    }
+fn runtime(clock: &Arc<FakeClock>) -> Runtime {
+    let clock = Arc::clone(clock);
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .on_thread_start(move || clock.install())
+        .enable_all()
+        .build()
+        .unwrap()
+}
 
-    pub(super) fn reload(&self, file: &Path) {
-        let config = load(file);
-        self.running.reconfigure_node(&config.node).unwrap();
-        self.runtime
-            .block_on(self.running.reconfigure(&config.cluster))
-            .unwrap();
-    }
+async fn assemble(config: Config) -> (S3Service<Gateway>, Arc<RunningNode>) {
+    let schedule = if config.node.cluster.is_some() {
+        Schedule::SteppedWithPeers
+    } else {
+        Schedule::Stepped
+    };
+    let assembly = NodeAssembly {
+        observer: Arc::new(Unobserved),
+    };
+    let started = tokio::time::timeout(PATIENCE, Box::pin(assembly.start_with(config, schedule))).await;
+    started.expect("the node starts").unwrap()
+}
 
-    /// Why the cluster refuses the settings of a file.
-    pub(super) fn refused_reload(&self, file: &Path) -> String {
-        let refusal = self
-            .runtime
-            .block_on(self.running.reconfigure(&load(file).cluster))
-            .unwrap_err();
-        crate::lifecycle::chain(&refusal)
+impl Waiting {
+    pub(super) fn start(file: &Path, clock: &Arc<FakeClock>, socket: &Path) -> Self {
+        let runtime = runtime(clock);
+        runtime.spawn(assemble(load(file)));
+        wait::blocking(PATIENCE, POLL, || socket.exists().then_some(())).unwrap();
+        Self { _runtime: runtime }
     }
+}
 
-    /// Stops without a last backup, which is all that a crash changes once the metadata is lost too.
-    pub(super) fn crash(self) {
-        self.running.parts.lock().as_mut().unwrap().shipper = None;
-    }
-
-    pub(super) fn has_other_settings(&self) -> bool {
-        let _runtime = self.runtime.enter();
-        !self.running.local_status.describe(0, 0).drift.is_empty()
-    }
-
-    pub(super) fn view(&self) -> View {
-        self.running.metadata.local()
-    }
-
-    pub(super) fn jobs(&self) -> Vec<SteppedJob> {
+impl Member {
+    fn jobs(&self) -> Vec<SteppedJob> {
         self.running
             .parts
             .lock()
@@ -112,26 +111,163 @@ impl Node {
             .to_vec()
     }
 
+    /// Applies everything that is committed.
+    fn catch_up(&self) -> View {
+        wait::blocking(PATIENCE, POLL, || {
+            self.runtime.block_on(self.running.metadata.handle().read()).ok()
+        })
+        .unwrap()
+    }
+
+    /// Whether the leader counts `count` voters, and has their reports.
+    fn sees_voters(&self, count: usize) -> bool {
+        let overview = self.runtime.block_on(self.running.metadata.handle().overview());
+        overview.is_ok_and(|overview| {
+            let voters = overview
+                .members
+                .iter()
+                .filter(|member| member.role == raft::MemberRole::Voter);
+            voters.count() == count && overview.reports.len() >= count
+        })
+    }
+}
+
+impl Node {
+    pub(super) fn start(files: &[PathBuf], clock: &Arc<FakeClock>) -> Self {
+        let runtimes: Vec<_> = files.iter().map(|_| runtime(clock)).collect();
+        let starts: Vec<_> = runtimes
+            .iter()
+            .zip(files)
+            .map(|(runtime, file)| runtime.spawn(assemble(load(file))))
+            .collect();
+        let members = runtimes.into_iter().zip(starts).map(|(runtime, start)| {
+            let (s3, running) = runtime.block_on(start).unwrap();
+            runtime.block_on(running.settings.follow()).unwrap();
+            Member { s3, running, runtime }
+        });
+        let node = Self {
+            members: members.collect(),
+            requests: Cell::new(0),
+        };
+        if files.len() > 1 {
+            wait::blocking(PATIENCE, POLL, || {
+                node.own().sees_voters(files.len()).then_some(())
+            })
+            .expect("all nodes vote");
+        }
+        node
+    }
+
+    fn own(&self) -> &Member {
+        &self.members[0]
+    }
+
+    /// Waits until every node can use these backends.
+    pub(super) fn await_backends(&self, names: &[&str]) {
+        for member in &self.members {
+            let backends = Arc::clone(
+                &member
+                    .running
+                    .parts
+                    .lock()
+                    .as_ref()
+                    .unwrap()
+                    .shipper
+                    .as_ref()
+                    .unwrap()
+                    .backends,
+            );
+            for name in names {
+                let is_ready = || match raft_machine::queries::backend_by_name(
+                    &member.catch_up(),
+                    &name.parse().unwrap(),
+                )
+                .unwrap()
+                {
+                    Some((id, row)) => {
+                        row.state != raft_types::records::BackendState::Attaching && backends.is_usable(id)
+                    }
+                    None => true,
+                };
+                wait::blocking(PATIENCE, POLL, || is_ready().then_some(())).expect(name);
+            }
+        }
+    }
+
+    pub(super) fn reload(&self, files: &[PathBuf]) {
+        for (member, file) in self.members.iter().zip(files) {
+            let config = load(file);
+            member.catch_up();
+            member.running.reconfigure_node(&config.node).unwrap();
+            member
+                .runtime
+                .block_on(member.running.reconfigure(&config.cluster))
+                .unwrap();
+        }
+    }
+
+    /// Why the cluster refuses the settings of a file.
+    pub(super) fn refused_reload(&self, file: &Path) -> String {
+        let Member { runtime, running, .. } = self.own();
+        crate::lifecycle::chain(
+            &runtime
+                .block_on(running.reconfigure(&load(file).cluster))
+                .unwrap_err(),
+        )
+    }
+
+    /// Stops without a last backup, which is all that a crash changes once the metadata is lost too.
+    pub(super) fn crash(self) {
+        for member in &self.members {
+            member.running.parts.lock().as_mut().unwrap().shipper = None;
+        }
+    }
+
+    pub(super) fn has_other_settings(&self) -> bool {
+        let _runtime = self.own().runtime.enter();
+        !self.own().running.local_status.describe(0, 0).drift.is_empty()
+    }
+
+    pub(super) fn view(&self) -> View {
+        self.own().catch_up()
+    }
+
+    pub(super) fn jobs(&self) -> Vec<SteppedJob> {
+        self.own().jobs()
+    }
+
     pub(super) fn run_job(&self, name: &str) {
-        let job = self.jobs().into_iter().find(|job| job.name == name).unwrap();
-        self.runtime.block_on(job.step());
+        for member in &self.members {
+            if name == "report" {
+                member.catch_up();
+            }
+            let job = member.jobs().into_iter().find(|job| job.name == name).unwrap();
+            member.runtime.block_on(job.step());
+        }
     }
 
     pub(super) fn back_up(&self) {
-        let shipper = self
-            .running
-            .parts
-            .lock()
-            .as_ref()
-            .unwrap()
-            .shipper
-            .clone()
-            .unwrap();
-        self.runtime.block_on(Box::pin(shipper.step())).unwrap();
+        for member in &self.members {
+            let shipper = member
+                .running
+                .parts
+                .lock()
+                .as_ref()
+                .unwrap()
+                .shipper
+                .clone()
+                .unwrap();
+            member.runtime.block_on(Box::pin(shipper.step())).unwrap();
+            while member.runtime.block_on(shipper.is_scrubbing()) {
+                member.runtime.block_on(Box::pin(shipper.step())).unwrap();
+            }
+        }
     }
 
     pub(super) fn end_epoch(&self) {
-        self.running.epochs.rotate();
+        for member in &self.members {
+            member.running.epochs.rotate();
+        }
     }
 
     /// `line` is a method and a target.
@@ -168,11 +304,13 @@ impl Node {
             .extension(connection);
         let mut request = request.body(Full::new(Bytes::copy_from_slice(body))).unwrap();
         *request.headers_mut() = headers;
-        let (head, body) = self
+        self.requests.update(|count| count + 1);
+        let member = &self.members[self.requests.get() % self.members.len()];
+        let (head, body) = member
             .runtime
-            .block_on(Box::pin(self.s3.handle(request)))
+            .block_on(Box::pin(member.s3.handle(request)))
             .into_parts();
-        let body = self.runtime.block_on(body.collect());
+        let body = member.runtime.block_on(body.collect());
         Response {
             status: if body.is_ok() { head.status.as_u16() } else { 500 },
             headers: head.headers,
@@ -183,7 +321,14 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.runtime.block_on(self.running.stop());
+        let stop = |member: &Member| {
+            let running = Arc::clone(&member.running);
+            member.runtime.spawn(async move { running.stop().await })
+        };
+        let stops: Vec<_> = self.members.iter().map(stop).collect();
+        for (member, stop) in self.members.iter().zip(stops) {
+            member.runtime.block_on(stop).unwrap();
+        }
     }
 }
 

@@ -33,11 +33,22 @@ pub(super) fn wait_a_month(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn add_backend(world: &mut World) -> Option<()> {
-    let backend = world.new_backend();
+    let owner = world
+        .is_cluster()
+        .then(|| json!(world.rng.choice(super::cluster::NAMES)));
+    add_disk(world, owner);
+    Some(())
+}
+
+fn add_disk(world: &mut World, owner: Option<serde_json::Value>) {
+    let mut backend = world.new_backend();
+    if let Some(owner) = owner {
+        backend["type"] = json!("node");
+        backend["node"] = owner;
+    }
     world.backends().push(backend);
     world.list_warm_backends();
     world.start();
-    Some(())
 }
 
 /// Chooses a backend, and makes sure that every class has enough healthy backends without it.
@@ -49,8 +60,16 @@ pub(super) fn prepare_removal(world: &mut World) -> String {
     heal(world);
     world.allow_class_moves();
     let needed = if world.has_classes() { 4 } else { 2 };
-    if world.backends().len() == needed {
-        add_backend(world);
+    // A node is a failure domain, so it gets another disk.
+    let owner = world
+        .backends()
+        .iter()
+        .find(|backend| backend["name"] == name)
+        .unwrap()
+        .get("node")
+        .cloned();
+    if owner.is_some() || world.backends().len() == needed {
+        add_disk(world, owner);
     }
     name
 }
@@ -155,7 +174,8 @@ pub(super) fn apply_rule(world: &mut World, bucket: &str, rule: &str) -> Option<
     );
     world.advance(2 * DAY);
     world.change(&format!("PUT /{bucket}?lifecycle"), &[], rules.as_bytes())?;
-    world.admin("jobs resume lifecycle");
+    // A restore can go back to the time when the rule was about to act.
+    world.end_action();
     world.node().run_job("lifecycle");
     world
         .change(&format!("DELETE /{bucket}?lifecycle"), &[], b"")

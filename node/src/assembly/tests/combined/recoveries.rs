@@ -17,14 +17,18 @@ use super::world::{DAY, Moment, OWNER, World};
 impl World {
     pub(super) fn offline(&mut self, words: &str) -> Result<String, String> {
         self.note(words);
+        let _disks = self.node.is_none().then(|| self.offer_other_disks());
         crate::cli::captured::run(&format!(
             "holdfast {words} --config {}",
-            self.write_config().display()
+            self.write_offline_config().display()
         ))
     }
 
     pub(super) fn lose_metadata(&mut self) {
         self.node = None;
+        if self.is_cluster() {
+            return fs::remove_dir_all(self.path("data")).unwrap();
+        }
         fs::rename(self.path("data/cluster.secret"), self.path("secret")).unwrap();
         fs::remove_dir_all(self.path("data")).unwrap();
         fs::rename(
@@ -40,10 +44,18 @@ impl World {
 
     /// Picks an earlier state, and tells whether status promises that it can be restored.
     fn any_moment(&mut self) -> Option<(Moment, bool)> {
+        let moment = self.recent_moment()?;
+        self.look_up(moment)
+    }
+
+    fn recent_moment(&mut self) -> Option<Moment> {
+        let recent = self.moments.len().saturating_sub(12);
+        self.rng.choice(&self.moments[recent..]).cloned()
+    }
+
+    fn look_up(&mut self, moment: Moment) -> Option<(Moment, bool)> {
         heal(self);
         self.settle();
-        let recent = self.moments.len().saturating_sub(12);
-        let moment = self.rng.choice(&self.moments[recent..])?.clone();
         let since = self.admin("status")["health"]["restorable"]["since_ms"]
             .as_u64()
             .unwrap();
@@ -66,6 +78,23 @@ impl World {
             }
         }
         Some((moment, is_promised))
+    }
+
+    /// Restores an earlier state from the automatic backups.
+    pub(super) fn go_back_to(&mut self, moment: Moment) -> Option<()> {
+        let (moment, is_promised) = self.look_up(moment)?;
+        self.lose_metadata();
+        let report = self.run_restore(&until(&moment));
+        self.expect_restored(self.without_revoked(moment.state), &report, is_promised);
+        Some(())
+    }
+
+    /// A user that was disabled after an earlier state stays disabled.
+    fn without_revoked(&self, mut earlier: State) -> State {
+        earlier
+            .users
+            .retain(|user, _| self.model.users.contains_key(user));
+        earlier
     }
 
     /// Restores, if need be despite a loss. Returns the report that came before any change.
@@ -101,6 +130,10 @@ impl World {
     fn begin_incarnation(&mut self) {
         self.start();
         check_invariants(self);
+        if raft_machine::queries::rebuild_pending(&self.node().view()).unwrap() {
+            self.admin("rebuild accept --yes");
+        }
+        self.expect_jobs_to_destroy_nothing();
         if self.node().has_other_settings() {
             // Those of the backup apply until the operator replaces them.
             self.admin_beside(
@@ -110,6 +143,7 @@ impl World {
             .unwrap();
             self.start();
         }
+        self.resume_jobs();
         self.moments.clear();
         self.backup_file = None;
     }
@@ -129,7 +163,6 @@ impl World {
             line = format!("{line} {}", flag.expect(&error));
         }
         self.begin_incarnation();
-        self.admin("rebuild accept --yes");
     }
 
     /// Goes on with what a rebuild has found, which may include deleted objects, but no wrong bytes.
@@ -271,10 +304,17 @@ pub(super) fn restore_after_crash(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn restore_earlier(world: &mut World) -> Option<()> {
-    let (moment, is_promised) = world.any_moment()?;
-    world.lose_metadata();
-    let report = world.run_restore(&until(&moment));
-    world.expect_restored(moment.state, &report, is_promised);
+    let moment = world.recent_moment()?;
+    world.go_back_to(moment)
+}
+
+/// Continues with one node's metadata, as after the loss of the others.
+pub(super) fn recover(world: &mut World) -> Option<()> {
+    heal(world);
+    check_invariants(world);
+    world.node = None;
+    world.offline("recover --yes").unwrap();
+    world.expect_restored(world.model.clone(), "", true);
     Some(())
 }
 
@@ -285,7 +325,7 @@ pub(super) fn restore_file(world: &mut World) -> Option<()> {
     world.lose_metadata();
     let report = world.run_restore(&world.path("backup").to_string_lossy());
     let is_held = world.now() - moment.time < 2 * DAY.as_millis() as u64;
-    world.expect_restored(moment.state, &report, is_held);
+    world.expect_restored(world.without_revoked(moment.state), &report, is_held);
     Some(())
 }
 
@@ -297,7 +337,7 @@ pub(super) fn undo_restore(world: &mut World) -> Option<()> {
         .offline(&format!("restore {} --accept-loss", until(&moment)))
         .unwrap();
     world.start();
-    world.settle();
+    world.expect_jobs_to_destroy_nothing();
     world.node = None;
     let report = world.run_restore(field(&report, "old metadata"));
     world.expect_restored(world.model.clone(), &report, true);
@@ -336,7 +376,7 @@ pub(super) fn rebuild_from_file(world: &mut World) -> Option<()> {
     world.lose_metadata();
     world.run_rebuild(&format!("--backup {}", world.path("backup").display()));
     let seen = world.observe();
-    let state = world.with_inferred_classes(state);
+    let state = world.with_inferred_classes(world.without_revoked(state));
     world.expect_puts_after(time, &seen);
     assert_eq!(seen.users, state.users);
     for (name, bucket) in &state.buckets {

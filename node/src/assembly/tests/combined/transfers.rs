@@ -35,6 +35,8 @@ fn take_file(world: &mut World, command: &str, store: &str) -> Option<PathBuf> {
 }
 
 pub(super) fn import(world: &mut World) -> Option<()> {
+    // Node disks cannot be imported.
+    (!world.is_cluster()).then_some(())?;
     let backend = world.any_backend();
     take_file(world, "import", &backend).map(drop)
 }

@@ -1,6 +1,7 @@
 //! The node with its files and clock, and the oracle's knowledge of it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::classes::{CLASSES, COLD};
+use super::cluster::{NAMES, THREE_NODES, new_address};
 use super::coverage::Coverage;
 use super::model::{Name, Object, State, Version};
 use super::node::{Node, Response};
@@ -28,7 +30,9 @@ const ROUNDS: usize = 12;
 pub(super) struct World {
     pub(super) node: Option<Node>,
     folder: TempDir,
-    clock: Arc<FakeClock>,
+    pub(super) clock: Arc<FakeClock>,
+    /// The peer address of each node; empty for a single node.
+    pub(super) addresses: Vec<SocketAddr>,
     pub(super) config: Value,
     pub(super) rng: Rng,
     pub(super) journal: Vec<String>,
@@ -68,7 +72,8 @@ pub(super) enum Fault {
 }
 
 impl World {
-    /// The lowest bits of the seed choose encryption, a restore window, single copies of backups and storage classes.
+    /// The lowest bits of the seed choose encryption, a restore window, single copies of backups, storage classes
+    /// and three nodes.
     pub(super) fn new(seed: u64) -> Self {
         let clock = Arc::new(FakeClock::default());
         clock.set(START);
@@ -78,6 +83,7 @@ impl World {
             // Syncs would take most of the time, and nothing here depends on them.
             folder: scratch_folder(),
             clock,
+            addresses: Vec::new(),
             config: Value::Null,
             rng: Rng::with_seed(seed),
             journal: Vec::new(),
@@ -115,6 +121,10 @@ impl World {
         world.config["backup"]["copies"] = json!(if seed & 4 > 0 { 1 } else { 2 });
         if seed & CLASSES > 0 {
             world.configure_classes();
+        }
+        if seed & THREE_NODES > 0 {
+            world.addresses.extend(NAMES.map(|_| new_address()));
+            world.configure_cluster();
         }
         world.start();
         super::clients::create_bucket(&mut world);
@@ -197,18 +207,26 @@ impl World {
     }
 
     pub(super) fn write_config(&self) -> PathBuf {
-        std::fs::write(self.path("config"), self.config.to_string()).unwrap();
-        self.path("config")
+        self.write_configs().swap_remove(0)
     }
 
     /// Starts or restarts the node.
     pub(super) fn start(&mut self) {
         self.node = None;
-        self.node = Some(Node::start(&self.write_config(), Arc::clone(&self.clock)));
+        self.node = Some(Node::start(&self.write_configs(), &self.clock));
+        if self.is_cluster() {
+            // The disks of a node that has started later are attached in the background.
+            let backends = self.config["backends"].as_array().unwrap().iter();
+            let mut names: Vec<_> = backends
+                .map(|backend| backend["name"].as_str().unwrap())
+                .collect();
+            names.retain(|name| self.path(name).join(".holdfast").exists());
+            self.node().await_backends(&names);
+        }
     }
 
     pub(super) fn reload(&self) {
-        self.node().reload(&self.write_config());
+        self.node().reload(&self.write_configs());
     }
 
     pub(super) fn send(&self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {

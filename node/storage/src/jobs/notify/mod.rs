@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 
 use self::status::Failures;
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Shared};
+use super::{AfterRecovery, JobError, JobId, Shared};
 use crate::event_cursors::EventCursors;
 use crate::jobs::next_tick;
 
@@ -55,6 +55,7 @@ impl Drop for Task {
 
 impl Job for Notify {
     const SCOPE: Scope = Scope::Controlled(JobId::Notify);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;

@@ -144,14 +144,21 @@ impl Transfer<'_> {
         shards: Vec<Replica>,
         target: BackendId,
     ) -> Result<VerifiedReplica, CodingError> {
+        self.write_replica(target, |writer| self.feed_replica(shards, Some(writer)))
+            .await
+    }
+
+    /// Writes a whole replica from the bytes that `feed` produces.
+    pub(super) async fn write_replica<F: Future<Output = Result<(), CodingError>>>(
+        &self,
+        target: BackendId,
+        feed: impl FnOnce(BodyWriter) -> F,
+    ) -> Result<VerifiedReplica, CodingError> {
         let BlobContent { stored, crc, .. } = *self.content;
         let refused = |error| CodingError::Target(target, stored, error);
         let destination = self.begin(target, stored).await.map_err(refused)?;
         let (writer, body) = Body::channel(stored);
-        let (fed, put) = tokio::join!(
-            Box::pin(self.feed_replica(shards, Some(writer))),
-            destination.put(body, crc)
-        );
+        let (fed, put) = tokio::join!(Box::pin(feed(writer)), destination.put(body, crc));
         fed?;
         let copy = put.map_err(|failed| refused(CopyError::Target(failed.cause.into())))?;
         let confirmed = self.confirm(copy.replica.address()).await;
@@ -284,11 +291,11 @@ impl Transfer<'_> {
         Ok(data)
     }
 
-    async fn admit(&self, bytes: usize) -> Result<(), CodingError> {
+    pub(super) async fn admit(&self, bytes: usize) -> Result<(), CodingError> {
         self.pacer.admit(bytes as u64).await.map_err(read_failed)
     }
 }
 
-fn read_failed(error: impl std::error::Error + Send + Sync + 'static) -> CodingError {
+pub(super) fn read_failed(error: impl std::error::Error + Send + Sync + 'static) -> CodingError {
     CodingError::Read(std::io::Error::other(error).into())
 }

@@ -11,6 +11,7 @@ mod claims;
 mod coding;
 mod forecast;
 mod goals;
+mod merge;
 mod pacer;
 mod rebalance;
 mod remote;

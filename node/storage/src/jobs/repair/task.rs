@@ -1,6 +1,7 @@
 //! The repair task for one blob: executes steps until the blob matches the policy or no step is possible.
 
 mod coded;
+mod headroom;
 mod salvage;
 
 use std::ops::ControlFlow;
@@ -62,6 +63,8 @@ pub(super) struct RepairTask {
     pub(super) urgent: Option<UrgentWorkGuard>,
     /// Cleared once a copy on another node has not succeeded.
     pub(super) may_delegate: bool,
+    /// Whether a target was passed over to leave its free capacity to clients.
+    pub(super) lacks_headroom: bool,
 }
 
 impl RepairTask {
@@ -102,6 +105,7 @@ impl RepairTask {
             &record.content,
         ) {
             (Ok(Some(action)), Some(content)) => (action, content),
+            (Err(_), _) if self.lacks_headroom => return Ok(held(Hold::Headroom)),
             (planned, _) => return Ok(Flow::Break(planned.err())),
         };
         self.urgent = goal.is_at_risk(&record).then(|| context.urgent.begin());
@@ -129,6 +133,11 @@ impl RepairTask {
         }
         if let Some(flow) = self.check_budgets(&action, &record, is_optional) {
             return Ok(flow);
+        }
+        if let Some(target) = headroom::crowded_target(self, goal.policy, &action, &record, is_optional)? {
+            self.findings.note_refusal(target);
+            self.lacks_headroom = true;
+            return Ok(Flow::Continue(()));
         }
         let subject = subject(&action, &record);
         let file = subject.map(|replica| file_of(content, replica));

@@ -25,7 +25,7 @@ use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
-use crate::jobs::{JobError, JobId, Pass, Shared};
+use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 
 /// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.
 const SAVE_EVERY: u32 = 30;
@@ -54,6 +54,7 @@ pub(in crate::jobs) struct Walk {
 
 impl Job for Walk {
     const SCOPE: Scope = Scope::Controlled(JobId::Replicate);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;

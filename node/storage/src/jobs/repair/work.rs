@@ -15,7 +15,7 @@ use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
-use crate::jobs::{JobError, JobId, Pass, Shared};
+use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 
 /// From one pass to the next at least: while a backend is down every upload announces work.
 const SHORTEST_REST: Duration = Duration::from_millis(20);
@@ -42,6 +42,8 @@ pub(in crate::jobs) struct Repair {
 
 impl Job for Repair {
     const SCOPE: Scope = Scope::Controlled(JobId::Repair);
+    /// The hold on `replicate` keeps this job from removing sound files too.
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
         let Some(effects) = self.effects.take() else {

@@ -1,5 +1,6 @@
 //! Worker pool for repair tasks: concurrency limit, backoff per blob and backend.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use node_planner::repair::{Batch, Findings, Goals, Hold, Lane, Move, Obstacle};
 use parking_lot::Mutex;
 use raft::View;
 use raft_machine::Fault;
+use raft_machine::RecoveryHold;
 use raft_trace::Instrument;
 use raft_types::records::BackendRecord;
 use raft_types::{BackendId, BlobId};
@@ -22,6 +24,7 @@ use super::goals::goals_for;
 use super::safety_stop;
 use super::task::RepairTask;
 use super::urgent::UrgentWork;
+use crate::jobs::holds_drain;
 use crate::jobs::{JobId, Pass, Shared};
 
 /// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
@@ -45,6 +48,8 @@ pub(super) struct Context {
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
     pub(super) targets: Mutex<Backoff<BackendId>>,
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
+    /// The stored size of each blob that a task is encoding or decoding.
+    pub(super) converting: Mutex<BTreeMap<BlobId, u64>>,
     job: JobId,
     stopped: watch::Receiver<bool>,
 }
@@ -87,7 +92,16 @@ impl Context {
         let backends = &self.shared.backends;
         let now = Instant::now();
         let is_backed_off = |backend| self.targets.lock().obstacle(backend, now).is_some();
-        goals_for(backends, view, &backends.policy(), survey, is_backed_off)
+        // One hold covers every job that repairs or moves replicas, because they share the planner.
+        let drained = RecoveryHold::on(view, JobId::Replicate.name())?.map(|hold| {
+            let drained = survey.iter().filter(|(_, row)| !holds_drain(&hold, row));
+            drained.map(|(candidate, _)| candidate.backend).collect()
+        });
+        let mut goals = goals_for(backends, view, &backends.policy(), survey, is_backed_off)?;
+        if let Some(drained) = drained {
+            goals.keep_files_except_on(drained);
+        }
+        Ok(goals)
     }
 }
 
@@ -109,6 +123,7 @@ impl WorkerPool {
         let context = Context {
             shared: shared.clone(),
             urgent: UrgentWork::default(),
+            converting: Mutex::default(),
             targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
             blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
             job,
@@ -251,6 +266,7 @@ impl WorkerPool {
             permit: None,
             urgent: None,
             may_delegate: true,
+            lacks_headroom: false,
         };
         let span = raft_trace::span!("repair", s3o.blob = %blob);
         self.tasks.spawn(async move {
@@ -262,6 +278,7 @@ impl WorkerPool {
                 Some(_) if moving.is_some() => {}
                 Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),
             }
+            context.converting.lock().remove(&blob);
             drop(claim);
         });
     }

@@ -20,7 +20,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Shared, millis, now};
 use crate::jobs::next_tick;
 use run::Run;
 
@@ -47,6 +47,7 @@ struct Counts {
 
 impl Job for Transfers {
     const SCOPE: Scope = Scope::Controlled(JobId::Transfer);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {
@@ -75,8 +76,15 @@ impl Job for Transfers {
         });
         let transfers = queries::transfers(&shared.metadata.local())?;
         let all_external: u64 = transfers.iter().map(|(_, row)| row.external.objects).sum();
+        let hold = shared.recovery_hold(JobId::Transfer.name())?;
         for (key, row) in transfers {
             shared.imports.unchanged_since(&shared.metadata.local(), &key)?;
+            if hold
+                .as_ref()
+                .is_some_and(|hold| super::holds_transfer(hold, &row))
+            {
+                continue;
+            }
             let counts = Counts {
                 originals: row.originals,
                 external: row.external,

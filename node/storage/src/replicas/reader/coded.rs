@@ -76,10 +76,16 @@ impl PieceStream {
         }
     }
 
-    /// Stops using the coding that has failed.
+    /// Sets aside the coding that has failed.
     pub(super) fn note_shard_failure(&mut self, error: ReplicaError) {
         let failed = self.shards.first().and_then(Replica::coding);
-        self.shards.retain(|replica| replica.coding() != failed);
+        for shard in std::mem::take(&mut self.shards) {
+            if shard.coding() == failed {
+                self.set_aside(shard);
+            } else {
+                self.shards.push(shard);
+            }
+        }
         self.last = Some(error);
     }
 

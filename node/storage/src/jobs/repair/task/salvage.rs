@@ -2,6 +2,7 @@
 
 use raft_types::BackendId;
 use raft_types::records::Replica;
+use raft_types::records::ReplicaState;
 
 use super::{Flow, RepairTask};
 use crate::jobs::JobError;
@@ -51,15 +52,25 @@ async fn write_replica(
     sources: &[Replica],
     target: BackendId,
 ) -> Result<VerifiedReplica, CodingError> {
-    let whole = sources.iter().find(|source| source.shard.is_none());
-    let Some(address) = whole.map(Replica::address) else {
+    if sources.iter().all(|source| source.shard.is_some()) {
         Box::pin(transfer.feed_replica(sources.to_vec(), None)).await?;
         return Box::pin(transfer.decode(sources.to_vec(), target)).await;
-    };
-    transfer.verify(address).await.map_err(CodingError::Read)?;
-    let copied = Box::pin(transfer.copy(address, target)).await;
-    copied.map_err(|error| match error {
-        CopyError::Source(error) => CodingError::Read(error),
-        error => CodingError::Target(target, transfer.content.stored, error),
-    })
+    }
+    // An intact replica is copied without its key.
+    for removed in sources
+        .iter()
+        .filter(|source| source.state == ReplicaState::Removing)
+    {
+        match transfer.verify(removed.address()).await {
+            Ok(()) => {}
+            Err(error) if sources.len() == 1 => return Err(CodingError::Read(error)),
+            Err(_) => continue,
+        }
+        let copied = Box::pin(transfer.copy(removed.address(), target)).await;
+        return copied.map_err(|error| match error {
+            CopyError::Source(error) => CodingError::Read(error),
+            error => CodingError::Target(target, transfer.content.stored, error),
+        });
+    }
+    Box::pin(transfer.merge(sources, target)).await
 }

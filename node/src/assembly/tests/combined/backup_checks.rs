@@ -1,0 +1,121 @@
+//! Damaged, missing and misplaced backup files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use super::audit::files_under;
+use super::clients::put;
+use super::world::{DAY, World};
+
+fn files(world: &World, backend: &str, kind: &str) -> Vec<PathBuf> {
+    let mut files = files_under(&world.path(backend));
+    files.retain(|file| file.extension().is_some_and(|extension| extension == kind));
+    files.sort();
+    files
+}
+
+fn corrupt(file: &Path) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[100] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+fn with_log() -> World {
+    let mut world = World::new(2);
+    let bucket = world.any_bucket().unwrap();
+    for key in ["a", "b", "c"] {
+        world.write_key(&bucket, key);
+        world.settle();
+    }
+    world
+}
+
+fn restorable_since(world: &mut World) -> u64 {
+    world.admin("status")["health"]["restorable"]["since_ms"]
+        .as_u64()
+        .unwrap()
+}
+
+#[test]
+fn damaged_and_missing_copies_are_rewritten() {
+    let mut world = with_log();
+    let since = restorable_since(&mut world);
+    let log = files(&world, "disk1", "log").remove(1);
+    fs::remove_file(&log).unwrap();
+    corrupt(&files(&world, "disk2", "last")[0]);
+    assert!(
+        world
+            .offline("restore --dry-run")
+            .unwrap()
+            .contains(" 1 unusable")
+    );
+
+    world.advance(2 * DAY);
+    world.settle();
+    assert!(log.exists());
+    assert!(
+        world
+            .offline("restore --dry-run")
+            .unwrap()
+            .contains(" 0 unusable")
+    );
+    assert_eq!(restorable_since(&mut world), since);
+}
+
+#[test]
+fn a_file_without_an_intact_copy_ends_the_span() {
+    for kind in ["last", "log"] {
+        let mut world = with_log();
+        for backend in ["disk1", "disk2"] {
+            corrupt(files(&world, backend, kind).last().unwrap());
+        }
+        world.offline("restore --dry-run").unwrap_err();
+        let damaged_at = world.now();
+        world.start();
+        world.settle();
+        assert!(restorable_since(&mut world) >= damaged_at, "{kind}");
+        world.offline("restore --dry-run").unwrap();
+    }
+}
+
+#[test]
+fn a_missing_end_of_the_log_is_noticed() {
+    let mut world = with_log();
+    world.lose_metadata();
+    for backend in ["disk1", "disk2"] {
+        fs::remove_file(files(&world, backend, "log").last().unwrap()).unwrap();
+    }
+    assert!(world.offline("restore").unwrap_err().contains("--accept-stale"));
+}
+
+#[test]
+fn copies_span_failure_domains() {
+    let mut world = with_log();
+    for backend in world.backends() {
+        backend["domain"] = json!("home");
+    }
+    super::operators::add_backend(&mut world);
+    put(&mut world);
+    world.settle();
+    let away = world.backends()[2]["name"].as_str().unwrap().to_owned();
+    for kind in ["last", "log"] {
+        assert_eq!(
+            files(&world, &away, kind).len(),
+            files(&world, "disk1", kind).len(),
+            "{kind}"
+        );
+    }
+}
+
+#[test]
+fn a_drain_keeps_the_only_intact_copy() {
+    let mut world = with_log();
+    corrupt(&files(&world, "disk1", "log")[0]);
+    world.admin("backends drain disk2 --remove --detach");
+    world.settle();
+    assert!(files(&world, "disk2", "log").is_empty());
+    let report = world.offline("restore --dry-run --accept-stale").unwrap();
+    assert!(report.contains(" 0 unusable"), "{report}");
+}

@@ -1,0 +1,105 @@
+//! Going back in time gives no access back.
+
+use serde_json::json;
+
+use super::operators::back_up_to_file;
+use super::recoveries::until;
+use super::world::World;
+
+type Key = (String, String);
+
+fn new_key(world: &mut World, user: &str) -> Key {
+    let key = world.admin(&format!("access-keys create {user}"));
+    ["access_key_id", "secret_access_key"]
+        .map(|field| key[field].as_str().unwrap().to_owned())
+        .into()
+}
+
+fn new_user(world: &mut World, name: &str) -> Key {
+    world.admin(&format!("users create {name} --buckets *"));
+    new_key(world, name)
+}
+
+fn works(world: &World, (id, secret): &Key) -> bool {
+    world
+        .node()
+        .send((id, secret), &format!("GET /{}", world.bucket_names[0]), &[], b"")
+        .status
+        == 200
+}
+
+#[test]
+fn revoked_access_stays_revoked() {
+    for command in ["restore", "rebuild --unencrypted adopt --backup"] {
+        let mut world = World::new(0);
+        let [kept, disabled, deleted, narrowed] =
+            ["kept", "disabled", "deleted", "narrowed"].map(|name| new_user(&mut world, name));
+        let leaked = new_key(&mut world, "kept");
+        let in_file = ("in-the-file".to_owned(), "secret-in-the-file".to_owned());
+        let user =
+            json!({"access_key_id": in_file.0, "secret_access_key": in_file.1, "allowed_buckets": ["*"]});
+        world.config["users"].as_array_mut().unwrap().push(user);
+        world.reload();
+        back_up_to_file(&mut world);
+        let revoked = [&disabled, &deleted, &narrowed, &leaked, &in_file];
+        assert!(revoked.iter().all(|key| works(&world, key)));
+
+        world.admin("users disable disabled");
+        world.admin("users delete deleted --yes");
+        world.admin("users update narrowed --buckets other");
+        world.admin(&format!("access-keys delete {} --yes", leaked.0));
+        world.config["users"].as_array_mut().unwrap().pop();
+        world.reload();
+        world.lose_metadata();
+        let report = world
+            .offline(&format!("{command} {}", world.path("backup").display()))
+            .unwrap();
+        world.start();
+
+        assert_eq!(revoked.map(|key| works(&world, key)), [false; 5], "{report}");
+        assert!(works(&world, &kept) && !world.node().has_other_settings());
+        assert!(
+            report.contains(&format!("stays revoked access key {}", leaked.0)),
+            "{report}"
+        );
+    }
+}
+
+#[test]
+fn an_unknown_revocation_lists_the_key() {
+    let mut world = World::new(0);
+    let key = new_user(&mut world, "app");
+    world.settle();
+    world.admin("users disable app");
+    world.node.take().unwrap().crash();
+    world.lose_metadata();
+    let report = world.offline("restore").unwrap();
+    assert!(
+        report.contains(&format!("valid         access key {} of user app", key.0)),
+        "{report}"
+    );
+}
+
+#[test]
+fn undoing_a_restore_keeps_the_revocations_of_both_histories() {
+    let mut world = World::new(2);
+    let [first, second] = ["first", "second"].map(|name| new_user(&mut world, name));
+    let before = world.moment();
+    world.end_action();
+    world.admin("users disable first");
+    let later = new_user(&mut world, "later");
+    world.node = None;
+    world.offline(&format!("restore {}", until(&before))).unwrap();
+    world.start();
+    world.admin("users disable second");
+    world.node = None;
+
+    world
+        .offline(&format!("restore {}", world.path("data/replaced-1").display()))
+        .unwrap();
+    world.start();
+    assert_eq!(
+        [first, second, later].map(|key| works(&world, &key)),
+        [false, false, true]
+    );
+}

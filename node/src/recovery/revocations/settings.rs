@@ -1,0 +1,143 @@
+//! The keys, issuers and roles in the settings are those of the later state. Keeping only what both states have would
+//! leave no key at all after a rotation.
+
+use node_crypto::{ClusterSecret, Purpose};
+use raft::View;
+use raft_machine::apply::Revocation;
+use raft_machine::{Fault, queries};
+use raft_types::current::Feature;
+use raft_types::keys::FormerNameKey;
+use raft_types::records::{NameKind, SettingsRecord};
+use serde_json::{Value as Json, json};
+
+use super::Comparison;
+use crate::config::{ClusterSettings, Problems};
+use crate::lifecycle::chain;
+use crate::rebuild::RebuildError;
+use crate::settings::agreement;
+
+impl Comparison<'_> {
+    /// Returns `false` if the two cannot be compared.
+    pub(super) fn settings(&mut self) -> Result<bool, RebuildError> {
+        let Some(later_row) = queries::settings(&self.later)? else {
+            return Ok(false);
+        };
+        let Ok(later) = agreement::open(&later_row, self.secret) else {
+            return Ok(false);
+        };
+        let (mut row, own) = match queries::settings(&self.draft.view())? {
+            Some(row) if self.fork.is_only_ours(row.revision, later_row.revision) => return Ok(true),
+            Some(row) => match agreement::open(&row, self.secret) {
+                Ok(own) => (row, own),
+                Err(_) => return Ok(false),
+            },
+            // The node's saved settings would apply, and those of a recovery kit can be of any age.
+            None if self.config.cluster.file.is_managed() => {
+                let own = self.config.cluster.clone();
+                let row = SettingsRecord {
+                    revision: self.draft.view().applied_index(),
+                    fingerprint: agreement::fingerprint(&own, self.secret),
+                    declarations: Vec::new(),
+                    ..later_row.clone()
+                };
+                (row, own)
+            }
+            None => return Ok(false),
+        };
+        let merged =
+            with_access_of(&own, &later).map_err(|problems| RebuildError::Settings(problems.to_string()))?;
+        let fingerprint = agreement::fingerprint(&merged, self.secret);
+        if fingerprint == row.fingerprint && row.roles == later_row.roles {
+            return Ok(true);
+        }
+
+        let remaining = credentials(&later);
+        self.report.revoked.extend(
+            credentials(&own)
+                .into_iter()
+                .filter(|what| !remaining.contains(what)),
+        );
+        self.report.warnings.insert(
+            "the keys, issuers, roles and revoked sessions in the settings stay as they were last known"
+                .to_owned(),
+        );
+        for feature in merged.features_v2() {
+            self.draft.enable(feature.into())?;
+        }
+        if queries::has_feature(&self.draft.view(), Feature::Tenants)? {
+            for user in &own.users {
+                let key = FormerNameKey {
+                    kind: NameKind::User,
+                    name: user.name.to_string(),
+                };
+                if let Some(record) = queries::former_name(&self.later, key.kind, &key.name)? {
+                    self.revoke(Revocation::FormerName(key, record))?;
+                }
+            }
+        }
+        let sealed = self
+            .secret
+            .seal(Purpose::Settings, &fingerprint.0, merged.document());
+        row.content = sealed
+            .map_err(|error| RebuildError::Settings(chain(&error)))?
+            .into();
+        row.fingerprint = fingerprint;
+        row.roles = later_row.roles;
+        self.revoke(Revocation::Settings(row))?;
+        Ok(true)
+    }
+}
+
+fn with_access_of(own: &ClusterSettings, later: &ClusterSettings) -> Result<ClusterSettings, Problems> {
+    let mut source = Json::Null;
+    later.edited(|document| source = document.clone())?;
+    own.edited(|document| {
+        for section in ["users", "oidc"] {
+            document[section] = source[section].take();
+        }
+        let mut buckets = document["buckets"].as_array().cloned().unwrap_or_default();
+        for bucket in &mut buckets {
+            bucket["credentials"] = Json::Null;
+        }
+        let later_buckets = source["buckets"].as_array().into_iter().flatten();
+        for later in later_buckets.filter(|later| !later["credentials"].is_null()) {
+            match buckets.iter_mut().find(|bucket| bucket["name"] == later["name"]) {
+                Some(bucket) => bucket["credentials"] = later["credentials"].clone(),
+                None => buckets.push(json!({"name": later["name"], "credentials": later["credentials"]})),
+            }
+        }
+        if !buckets.is_empty() {
+            document["buckets"] = buckets.into();
+        }
+    })
+}
+
+/// The access keys and the enabled roles.
+fn credentials(settings: &ClusterSettings) -> Vec<String> {
+    let of_users = settings.users.iter().map(|user| &user.credential);
+    let of_buckets = settings.buckets.iter().flat_map(|bucket| &bucket.credentials);
+    let keys = of_users
+        .chain(of_buckets)
+        .map(|key| format!("access key {} in the settings", key.access_key_id));
+    let roles = settings
+        .oidc
+        .roles
+        .iter()
+        .filter(|role| settings.oidc.trust_statement(role).is_some());
+    keys.chain(roles.map(|role| format!("role {}", role.name)))
+        .collect()
+}
+
+pub(super) fn valid(
+    view: &View,
+    secret: &ClusterSecret,
+    configured: &ClusterSettings,
+) -> Result<Vec<String>, Fault> {
+    let settings = queries::settings(view)?.and_then(|row| agreement::open(&row, secret).ok());
+    let expected = credentials(configured);
+    let mut valid = credentials(settings.as_ref().unwrap_or(configured));
+    for what in valid.iter_mut().filter(|what| !expected.contains(what)) {
+        what.push_str(", although this node's configuration lacks it");
+    }
+    Ok(valid)
+}

@@ -1,0 +1,40 @@
+//! Carries revocations into a restored state. Rows keep their revisions, which tell later restores their history.
+
+use raft_types::keys::{FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey};
+use raft_types::records::{FormerNameRecord, LogoutRecord, SettingsRecord, UserRecord};
+use raft_types::{PrincipalName, TokenId};
+
+use super::context::Context;
+use crate::ReadTables;
+
+/// A row that takes access away.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Revocation {
+    /// Replaces a managed user.
+    User(PrincipalName, UserRecord),
+    /// Replaces the settings and the stamps of their roles.
+    Settings(SettingsRecord),
+    /// Reserves the name of a user that the settings have lost.
+    FormerName(FormerNameKey, FormerNameRecord),
+    /// Ends a console session.
+    Logout(LogoutKey),
+    /// Deletes a join token.
+    Token(TokenId),
+}
+
+pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, revocation: Revocation) {
+    match revocation {
+        Revocation::User(name, user) => {
+            context.put(&PrincipalKey { name }, &user);
+            context.changed(Table::Principals);
+        }
+        Revocation::Settings(settings) => {
+            context.put(&SettingsKey, &settings);
+            context.changed(Table::Settings);
+        }
+        Revocation::FormerName(key, record) => context.put(&key, &record),
+        Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
+        Revocation::Token(token) => context.delete(&TokenKey { token }),
+    }
+}
