@@ -226,7 +226,9 @@ impl Lifecycle for RunningNode {
             return Readiness::NotReady("reads are unavailable");
         }
         if self.backends.are_all_down() {
-            return Readiness::NotReady("the circuit breaker of every backend is open");
+            return Readiness::NotReady(
+                "no backend is usable: each has failed to attach, or its circuit breaker is open",
+            );
         }
         Readiness::Ready
     }

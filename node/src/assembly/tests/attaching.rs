@@ -242,3 +242,13 @@ async fn a_directory_that_fails_its_probe_is_opened_anew_unless_its_threads_hang
     assert!(!needs_opening(&backends, &settings));
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_backend_that_never_attached_counts_as_down() {
+    let world = World::new().await;
+    let backends = Backends::default();
+    backends.set_policy((*world.attached.policy()).clone());
+    assert!(backends.are_all_down());
+    assert!(!world.attached.are_all_down());
+    world.finish().await;
+}

@@ -236,10 +236,10 @@ impl Backends {
             .any(|attached| **attached.backend.name() == *name && attached.takes_writes())
     }
 
-    /// Whether there are backends and the circuit breaker of each one is open.
+    /// Whether the settings list backends, and each has an open circuit breaker or could not be attached.
     pub fn are_all_down(&self) -> bool {
         let attached = self.by_id.load();
-        !attached.is_empty()
+        !self.policy().backends.is_empty()
             && attached
                 .values()
                 .all(|attached| attached.circuit.reading().open_for.is_some())
