@@ -240,6 +240,28 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn addr_skips_a_node_that_is_starting() {
+    let mut cluster = Cluster::start().await;
+    issue(&cluster.pki(), &["--admin", "ann"]);
+    let leader = cluster.leader().await;
+    let starting = (leader + 1) % 3;
+    cluster.node_mut(starting).kill();
+    cluster.mesh().isolate(starting);
+    cluster.node_mut(starting).run();
+    wait::until("the admin listener", PATIENCE, || async {
+        let connected = tokio::net::TcpStream::connect(cluster.admin_address(starting)).await;
+        connected.map_err(|error| error.to_string())
+    })
+    .await;
+
+    let mut way = over_the_network(&cluster, starting, "ann");
+    ask(&way, &["backends", "list"]).expect(4);
+    way[1] = format!("{},{}", way[1], cluster.admin_address(leader));
+    ask(&way, &["backends", "list"]).expect(0);
+    cluster.node(leader).assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not() {
     let mut cluster = Cluster::start().await;
     let old = cluster.leader().await;

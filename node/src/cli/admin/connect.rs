@@ -23,7 +23,7 @@ const WITHOUT_FILES: &str = "--addr requires --ca, --cert and --key: the cluster
 // Which node to ask. No doc comment: clap would show it.
 #[derive(Args, serde::Serialize, serde::Deserialize)]
 pub(super) struct Node {
-    /// Admin address of a node (cluster.admin_addr). If several are given, the first that responds is used.
+    /// Admin address of a node (cluster.admin_addr). If several are given, the first that serves is used.
     #[arg(
         long,
         global = true,
@@ -236,13 +236,35 @@ impl Transport {
     }
 }
 
+/// Connects to the first node that serves. If none does, the first that responds reports the cause.
 async fn remote(addresses: &[String], credentials: &AdminCredentials) -> Result<AdminClient, AdminError> {
     let mut failures = Vec::new();
+    let mut unready = None;
     for address in addresses {
-        match dial_as_admin(credentials, address).await {
-            Ok(stream) => return Ok(AdminClient::over(stream.io).await?),
-            Err(error) => failures.push(chain(&error)),
+        let mut client = match dial_as_admin(credentials, address).await {
+            Ok(stream) => AdminClient::over(stream.io).await?,
+            Err(error) => {
+                failures.push(chain(&error));
+                continue;
+            }
+        };
+        if addresses.len() == 1 || is_serving(&mut client).await {
+            return Ok(client);
         }
+        unready.get_or_insert(client);
     }
-    Err(ConnectError::Remote(failures.join("\n")).into())
+    unready.ok_or_else(|| ConnectError::Remote(failures.join("\n")).into())
+}
+
+/// Whether the node has started and reaches a leader. Every role may read the settings.
+async fn is_serving(client: &mut AdminClient) -> bool {
+    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+    let response = tokio::time::timeout(PATIENCE, client.settings()).await;
+    !matches!(
+        response,
+        Err(_)
+            | Ok(Err(api::admin::CallError::Said(
+                api::port::admin::Error::Unavailable(_)
+            )))
+    )
 }
