@@ -14,7 +14,19 @@ use crate::node_report::JobReport;
 
 impl AdminService {
     pub(super) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
-        self.some_jobs(&JobId::ALL).await
+        let mut jobs = self.some_jobs(&JobId::ALL).await?;
+        let held = self.held_jobs(&self.metadata.local())?;
+        for job in &mut jobs {
+            if held.contains_key(job.name.as_str())
+                && job.held.iter().all(|hold| hold.reason != HELD_AFTER_RECOVERY)
+            {
+                job.held.push(Hold {
+                    reason: HELD_AFTER_RECOVERY.to_owned(),
+                    ..Hold::default()
+                });
+            }
+        }
+        Ok(jobs)
     }
 
     /// The work that these jobs have deferred, each reason prefixed with the job name.
@@ -45,24 +57,12 @@ impl AdminService {
                 .map(|received| received.report.about.jobs)
                 .unwrap_or_default()
         };
-        let described = self.query(move |tables| {
+        self.query(move |tables| {
             jobs.iter()
                 .map(|job| describe(tables, *job, leader, &reports))
                 .collect()
-        });
-        let mut described: Vec<admin::Job> = described.await?;
-        let held = self.held_jobs(&self.metadata.local())?;
-        for job in &mut described {
-            if held.contains_key(job.name.as_str())
-                && job.held.iter().all(|hold| hold.reason != HELD_AFTER_RECOVERY)
-            {
-                job.held.push(Hold {
-                    reason: HELD_AFTER_RECOVERY.to_owned(),
-                    ..Hold::default()
-                });
-            }
-        }
-        Ok(described)
+        })
+        .await
     }
 
     pub(super) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {

@@ -67,6 +67,9 @@ pub(crate) struct Position {
     /// The indexes of the snapshots that have no intact copy, in ascending order.
     #[prost(uint64, repeated, tag = "17")]
     pub(crate) lost_snapshots: Vec<u64>,
+    /// Whether there are snapshots from before `since_ms`, which damaged or missing files cut off.
+    #[prost(bool, tag = "18")]
+    pub(crate) has_gap: bool,
 }
 
 impl Position {

@@ -122,6 +122,13 @@ impl Shipper {
         for holder in &holders {
             holder.delete(|name| holder.is_draining || !is_needed(name)).await;
         }
+        let mut listed = holders.iter().flat_map(|holder| holder.files.keys());
+        position.has_gap = listed.any(|name| {
+            name.kind == archive::Kind::Last
+                && name.incarnation == incarnation
+                && is_needed(name)
+                && name.end < position.since_ms
+        });
         progress.rescued.clear();
         self.write_head(&position, true).await;
         position.surveyed = reachable;

@@ -16,6 +16,7 @@ use crate::rebuild::draft::Draft;
 use crate::recovery::destination::Destination;
 use crate::recovery::incarnation::NewLifeError;
 use crate::recovery::revocations::{AccessReport, LaterStates};
+use crate::restore::{Loss, Report, list_absent};
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +39,9 @@ pub(super) struct RecoverArgs {
     /// Start the new incarnation. Without this flag the command only shows the node's state.
     #[arg(long)]
     yes: bool,
+    /// Recover although the automatic backups have versions that this node lacks.
+    #[arg(long, requires = "yes")]
+    accept_loss: bool,
     /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
     #[arg(long, value_name = "NAME")]
     dead: Vec<NodeName>,
@@ -87,14 +91,14 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     }
     let begun = match recovery.completed().map_err(IncarnationError::from)? {
         Some(begun) => begun,
-        None => begin(&config, recovery)?,
+        None => begin(&config, arguments, recovery)?,
     };
     report(local, &begun);
     Ok(())
 }
 
 /// The automatic backups can be ahead of a survivor that was cut off.
-fn begin(config: &Config, recovery: Recovery) -> Result<NewLife, CommandError> {
+fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result<NewLife, CommandError> {
     let survey = recovery.survey.clone();
     let secret =
         crate::recovery::incarnation::earlier_secret(&config.node).map_err(IncarnationError::from)?;
@@ -102,6 +106,22 @@ fn begin(config: &Config, recovery: Recovery) -> Result<NewLife, CommandError> {
     let mut later = LaterStates::default();
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter));
     let position = (survey.incarnation.counter, survey.last_index);
+    if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
+        let print = |loss: Loss| {
+            let line = format!("lost          {}", loss.because("this node is behind the backup"));
+            let _ = print_line(&super::printable(&line));
+        };
+        let report = Report {
+            warn: &warn,
+            lost: &print,
+        };
+        let lost = list_absent(&backup.state.view(), &draft.view(), &|_| true, &report)?;
+        if lost > 0 && !arguments.accept_loss {
+            let refusal = "the automatic backups have the listed versions, which this node lacks, so nothing was changed; \
+                           run `holdfast restore` instead, or pass --accept-loss";
+            return Err(CommandError::Other(refusal.into()));
+        }
+    }
     print_access(&later.carry_revocations(config, &mut draft, position, &secret)?);
     Ok(draft.commit()?)
 }

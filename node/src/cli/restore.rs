@@ -91,8 +91,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         lost: &|loss| drop(print_line(&printable(&format!("lost          {loss}")))),
     };
     let mut staged = runtime.block_on(Staged::new(&config, store, &source.backup, &report))?;
-    // With a time, leaving out later versions is the purpose, unless they are locked.
-    let only_locked = arguments.until.is_some();
+
     let mut later = LaterStates {
         own: destination.old.take(),
         ..LaterStates::default()
@@ -104,10 +103,20 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     if is_earlier {
         runtime.block_on(later.add_backups(&config, about.incarnation.counter));
     }
-    let backups = later.backups.iter().filter(|_| only_locked);
+    let backups = later.backups.iter().filter(|_| arguments.until.is_some());
     let known = backups.chain(&later.own).max_by_key(|state| state.position());
     if let Some(newer) = known.filter(|state| state.position() > (about.incarnation.counter, about.index)) {
-        staged.compare(&newer.state.view(), only_locked, &report)?;
+        // With a time, leaving out later versions is the purpose. But the backups may end before that time.
+        let is_at_end = later
+            .backups
+            .iter()
+            .all(|backup| backup.position() <= source.backup.position());
+        let is_expected = |object: &raft_types::records::ObjectRecord| {
+            arguments
+                .until
+                .is_none_or(|until| is_at_end && object.modified.0.cast_signed() <= until.as_millisecond())
+        };
+        staged.compare(&newer.state.view(), &is_expected, &report)?;
     }
     print_totals(&staged)?;
     // A drill of the newest state goes back behind no revocation.

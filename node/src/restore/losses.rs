@@ -43,6 +43,10 @@ pub(crate) struct Totals {
 }
 
 impl Loss {
+    pub(crate) fn because(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
     fn of_version(bucket: &BucketName, key: ObjectKey, object: &ObjectRecord, cause: Cause) -> Self {
         let lock = lock_of(object)
             .map(|lock| format!(" ({lock})"))
@@ -144,11 +148,11 @@ pub(super) async fn list(
     Ok(totals)
 }
 
-/// Lists the versions of `newer` that `restored` lacks or protects less, and returns their number.
-pub(super) fn list_absent(
+/// Lists the locked or expected versions of `newer` that `restored` lacks or protects less, and returns their number.
+pub(crate) fn list_absent(
     newer: &View,
     restored: &View,
-    only_locked: bool,
+    is_expected: &dyn Fn(&ObjectRecord) -> bool,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
     let mut count = 0;
@@ -159,7 +163,7 @@ pub(super) fn list_absent(
             };
             let name = VersionName::of(object.version, object.is_null);
             let is_locked = lock_of(&object).is_some();
-            if only_locked && !is_locked {
+            if !is_locked && !is_expected(&object) {
                 continue;
             }
             let cause = match queries::lookup(restored, bucket, &key, Some(&name))? {

@@ -11,6 +11,7 @@ mod tests;
 
 use raft::{NewLife, Store, View};
 use raft_machine::queries;
+use raft_types::records::ObjectRecord;
 
 use crate::config::Config;
 use crate::lifecycle::chain;
@@ -21,7 +22,7 @@ use crate::rebuild::classes::{add_later_classes, repeat_transitions};
 use crate::rebuild::draft::Draft;
 use crate::recovery::incarnation::{Restore, beginning, newest_incarnation};
 use crate::settings::{agreement, storage_policy};
-pub(crate) use losses::{Loss, Totals};
+pub(crate) use losses::{Loss, Totals, list_absent};
 
 /// Receives findings as they are made.
 pub(crate) struct Report<'a> {
@@ -71,10 +72,10 @@ impl Staged {
     pub(crate) fn compare(
         &mut self,
         newer: &View,
-        only_locked: bool,
+        is_expected: &dyn Fn(&ObjectRecord) -> bool,
         report: &Report<'_>,
     ) -> Result<(), RebuildError> {
-        self.totals.lost_versions += losses::list_absent(newer, &self.draft.view(), only_locked, report)?;
+        self.totals.lost_versions += losses::list_absent(newer, &self.draft.view(), is_expected, report)?;
         Ok(())
     }
 

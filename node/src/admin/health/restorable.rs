@@ -33,6 +33,9 @@ impl Findings<'_> {
         span.since_ms = position.since_ms.max(floor.time_ms);
         span.until_ms = position.written_ms.max(span.since_ms);
         span.shortened_because = is_shortened.then_some(floor.reason);
+        if position.has_gap && position.since_ms > window_start.max(floor.time_ms) {
+            span.shortened_because = Some("earlier backup files are damaged or missing".to_owned());
+        }
         span.delayed_until_ms = Some(position.affordable_ms).filter(|time| *time > now);
         self.health.restorable = Some(span);
         Ok(())

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use api::port::admin::{Admin, Error, Problem};
 use node_common::audit;
-use raft_machine::{ReadTables, RecoveryHold};
+use raft_machine::{ReadTables, RecoveryHold, queries};
+use raft_types::commands::TransferChange;
 use raft_types::current::{Outcome, Rejection};
+use raft_types::keys::TransferKey;
 
 use crate::admin::service::{AdminService, fault, no_outcome};
-use crate::jobs::{AfterRecovery, JobId};
+use crate::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
 
 impl AdminService {
     /// The jobs that have yet to be resumed.
@@ -34,7 +36,7 @@ impl AdminService {
         let holdable = Vec::from_iter(self.local_status.job_status.holdable().into_keys());
         if let Some(unknown) = jobs.iter().find(|job| !holdable.contains(&job.as_str())) {
             return Err(Error::NotFound(format!(
-                "a recovery holds no job {unknown:.64}; it holds {}",
+                "a recovery holds no job {unknown:.64}; valid jobs are {}",
                 holdable.join(", ")
             )));
         }
@@ -75,4 +77,32 @@ impl AdminService {
         }
         Ok(())
     }
+}
+
+/// Refuses runs that overwrite or delete while transfers are held. A scheduled script that starts one has not
+/// reviewed the recovery.
+pub(in crate::admin) fn check_transfer(
+    tables: &impl ReadTables,
+    key: &TransferKey,
+    change: &TransferChange,
+) -> Result<(), Error> {
+    if RecoveryHold::on(tables, JobId::Transfer.name())
+        .map_err(fault)?
+        .is_none()
+    {
+        return Ok(());
+    }
+    let row = queries::transfer(tables, key.bucket, key.transfer).map_err(fault)?;
+    let is_destructive = match change {
+        TransferChange::Start(spec) => {
+            spec.is_export || spec.updates || spec.deletes || row.is_some_and(|row| row.is_committed)
+        }
+        change => *change == TransferChange::Commit,
+    };
+    if is_destructive {
+        return Err(Error::Refused(format!(
+            "this run could overwrite or delete newer data, and the job transfer is {HELD_AFTER_RECOVERY}"
+        )));
+    }
+    Ok(())
 }

@@ -13,6 +13,8 @@ use tonic::{Request, Response, Status};
 use super::gateway::Administrator;
 use super::settings::refused;
 
+pub(super) use hold::check_transfer;
+
 #[tonic::async_trait]
 impl Safety for Administrator {
     async fn list_held_jobs(&self, _: Request<ListHeldJobsRequest>) -> Result<Response<HeldJobs>, Status> {

@@ -172,6 +172,7 @@ impl AdminService {
         revision: Option<u64>,
         change: TransferChange,
     ) -> Result<TransferStatus, Error> {
+        super::safety::check_transfer(&self.metadata.local(), &key, &change)?;
         let command = ChangeTransfer {
             bucket: key.bucket,
             transfer: key.transfer,

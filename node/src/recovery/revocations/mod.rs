@@ -3,6 +3,7 @@
 //! The recovered state is compared with every later state at hand. Such a state may be on another branch of history,
 //! after an earlier restore; what it has never known does not count as revoked.
 
+mod buckets;
 mod settings;
 mod users;
 
@@ -12,7 +13,6 @@ use node_crypto::ClusterSecret;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{Fault, queries};
-use raft_types::records::DocumentKind;
 use raft_types::{IncarnationCounter, MillisUtc};
 
 use crate::backup::fetch::{Fetched, fetch};
@@ -174,34 +174,6 @@ impl Comparison<'_> {
         for token in queries::tokens(&self.draft.view())? {
             if !remaining.contains(&token) {
                 self.revoke(Revocation::Token(token.0))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// A bucket's configuration goes back with its objects, which may be the purpose of the restore.
-    fn bucket_access(&mut self) -> Result<(), Fault> {
-        let view = self.draft.view();
-        let kinds = [
-            DocumentKind::Policy,
-            DocumentKind::Acl,
-            DocumentKind::PublicAccessBlock,
-            DocumentKind::Ownership,
-        ];
-        for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
-            let Some(later) = queries::bucket(&self.later, bucket)? else {
-                continue;
-            };
-            let documents = |view: &View| {
-                let mut documents = queries::bucket_documents(view, bucket)?;
-                documents.retain(|document| kinds.contains(&document.kind));
-                Ok::<_, Fault>(documents)
-            };
-            if later.owner != record.owner || documents(&view)? != documents(&self.later)? {
-                self.report.warnings.insert(format!(
-                    "bucket {} gets back its earlier owner, policy, ACL or public access block; check who can reach it",
-                    record.name
-                ));
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
 use raft_types::current::Feature;
 use raft_types::keys::FormerNameKey;
-use raft_types::records::{NameKind, SettingsRecord};
+use raft_types::records::{DocumentKind, NameKind, SettingsRecord};
 use serde_json::{Value as Json, json};
 
 use super::Comparison;
@@ -83,6 +83,12 @@ impl Comparison<'_> {
             .into();
         row.fingerprint = fingerprint;
         row.roles = later_row.roles;
+        for declared in &mut row.declarations {
+            let later = queries::declaration(&self.later, declared.bucket)?.kinds;
+            declared
+                .kinds
+                .retain(|kind| *kind != DocumentKind::Policy || later.contains(kind));
+        }
         self.revoke(Revocation::Settings(row))?;
         Ok(true)
     }
@@ -92,12 +98,21 @@ fn with_access_of(own: &ClusterSettings, later: &ClusterSettings) -> Result<Clus
     let mut source = Json::Null;
     later.edited(|document| source = document.clone())?;
     own.edited(|document| {
-        for section in ["users", "oidc"] {
+        for section in ["users", "oidc", "security"] {
             document[section] = source[section].take();
         }
         let mut buckets = document["buckets"].as_array().cloned().unwrap_or_default();
         for bucket in &mut buckets {
             bucket["credentials"] = Json::Null;
+            // A declared policy would replace the bucket's at the next change of the settings.
+            if !bucket["policy"].is_null() {
+                let later = source["buckets"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .find(|later| later["name"] == bucket["name"]);
+                bucket["policy"] = later.map(|later| later["policy"].clone()).unwrap_or_default();
+            }
         }
         let later_buckets = source["buckets"].as_array().into_iter().flatten();
         for later in later_buckets.filter(|later| !later["credentials"].is_null()) {

@@ -1,8 +1,13 @@
 //! Carries revocations into a restored state. Rows keep their revisions, which tell later restores their history.
 
-use raft_types::keys::{FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey};
-use raft_types::records::{FormerNameRecord, LogoutRecord, SettingsRecord, UserRecord};
-use raft_types::{PrincipalName, TokenId};
+use raft_types::keys::{
+    BucketDocumentsKey, BucketKey, FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey,
+};
+use raft_types::records::{
+    BucketDocument, BucketDocumentsRecord, BucketRecord, FormerNameRecord, LogoutRecord, SettingsRecord,
+    UserRecord,
+};
+use raft_types::{BucketId, PrincipalName, TokenId};
 
 use super::context::Context;
 use crate::ReadTables;
@@ -17,6 +22,8 @@ pub enum Revocation {
     Settings(SettingsRecord),
     /// Reserves the name of a user that the settings have lost.
     FormerName(FormerNameKey, FormerNameRecord),
+    /// Replaces the documents of a bucket that has this record.
+    Documents(BucketId, BucketRecord, Vec<BucketDocument>),
     /// Ends a console session.
     Logout(LogoutKey),
     /// Deletes a join token.
@@ -34,6 +41,18 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, revocation:
             context.changed(Table::Settings);
         }
         Revocation::FormerName(key, record) => context.put(&key, &record),
+        Revocation::Documents(bucket, mut record, documents) => {
+            let key = BucketDocumentsKey { bucket };
+            if documents.is_empty() {
+                record.documents_revision = 0;
+                context.delete(&key);
+            } else {
+                record.documents_revision = record.documents_revision.max(1);
+                context.put(&key, &BucketDocumentsRecord { documents });
+            }
+            context.put(&BucketKey { bucket }, &record);
+            context.changed(Table::Buckets);
+        }
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),
     }

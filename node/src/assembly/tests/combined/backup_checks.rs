@@ -76,6 +76,13 @@ fn a_file_without_an_intact_copy_ends_the_span() {
         world.start();
         world.settle();
         assert!(restorable_since(&mut world) >= damaged_at, "{kind}");
+        assert!(
+            world
+                .admin("status")
+                .to_string()
+                .contains("files are damaged or missing"),
+            "{kind}"
+        );
         world.offline("restore --dry-run").unwrap();
     }
 }
@@ -118,4 +125,37 @@ fn a_drain_keeps_the_only_intact_copy() {
     assert!(files(&world, "disk2", "log").is_empty());
     let report = world.offline("restore --dry-run --accept-stale").unwrap();
     assert!(report.contains(" 0 unusable"), "{report}");
+}
+
+#[test]
+fn a_restore_to_a_time_after_the_backups_lists_what_they_lack() {
+    let mut world = with_log();
+    put(&mut world);
+    world.node.take().unwrap().crash();
+    let refusal = world
+        .offline(&format!("restore {}", super::recoveries::until(&world.moment())))
+        .unwrap_err();
+    assert!(refusal.contains("3 restorable, 1 lost"), "{refusal}");
+}
+
+#[test]
+fn recover_refuses_a_survivor_that_is_behind_the_backups() {
+    let mut world = with_log();
+    world.node = None;
+    let copied = std::process::Command::new("cp")
+        .arg("-a")
+        .args([world.path("data"), world.path("behind")])
+        .status();
+    assert!(copied.unwrap().success());
+    world.start();
+    put(&mut world);
+    world.node = None;
+    world.config["data_dir"] = json!(world.path("behind"));
+    assert!(
+        world
+            .offline("recover --yes")
+            .unwrap_err()
+            .contains("run `holdfast restore` instead")
+    );
+    world.offline("recover --yes --accept-loss").unwrap();
 }

@@ -103,7 +103,7 @@ fn only_later_deletes_free_space() {
 }
 
 #[test]
-fn later_drains_and_exports_run() {
+fn later_drains_and_migrations_run_but_no_exports() {
     let mut world = World::new(0);
     operators::change_factor(&mut world);
     clients::put(&mut world);
@@ -112,10 +112,17 @@ fn later_drains_and_exports_run() {
     restore_file(&mut world);
     world.end_action();
 
-    transfers::export(&mut world).unwrap();
+    let export = format!("export {} --to remote --detach", world.bucket_names[0]);
+    assert!(
+        world
+            .admin_beside("report", &export)
+            .unwrap_err()
+            .contains("jobs held")
+    );
+    transfers::migrate(&mut world).unwrap();
     operators::remove_backend(&mut world).unwrap();
     world.check();
-    assert_eq!(stored_files(&world), 2);
+    assert_eq!(stored_files(&world), 4);
 }
 
 #[test]

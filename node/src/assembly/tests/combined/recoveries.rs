@@ -89,11 +89,21 @@ impl World {
         Some(())
     }
 
-    /// A user that was disabled after an earlier state stays disabled.
+    /// A user that was disabled after an earlier state stays disabled, and bucket policies stay as they are.
     fn without_revoked(&self, mut earlier: State) -> State {
         earlier
             .users
             .retain(|user, _| self.model.users.contains_key(user));
+        for (name, bucket) in &mut earlier.buckets {
+            if let Some(now) = self.model.buckets.get(name) {
+                bucket.documents.remove("policy");
+                bucket.documents.extend(
+                    now.documents
+                        .get("policy")
+                        .map(|policy| ("policy", policy.clone())),
+                );
+            }
+        }
         earlier
     }
 

@@ -103,3 +103,24 @@ fn undoing_a_restore_keeps_the_revocations_of_both_histories() {
         [false, false, true]
     );
 }
+
+#[test]
+fn a_deleted_bucket_policy_stays_deleted() {
+    let mut world = World::new(2);
+    let bucket = world.any_bucket().unwrap();
+    world.admin("users create guest");
+    let guest = new_key(&mut world, "guest");
+    let statement = json!({"Effect": "Allow", "Principal": {"AWS": "guest"}, "Action": "s3:ListBucket", "Resource": format!("arn:aws:s3:::{bucket}")});
+    let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+    world
+        .send(&format!("PUT /{bucket}?policy"), &[], policy.as_bytes())
+        .ok();
+    assert!(works(&world, &guest));
+    let before = world.moment();
+    world.advance(super::world::DAY / 24);
+    world.send(&format!("DELETE /{bucket}?policy"), &[], b"").ok();
+    world.node = None;
+    world.offline(&format!("restore {}", until(&before))).unwrap();
+    world.start();
+    assert!(!works(&world, &guest));
+}
