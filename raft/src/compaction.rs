@@ -80,14 +80,6 @@ pub(crate) struct Plan {
 
 /// Decides. Pure.
 pub(crate) fn plan(limits: &CompactionLimits, facts: &Facts) -> Plan {
-    // After a power cut the state can be ahead of the log, which is then purged up to the state. The older snapshot
-    // leads to no entry, so waiting for a follower that installs it would never end.
-    if facts.purged > facts.snapshot {
-        return Plan {
-            build_snapshot: true,
-            ..Plan::default()
-        };
-    }
     let behind: Vec<NodeId> = facts
         .followers
         .iter()
@@ -144,19 +136,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn a_purge_past_the_snapshot_builds_a_new_one() {
-        let facts = Facts {
-            applied: 70,
-            snapshot: Some(40),
-            snapshot_age: Some(Duration::ZERO),
-            purged: Some(70),
-            followers: vec![(NodeId(2), Some(30))],
-            ..Facts::default()
-        };
-        assert!(plan(&CompactionLimits::default(), &facts).build_snapshot);
-    }
 
     fn limits() -> CompactionLimits {
         CompactionLimits {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::consensus::RaftId;
@@ -60,11 +61,14 @@ fn config(cluster: &[u8]) -> Result<Config, Error> {
 pub(super) async fn start(store: &Store, network: Network) -> Result<RaftCore, Error> {
     let id: RaftId = store.identity.raft_id;
     let config = Arc::new(config(&store.identity.cluster_id)?);
-    let machine = StateMachine::new(
+    let mut machine = StateMachine::new(
         Arc::clone(&store.state),
         Arc::clone(&store.snapshots),
         store.fatal.clone(),
     )?;
+    cover_missing_entries(store, &mut machine)
+        .await
+        .map_err(|error| Error::Core(error.to_string()))?;
     let pacer = network.pacer();
     let raft = RaftCore::new(id, config, network, store.log.clone(), machine)
         .await
@@ -78,6 +82,24 @@ pub(super) async fn start(store: &Store, network: Network) -> Result<RaftCore, E
             .map_err(|error| Error::Core(error.to_string()))?;
     }
     Ok(raft)
+}
+
+/// Builds a snapshot if the current one and the log together lack applied entries.
+///
+/// After a power cut the state can be ahead of the log. openraft then purges the log but keeps the older snapshot,
+/// which brings no follower up to date.
+async fn cover_missing_entries(store: &Store, machine: &mut StateMachine) -> std::io::Result<()> {
+    let log = store.log.clone().get_log_state().await?;
+    let (applied, _) = machine.applied_state().await?;
+    let purged = if applied > log.last_log_id {
+        applied
+    } else {
+        log.last_purged_log_id
+    };
+    if store.snapshots.last() < purged && purged <= applied {
+        machine.get_snapshot_builder().await.build_snapshot().await?;
+    }
+    Ok(())
 }
 
 fn is_only_voter(raft: &RaftCore, id: RaftId) -> bool {

@@ -357,6 +357,7 @@ async fn a_state_that_is_ahead_of_the_log_is_kept() {
         .execute(create_bucket("early"))
         .await
         .unwrap();
+    node.build_snapshot().await.unwrap();
     node.shutdown().await.unwrap();
     let aside = folder.path().join("aside");
     copy(&folder.path().join("data/raftlog"), &aside);
