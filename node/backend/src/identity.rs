@@ -163,7 +163,8 @@ pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Ide
         Verdict::EarlierIncarnation(_) => {}
         verdict => return Err(not_ours(backend, Operation::Put, verdict)),
     }
-    put_and_read_back(backend, prefix, identity, PutMode::Replace).await
+    // Nothing on the backend can be read until this put succeeds.
+    crate::meter::with_overdraft(put_and_read_back(backend, prefix, identity, PutMode::Replace)).await
 }
 
 /// Deletes the keyrings, leftover probe objects and finally the identity of a backend that is being removed, so that

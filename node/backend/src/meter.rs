@@ -25,6 +25,12 @@ const IN_FLIGHT: u64 = 16 << 20;
 
 tokio::task_local! {
     static HOUSEKEEPING: ();
+    static OVERDRAFT: ();
+}
+
+/// Counts the puts of `work` afterwards, so that a spent budget does not refuse them.
+pub(crate) fn with_overdraft<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    OVERDRAFT.scope((), work)
 }
 
 /// Charges the blob requests of `work` as housekeeping instead of client traffic.
@@ -186,15 +192,17 @@ impl Tab {
                 .unwrap_or(Purpose::Client),
             _ => Purpose::Essential,
         };
-        let charged = cost(operation, bytes);
+        let full = cost(operation, bytes);
+        let is_overdraft = operation == Operation::Put && OVERDRAFT.try_with(|()| ()).is_ok();
+        let charged = if is_overdraft { Counts::default() } else { full };
         let months = meter.charge(charged, purpose).await.map_err(|refusal| {
             Error::new(ErrorKind::Full, operation, &self.backend)
                 .with_source(refusal)
                 .unsent()
         })?;
         let actual = Counts {
-            egress: charged.egress.min(IN_FLIGHT),
-            ..charged
+            egress: full.egress.min(IN_FLIGHT),
+            ..full
         };
         let mut charge = Charge {
             meter,

@@ -159,3 +159,19 @@ fn backups_of_the_abandoned_history_are_kept() {
     wait_a_month(&mut world);
     assert!(world.offline(&drill).unwrap_err().contains("that old"));
 }
+
+#[test]
+fn a_spent_ingress_budget_does_not_block_reads_after_a_restore() {
+    let mut world = World::new(0);
+    let key = format!("/{}/key", world.any_bucket().unwrap());
+    let body = vec![7; 100_000];
+    world.send(&format!("PUT {key}"), &[], &body).ok();
+    world.settle();
+    for backend in world.backends() {
+        backend["ingress_byte_limit"] = json!(1);
+    }
+    world.reload();
+    operators::back_up_to_file(&mut world);
+    restore_file(&mut world);
+    assert_eq!(world.get(&key).ok().body, body);
+}
