@@ -149,7 +149,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let amend = |draft: &mut Draft| {
         later_writes::note_missing(draft, &later_writes)?;
         if let Some(backup) = &backup {
-            let access = later.carry_revocations(&config, draft, backup.position(), &backup.secret)?;
+            let access = later.carry_revocations(&config, draft, backup.position(), Some(&backup.secret))?;
             spinner.suspend(|| super::recover::print_access(&access));
         }
         Ok(())

@@ -100,8 +100,8 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
 /// The automatic backups can be ahead of a survivor that was cut off.
 fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result<NewLife, CommandError> {
     let survey = recovery.survey.clone();
-    let secret =
-        crate::recovery::incarnation::earlier_secret(&config.node).map_err(IncarnationError::from)?;
+    // A survivor without a `cluster` section has no secret. Its settings then count as not compared.
+    let secret = crate::recovery::incarnation::earlier_secret(&config.node).ok();
     let mut draft = Draft::new(recovery.stage().map_err(IncarnationError::from)?);
     let mut later = LaterStates::default();
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter));
@@ -122,7 +122,7 @@ fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result
             return Err(CommandError::Other(refusal.into()));
         }
     }
-    print_access(&later.carry_revocations(config, &mut draft, position, &secret)?);
+    print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
     Ok(draft.commit()?)
 }
 

@@ -125,7 +125,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
             &config,
             &mut staged.draft,
             source.backup.position(),
-            &source.backup.secret,
+            Some(&source.backup.secret),
         )?);
     }
     if arguments.dry_run && arguments.backup.is_none() {

@@ -288,6 +288,7 @@ async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it
     admin(&cluster, &["rebuild", "accept", "--yes"]).expect(0);
     grow_to_three(&mut cluster).await;
     admin(&cluster, &["quarantine", "end", "1", "--yes"]).expect(0);
+    admin(&cluster, &["jobs", "held", "--resume", "--yes"]).expect(0);
     // What was overwritten is kept for the sake of the last backup.
     admin(&cluster, &["backup", &format!("{backup}-2")]).expect(0);
     cluster.assert_no_orphans().await;

@@ -75,7 +75,7 @@ struct Comparison<'a> {
     draft: &'a mut Draft,
     later: View,
     fork: Fork,
-    secret: &'a ClusterSecret,
+    secret: Option<&'a ClusterSecret>,
     config: &'a Config,
     report: &'a mut AccessReport,
 }
@@ -115,7 +115,7 @@ impl LaterStates {
         config: &Config,
         draft: &mut Draft,
         position: (IncarnationCounter, u64),
-        secret: &ClusterSecret,
+        secret: Option<&ClusterSecret>,
     ) -> Result<AccessReport, RebuildError> {
         let mut report = AccessReport::default();
         let mut states: Vec<_> = self

@@ -19,15 +19,15 @@ use crate::settings::agreement;
 impl Comparison<'_> {
     /// Returns `false` if the two cannot be compared.
     pub(super) fn settings(&mut self) -> Result<bool, RebuildError> {
-        let Some(later_row) = queries::settings(&self.later)? else {
+        let (Some(later_row), Some(secret)) = (queries::settings(&self.later)?, self.secret) else {
             return Ok(false);
         };
-        let Ok(later) = agreement::open(&later_row, self.secret) else {
+        let Ok(later) = agreement::open(&later_row, secret) else {
             return Ok(false);
         };
         let (mut row, own) = match queries::settings(&self.draft.view())? {
             Some(row) if self.fork.is_only_ours(row.revision, later_row.revision) => return Ok(true),
-            Some(row) => match agreement::open(&row, self.secret) {
+            Some(row) => match agreement::open(&row, secret) {
                 Ok(own) => (row, own),
                 Err(_) => return Ok(false),
             },
@@ -36,7 +36,7 @@ impl Comparison<'_> {
                 let own = self.config.cluster.clone();
                 let row = SettingsRecord {
                     revision: self.draft.view().applied_index(),
-                    fingerprint: agreement::fingerprint(&own, self.secret),
+                    fingerprint: agreement::fingerprint(&own, secret),
                     declarations: Vec::new(),
                     ..later_row.clone()
                 };
@@ -46,7 +46,7 @@ impl Comparison<'_> {
         };
         let merged =
             with_access_of(&own, &later).map_err(|problems| RebuildError::Settings(problems.to_string()))?;
-        let fingerprint = agreement::fingerprint(&merged, self.secret);
+        let fingerprint = agreement::fingerprint(&merged, secret);
         if fingerprint == row.fingerprint && row.roles == later_row.roles {
             return Ok(true);
         }
@@ -75,9 +75,7 @@ impl Comparison<'_> {
                 }
             }
         }
-        let sealed = self
-            .secret
-            .seal(Purpose::Settings, &fingerprint.0, merged.document());
+        let sealed = secret.seal(Purpose::Settings, &fingerprint.0, merged.document());
         row.content = sealed
             .map_err(|error| RebuildError::Settings(chain(&error)))?
             .into();
@@ -145,10 +143,10 @@ fn credentials(settings: &ClusterSettings) -> Vec<String> {
 
 pub(super) fn valid(
     view: &View,
-    secret: &ClusterSecret,
+    secret: Option<&ClusterSecret>,
     configured: &ClusterSettings,
 ) -> Result<Vec<String>, Fault> {
-    let settings = queries::settings(view)?.and_then(|row| agreement::open(&row, secret).ok());
+    let settings = queries::settings(view)?.and_then(|row| agreement::open(&row, secret?).ok());
     let expected = credentials(configured);
     let mut valid = credentials(settings.as_ref().unwrap_or(configured));
     for what in valid.iter_mut().filter(|what| !expected.contains(what)) {
