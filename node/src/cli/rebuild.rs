@@ -136,7 +136,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let mut later = LaterStates::default();
     runtime.block_on(later.add_replaced(&config));
     if let Some(named) = &named {
-        runtime.block_on(later.add_backups(&config, named.about.incarnation.counter));
+        runtime.block_on(later.add_backups(&config, named.about.incarnation.counter, &drop));
     }
     let file = newest.map(|newest| newest.into_file(local)).transpose()?;
     let backup = named.or(file.as_ref().map(|file| check(file.path())).transpose()?);

@@ -104,7 +104,7 @@ fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result
     let secret = crate::recovery::incarnation::earlier_secret(&config.node).ok();
     let mut draft = Draft::new(recovery.stage().map_err(IncarnationError::from)?);
     let mut later = LaterStates::default();
-    runtime()?.block_on(later.add_backups(config, survey.incarnation.counter));
+    runtime()?.block_on(later.add_backups(config, survey.incarnation.counter, &warn));
     let position = (survey.incarnation.counter, survey.last_index);
     if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
         let print = |loss: Loss| {

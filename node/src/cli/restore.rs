@@ -101,23 +101,9 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     }
     let is_earlier = arguments.until.is_some() || arguments.backup.is_some();
     if is_earlier {
-        runtime.block_on(later.add_backups(&config, about.incarnation.counter));
+        runtime.block_on(later.add_backups(&config, about.incarnation.counter, &drop));
     }
-    let backups = later.backups.iter().filter(|_| arguments.until.is_some());
-    let known = backups.chain(&later.own).max_by_key(|state| state.position());
-    if let Some(newer) = known.filter(|state| state.position() > (about.incarnation.counter, about.index)) {
-        // With a time, leaving out later versions is the purpose. But the backups may end before that time.
-        let is_at_end = later
-            .backups
-            .iter()
-            .all(|backup| backup.position() <= source.backup.position());
-        let is_expected = |object: &raft_types::records::ObjectRecord| {
-            arguments
-                .until
-                .is_none_or(|until| is_at_end && object.modified.0.cast_signed() <= until.as_millisecond())
-        };
-        staged.compare(&newer.state.view(), &is_expected, &report)?;
-    }
+    compare_with_later(&mut staged, &source, &later, arguments.until, &report)?;
     print_totals(&staged)?;
     // A drill of the newest state goes back behind no revocation.
     if !arguments.dry_run || is_earlier {
@@ -155,6 +141,31 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         return Ok(());
     }
     finish(destination, local, &staged.commit()?)
+}
+
+/// Counts as lost what a later state has and the backup should have.
+fn compare_with_later(
+    staged: &mut Staged,
+    source: &Source,
+    later: &LaterStates,
+    until: Option<jiff::Timestamp>,
+    report: &Report<'_>,
+) -> Result<(), CommandError> {
+    let position = source.backup.position();
+    // With a time, leaving out later versions is the purpose. But the backups may end before that time.
+    let is_at_end = later.backups.iter().all(|backup| backup.position() <= position);
+    let is_expected = |object: &raft_types::records::ObjectRecord| {
+        until.is_none_or(|until| is_at_end && object.modified.0.cast_signed() <= until.as_millisecond())
+    };
+    let backups = later.backups.iter().filter(|_| until.is_some());
+    match backups.chain(&later.own).max_by_key(|state| state.position()) {
+        Some(newer) if newer.position() > position => staged.compare(&newer.state.view(), &is_expected, report)?,
+        _ if until.is_some() && later.own.is_none() => warn(
+            "the backups end before that time, so any writes in between are left out; `holdfast rebuild` finds them on the backends".to_owned(),
+        ),
+        _ => {}
+    }
+    Ok(())
 }
 
 fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, CommandError> {

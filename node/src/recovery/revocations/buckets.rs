@@ -1,12 +1,18 @@
-//! The documents that decide who can reach a bucket are those of the later state.
+//! The documents that decide who can reach a bucket are those of the later state. Objects keep the grants that both have.
 
 use raft_machine::apply::Revocation;
-use raft_machine::queries;
+use raft_machine::queries::{self, Lookup, VersionStart};
+use raft_types::commands::{Acl, ChangeObject, ObjectChange};
 use raft_types::current::Feature;
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{AclGrant, BucketDocument, DocumentKind, ObjectRecord, VersionEntry, VersionName};
+use raft_types::{BucketId, BucketName};
 
 use super::Comparison;
-use crate::rebuild::RebuildError;
+use crate::rebuild::{RebuildError, rows};
+
+fn grants(object: &ObjectRecord) -> &[AclGrant] {
+    object.attributes().map_or(&[], |attributes| &attributes.grants)
+}
 
 fn decides_access(document: &BucketDocument) -> bool {
     use DocumentKind::{Acl, Ownership, Policy, PublicAccessBlock};
@@ -21,7 +27,19 @@ impl Comparison<'_> {
             // Two branches of history can give one id to different buckets.
             let later = queries::bucket(&self.later, bucket)?
                 .filter(|later| later.name == *name && later.created == record.created);
-            let Some(later) = later else { continue };
+            let Some(later) = later else {
+                if queries::bucket_documents(&view, bucket)?
+                    .iter()
+                    .any(decides_access)
+                {
+                    self.report.valid.insert(format!(
+                        "the earlier policy, ACL and public access of bucket {name}, which was deleted since"
+                    ));
+                    self.report.warnings.insert(format!("the last access rules of the deleted bucket {name} are unknown; check its policy and ACLs"));
+                }
+                continue;
+            };
+            self.object_access(bucket, name)?;
             if later.owner != record.owner {
                 self.report.warnings.insert(format!(
                     "bucket {name} goes back from its owner {} to {}; `holdfast admin buckets set-owner` changes that",
@@ -45,6 +63,41 @@ impl Comparison<'_> {
                 documents.extend(newer);
                 self.draft.enable(Feature::BucketConfiguration)?;
                 self.revoke(Revocation::Documents(bucket, record, documents))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn object_access(&mut self, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {
+        let view = self.draft.view();
+        for row in rows::versions(&view, bucket, VersionStart::Beginning) {
+            let (key, VersionEntry::Object(object)) = row? else {
+                continue;
+            };
+            if grants(&object).is_empty() {
+                continue;
+            }
+            let version = VersionName::of(object.version, object.is_null);
+            let mut kept = grants(&object).to_vec();
+            match queries::lookup(&self.later, bucket, &key, Some(&version))? {
+                Lookup::Object(later) if later.version == object.version => {
+                    kept.retain(|grant| grants(&later).contains(grant));
+                }
+                _ => {
+                    self.report.warnings.insert(format!("deleted or overwritten objects of bucket {name} return with their earlier ACLs; check them"));
+                }
+            }
+            if kept != grants(&object) {
+                self.report
+                    .revoked
+                    .insert(format!("the earlier ACLs of objects in bucket {name}"));
+                self.revoke(Revocation::Object(ChangeObject {
+                    bucket,
+                    key,
+                    version: object.version,
+                    change: ObjectChange::Acl(Acl { grants: kept }),
+                    bypasses_governance: false,
+                }))?;
             }
         }
         Ok(())

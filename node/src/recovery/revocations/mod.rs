@@ -35,8 +35,8 @@ pub(crate) struct LaterStates {
 #[derive(Default)]
 pub(crate) struct AccessReport {
     pub(crate) revoked: BTreeSet<String>,
-    /// The keys and roles that work, if some of them may have been revoked.
-    pub(crate) valid: Vec<String>,
+    /// What gives access, although it may have been revoked.
+    pub(crate) valid: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
 }
 
@@ -82,12 +82,21 @@ struct Comparison<'a> {
 
 impl LaterStates {
     /// Adds the last automatic backup of each incarnation from `first` on, as far as they can be read.
-    pub(crate) async fn add_backups(&mut self, config: &Config, first: IncarnationCounter) {
+    pub(crate) async fn add_backups(
+        &mut self,
+        config: &Config,
+        first: IncarnationCounter,
+        warn: &dyn Fn(String),
+    ) {
         let last_of = async |only| {
-            fetch(config, MillisUtc(u64::MAX), only, &drop)
+            fetch(config, MillisUtc(u64::MAX), only, warn)
                 .await
-                .ok()
-                .flatten()
+                .unwrap_or_else(|error| {
+                    warn(format!(
+                        "cannot check the automatic backups for later changes: {error}"
+                    ));
+                    None
+                })
         };
         let Some(newest) = last_of(None).await else { return };
         for counter in first.0..newest.position().0.0 {
@@ -146,7 +155,7 @@ impl LaterStates {
             comparison.bucket_access()?;
         }
         if !is_complete {
-            report.valid = users::valid(&draft.view())?;
+            report.valid.extend(users::valid(&draft.view())?);
             report
                 .valid
                 .extend(settings::valid(&draft.view(), secret, &config.cluster)?);

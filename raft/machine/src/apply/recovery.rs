@@ -142,7 +142,7 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             Ok(Outcome::Done)
         }
         RecoveryStep::Revoke(revocation) => {
-            super::revocation::apply(context, *revocation);
+            super::revocation::apply(context, *revocation)?;
             Ok(Outcome::Done)
         }
         RecoveryStep::SetClass(command) => class::set_class(context, &command),

@@ -1,5 +1,6 @@
 //! Carries revocations into a restored state. Rows keep their revisions, which tell later restores their history.
 
+use raft_types::commands::ChangeObject;
 use raft_types::keys::{
     BucketDocumentsKey, BucketKey, FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey,
 };
@@ -10,6 +11,7 @@ use raft_types::records::{
 use raft_types::{BucketId, PrincipalName, TokenId};
 
 use super::context::Context;
+use super::stop::Stop;
 use crate::ReadTables;
 
 /// A row that takes access away.
@@ -24,13 +26,18 @@ pub enum Revocation {
     FormerName(FormerNameKey, FormerNameRecord),
     /// Replaces the documents of a bucket that has this record.
     Documents(BucketId, BucketRecord, Vec<BucketDocument>),
+    /// Narrows the ACL of a version.
+    Object(ChangeObject),
     /// Ends a console session.
     Logout(LogoutKey),
     /// Deletes a join token.
     Token(TokenId),
 }
 
-pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, revocation: Revocation) {
+pub(super) fn apply<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    revocation: Revocation,
+) -> Result<(), Stop> {
     match revocation {
         Revocation::User(name, user) => {
             context.put(&PrincipalKey { name }, &user);
@@ -53,7 +60,11 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, revocation:
             context.put(&BucketKey { bucket }, &record);
             context.changed(Table::Buckets);
         }
+        Revocation::Object(change) => {
+            super::configuration::change_object(context, change)?;
+        }
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),
     }
+    Ok(())
 }

@@ -124,3 +124,35 @@ fn a_deleted_bucket_policy_stays_deleted() {
     world.start();
     assert!(!works(&world, &guest));
 }
+
+#[test]
+fn object_acls_stay_private_and_deleted_buckets_are_listed() {
+    let mut world = World::new(2);
+    let bucket = world.any_bucket().unwrap();
+    let public = [("x-amz-acl", "public-read")];
+    for key in ["closed", "open"] {
+        world.send(&format!("PUT /{bucket}/{key}"), &public, b"text").ok();
+    }
+    world.send("PUT /gone", &public, b"").ok();
+    let before = world.moment();
+    world.advance(super::world::DAY / 24);
+    world
+        .send(
+            &format!("PUT /{bucket}/closed?acl"),
+            &[("x-amz-acl", "private")],
+            b"",
+        )
+        .ok();
+    world.send("DELETE /gone", &[], b"").ok();
+    world.node = None;
+    let report = world.offline(&format!("restore {}", until(&before))).unwrap();
+    assert!(
+        report.contains("of bucket gone, which was deleted since"),
+        "{report}"
+    );
+    world.start();
+    let is_public = |key| {
+        String::from_utf8_lossy(&world.get(&format!("/{bucket}/{key}?acl")).ok().body).contains("AllUsers")
+    };
+    assert_eq!(["closed", "open"].map(is_public), [false, true]);
+}
