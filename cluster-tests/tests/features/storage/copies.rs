@@ -52,6 +52,19 @@ async fn one_node_meets_an_outage_and_the_others_hear_of_it() {
     cluster.assert_no_orphans().await;
 }
 
+/// Starts the only node, which must serve the metadata of `path` without being ready.
+pub(super) async fn run_without_backends(cluster: &mut Cluster, path: &str) {
+    cluster.node_mut(0).run();
+    let client = cluster.client(0);
+    wait::until("a successful HEAD", PATIENCE, || async {
+        let response = client.try_send(http::Method::HEAD, path, &[], &[], "").await;
+        let status = response.map_err(|error| error.0)?.status;
+        (status == 200).then_some(()).ok_or(status.to_string())
+    })
+    .await;
+    assert_eq!(cluster.node(0).status_of("/health/ready").await, Some(503));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_starts_while_some_or_all_providers_are_down() {
     let (first, second) = (Store::s3("first"), Store::s3("second"));
@@ -62,7 +75,7 @@ async fn a_node_starts_while_some_or_all_providers_are_down() {
 
     cluster.node_mut(0).stop().await;
     second.down();
-    cluster.run_all().await;
+    run_without_backends(&mut cluster, "/bucket/key").await;
     let client = cluster.client(0);
     client.head("/bucket/key").await.expect(200);
     client.get("/bucket/key").await.expect(503);

@@ -84,7 +84,7 @@ async fn a_node_restarts_while_its_only_provider_denies_reads() {
     let mut cluster = node_with_one_object(&[&store], "").await;
     cluster.node_mut(0).stop().await;
     store.double().set_fault(Fault::DenyReads);
-    cluster.run_all().await;
+    super::copies::run_without_backends(&mut cluster, "/bucket/first").await;
     until_problem(cluster.node(0), "capped").await;
 
     store.double().clear_fault();
