@@ -200,9 +200,9 @@ pub enum Damage {
 impl Damage {
     /// What an operator can do. The same for every kind: a damaged replica is replaced, not mended.
     fn advice(&self) -> &'static str {
-        "keep the directory unchanged for inspection, and either restore a copy of the whole data directory \
-         taken while the node was stopped, or start the node with an empty one: a member of a larger \
-         cluster rejoins under a new identity, a single-node cluster is restored from its metadata backup"
+        "if the disk or its permissions are at fault, fix them and start again. Otherwise keep the directory for \
+         inspection: a member of a larger cluster rejoins with the line from `holdfast admin nodes invite --replace NAME` \
+         or with an empty data directory, and a single node is restored with `holdfast restore`"
     }
 }
 

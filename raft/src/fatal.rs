@@ -45,6 +45,9 @@ pub enum FatalCause {
     /// The Raft core stopped unexpectedly.
     #[error("the Raft core has stopped: {0}")]
     CoreStopped(String),
+    /// The node's metadata cannot be trusted. [`Store::open_or_heal`](crate::Store::open_or_heal) deals with it.
+    #[error("this node restarts, because {0}")]
+    Restart(String),
 }
 
 impl FatalCause {

@@ -43,6 +43,7 @@ mod directory;
 mod error;
 mod fatal;
 mod handle;
+mod health;
 mod incarnation;
 mod log;
 mod members;
@@ -54,6 +55,7 @@ mod session;
 mod snapshot;
 mod state;
 mod telemetry;
+mod timing;
 mod torn_tail;
 
 #[cfg(test)]
@@ -72,6 +74,7 @@ pub use handle::{
     Applied as AppliedCommand, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle,
     NodeIdentity, Overview, OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
+pub use health::{Divergence, Finding, PeerLink};
 pub use incarnation::{
     Beginning, NewLife, OtherNode, Rebuilding, Replacement, Scratch, ScratchRow, Survey, Whereabouts,
 };

@@ -53,14 +53,14 @@ impl LogSegment {
     }
 }
 
-fn batch_of(entry: &Entry) -> Option<CommandBatch> {
+pub(crate) fn batch_of(entry: &Entry) -> Option<CommandBatch> {
     let EntryPayload::Normal(proposal) = &entry.payload else {
         return None;
     };
     CommandBatch::from_bytes(proposal.0.clone()).ok()
 }
 
-fn proposals_of(entry: &Entry) -> impl Iterator<Item = Proposal> {
+pub(crate) fn proposals_of(entry: &Entry) -> impl Iterator<Item = Proposal> {
     let commands = batch_of(entry).into_iter().flat_map(|batch| batch.commands);
     commands.filter_map(|bytes| Some(Envelope::decode(bytes).ok()?.proposal))
 }

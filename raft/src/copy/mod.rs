@@ -19,6 +19,7 @@ mod tests;
 
 pub use header::CopyAbout;
 pub use log::{LogSegment, RollForward};
+pub(crate) use log::{batch_of, proposals_of};
 pub use receive::{CopyError, check_copy};
 pub use send::StateCopy;
 

@@ -4,6 +4,7 @@
 //! <data>/            mode 0700
 //!   LOCK             held by the process that has it open
 //!   IDENTITY         format, disk id, node name, boot counter, phase, cluster id, raft id
+//!   HEALTH           whether the metadata can be trusted, and the peers' progress (crate::health)
 //!   raftlog/         the log                  (crate::log)
 //!   state/CURRENT    names the generation     (crate::state)
 //!   state/00000001/  the state
@@ -29,7 +30,7 @@
 //! | member | `IDENTITY` | opens |
 //! | renewing | see [`crate::incarnation`] | the new incarnation is moved into place, then opens |
 //!
-//! From *pristine* on, nothing is ever recreated: a missing or inconsistent part is an error.
+//! From *pristine* on, a missing or inconsistent part is an error. Only healing recreates the databases.
 
 pub(crate) mod files;
 pub(crate) mod identity;
@@ -39,7 +40,7 @@ mod open;
 
 pub use open::{Condition, OpenOptions, Store};
 
-pub(crate) use open::log_identity;
+pub(crate) use open::{create_databases, log_identity};
 
 pub(crate) use identity::{Identity, Phase};
 pub(crate) use lock::DirectoryLock;

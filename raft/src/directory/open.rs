@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_machine::queries;
 use raft_types::{BootNonce, ClusterId, DiskId, NodeId, NodeName};
@@ -14,6 +15,7 @@ use crate::log::{self, LogIdentity, LogStore};
 use crate::random;
 use crate::snapshot::{self, SnapshotStore};
 use crate::state::{self, StateStore};
+use crate::timing::Timing;
 
 /// Which directory to open, and for whom.
 #[derive(Debug, Clone)]
@@ -49,6 +51,7 @@ pub struct Store {
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whether this open completed an interrupted switch to a new incarnation.
     pub(crate) renewed: bool,
+    pub(crate) timing: Timing,
     /// Both databases hold it too.
     pub(crate) lock: Arc<DirectoryLock>,
 }
@@ -98,13 +101,17 @@ impl Store {
             return Err(other_node(&path, &identity, &name));
         }
         if identity.life_phase() == Phase::Creating {
-            create(&path, &mut identity, after)?;
+            create_databases(&path, &identity, after)?;
+            identity.set_life_phase(Phase::Pristine);
+            identity.write(&path)?;
+            after(Step::IdentityPristine)?;
         }
         let renewed = identity.life_phase() == Phase::Renewing;
         if renewed {
             tracing::info!("completing an interrupted switch to a new cluster incarnation");
             incarnation::put_in_place(&path, &mut identity, &mut |_| Ok(()))?;
         }
+        crate::health::finish_reset(&path, &identity)?;
         require_folders(&path)?;
         // Counted before anything is written under this boot.
         identity.boot += 1;
@@ -145,6 +152,7 @@ impl Store {
             state: Arc::new(state),
             snapshots: Arc::new(snapshots),
             renewed,
+            timing: Timing::default(),
             lock,
         })
     }
@@ -152,6 +160,16 @@ impl Store {
     /// Sets the size of the state's block cache in bytes. The default is 96 MiB.
     pub fn set_block_cache_size(&self, bytes: usize) {
         self.state.block_cache().set_capacity(bytes);
+    }
+
+    /// Sets the longest round trip or log sync with which the node must work. The default and minimum is 250 ms.
+    pub fn set_max_round_trip(&mut self, limit: Duration) {
+        self.timing.max_round_trip = limit.max(Timing::default().max_round_trip);
+    }
+
+    /// Sets how often this node, as the leader, has all nodes compare their states. The default is one hour.
+    pub fn set_digest_interval(&mut self, interval: Duration) {
+        self.timing.digest_interval = interval;
     }
 
     /// How far the directory has come.
@@ -266,9 +284,9 @@ fn new_identity(
 }
 
 /// Creates the databases. Nothing has ever been stored in what may stand there.
-fn create(
+pub(crate) fn create_databases(
     path: &Path,
-    identity: &mut Identity,
+    identity: &Identity,
     after: &mut dyn FnMut(Step) -> Result<(), Error>,
 ) -> Result<(), Error> {
     for part in [log::FOLDER, state::FOLDER, snapshot::FOLDER] {
@@ -282,10 +300,7 @@ fn create(
     StateStore::create(path)?;
     after(Step::StateCreated)?;
     SnapshotStore::create(path)?;
-    after(Step::SnapshotsCreated)?;
-    identity.set_life_phase(Phase::Pristine);
-    identity.write(path)?;
-    after(Step::IdentityPristine)
+    after(Step::SnapshotsCreated)
 }
 
 fn require_folders(path: &Path) -> Result<(), Error> {

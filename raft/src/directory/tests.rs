@@ -269,7 +269,12 @@ async fn a_refusal_says_what_to_do() {
     drop(member(folder.path()));
     fs::remove_file(folder.path().join("data/state/CURRENT")).unwrap();
     let message = error(folder.path()).to_string();
-    for part in ["state/CURRENT is missing", "restore a copy", "rejoins", "backup"] {
+    for part in [
+        "state/CURRENT is missing",
+        "permissions",
+        "rejoins",
+        "holdfast restore",
+    ] {
         assert!(message.contains(part), "{message}");
     }
 }

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -88,6 +89,7 @@ pub struct MetadataHandle {
 pub(crate) struct Shared {
     pub(crate) identity: NodeIdentity,
     pub(crate) raft: RaftCore,
+    pub(crate) health: Arc<crate::health::Health>,
     pub(crate) state: Arc<StateStore>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) log: crate::log::LogStore,
@@ -104,6 +106,7 @@ pub(crate) struct Shared {
     pub(crate) barrier: Barrier,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) boots: Mutex<Boots>,
+    pub(crate) had_session: AtomicBool,
     pub(crate) runtime: tokio::runtime::Handle,
 }
 
@@ -151,9 +154,25 @@ impl MetadataHandle {
         };
         let leadership = *shared.leadership.borrow();
         match leadership.leader {
+            Some(leader) if shared.health.differs_from(leader.0) => {
+                Err(ProposeError::NotLeader { leader: None })
+            }
             Some(leader) if leader != shared.identity.node => {
                 let share = shared.proposer.admit(&envelope)?;
-                let applied = forwarder.propose(leader, envelope, share).await?;
+                // A deposed leader may never respond, and the caller can retry with its successor.
+                let mut changes = self.leadership();
+                let deposed = async {
+                    drop(
+                        changes
+                            .wait_for(|now| now.leader.is_some_and(|next| next != leader))
+                            .await,
+                    );
+                };
+                let applied = tokio::select! {
+                    biased;
+                    applied = forwarder.propose(leader, envelope, share) => applied?,
+                    () = deposed => return Err(ProposeError::Unknown),
+                };
                 self.wait_for(applied.index).await?;
                 Ok(applied)
             }
@@ -341,9 +360,15 @@ impl MetadataHandle {
         let shared = Arc::clone(&self.shared);
         let counted = self.shared.runtime.spawn_blocking(move || {
             let mut boots = shared.boots.lock();
-            match boots.unused.take() {
-                Some(boot) => Ok(boot),
-                None => boots.count(),
+            let boot = boots.unused.take().map_or_else(|| boots.count(), Ok)?;
+            match shared.registered_boot() {
+                Some(registered) if registered >= boot.number && shared.may_be_rolled_back() => {
+                    shared.health.note_rollback();
+                    shared.health.save()?;
+                    boots.identity.boot = registered;
+                    boots.count()
+                }
+                _ => Ok(boot),
             }
         });
         counted.await.map_err(|error| Error::Start {
@@ -376,6 +401,19 @@ fn check_readable(envelope: &Bytes) -> Result<(), ProposeError> {
             decoded.version
         ))),
         Err(error) => Err(ProposeError::Unreadable(error.to_string())),
+    }
+}
+
+impl Shared {
+    /// Whether a later boot in the state means a rollback. Once this process has had a session, it means a second process.
+    pub(crate) fn may_be_rolled_back(&self) -> bool {
+        self.has_peers() && !self.had_session.load(Ordering::Relaxed)
+    }
+
+    /// The last boot of this node that has opened a session.
+    fn registered_boot(&self) -> Option<u64> {
+        let own = raft_machine::queries::node(&self.state.view(), self.identity.node);
+        Some(own.ok()??.boot)
     }
 }
 

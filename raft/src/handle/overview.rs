@@ -9,6 +9,7 @@ use raft_types::{NodeId, SessionId};
 use super::{MetadataHandle, Report, Role, stall};
 use crate::consensus::{Membership, RaftId};
 use crate::network::{wire, within};
+use crate::timing::millis;
 
 /// Timeout for the leader's response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -171,10 +172,6 @@ impl MetadataHandle {
             reports: self.reports(),
         })
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl From<Overview> for wire::Overview {

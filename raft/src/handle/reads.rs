@@ -11,14 +11,14 @@ use tokio::sync::watch;
 use super::RaftCore;
 use super::barrier::{ReadIndex, ReadIndexSource, RoundError};
 use super::leadership::Leadership;
+use crate::health::Health;
 use crate::network::{PeerResolver, wire, within};
-
-/// Timeout for the leader's response, which needs one round trip to a majority. After a timeout the caller retries
-/// with the current leader.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// Gets the read index from the local core on the leader, and by RPC on other nodes.
 pub(crate) struct RoutedReads {
+    /// Timeout for the leader's response. The caller then retries with the current leader.
+    pub(crate) limit: Duration,
+    pub(crate) health: Arc<Health>,
     pub(crate) raft: RaftCore,
     pub(crate) own: NodeId,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -40,7 +40,7 @@ impl RoutedReads {
     async fn ask_own_core(&self) -> Result<ReadIndex, RoundError> {
         let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         // A leader that has lost its majority may never respond.
-        match tokio::time::timeout(ANSWER_LIMIT, asked).await {
+        match tokio::time::timeout(self.limit, asked).await {
             Ok(Ok(linearizer)) => Ok(ReadIndex(linearizer.read_log_id().index())),
             Ok(Err(RaftError::APIError(error))) => {
                 tracing::debug!(%error, "could not confirm leadership");
@@ -60,10 +60,12 @@ impl RoutedReads {
         let mut leadership = self.leadership.clone();
         let changed = leadership.wait_for(|now| now.leader != Some(leader));
         let answer = tokio::select! {
-            answer = within(ANSWER_LIMIT, link.read_index(question)) => answer,
+            answer = within(self.limit, link.read_index(question)) => answer,
             _ = changed => return Err(RoundError::NoLeader),
         };
         match answer.map(|answer| answer.result) {
+            // A leader of an earlier release does not compare histories.
+            Ok(_) if self.health.differs_from(leader.0) => Err(RoundError::NoLeader),
             Ok(Some(wire::read_index_reply::Result::Index(index))) => Ok(ReadIndex(index)),
             Ok(Some(wire::read_index_reply::Result::NotLeader(_)) | None) => Err(RoundError::NoLeader),
             Err(error) => {

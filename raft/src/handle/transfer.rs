@@ -170,7 +170,7 @@ impl MetadataHandle {
             .map(|voter| TransferCandidate {
                 matched: matched(voter),
                 node: NodeId(voter),
-                is_there: is_there(voter).unwrap_or(false),
+                is_there: is_there(voter).unwrap_or(false) && self.shared().health.may_lead(voter),
             })
             .collect();
         heirs.sort_by_key(|heir| Reverse((heir.matched, heir.node)));

@@ -19,7 +19,7 @@ use crate::telemetry::LogMetrics;
 pub(crate) enum Waiter {
     /// An append: openraft's callback.
     Append(IOFlushed<TypeConfig>),
-    /// A vote.
+    /// A vote, or another write that the core waits for.
     Vote(oneshot::Sender<io::Result<()>>),
 }
 

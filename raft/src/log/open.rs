@@ -98,7 +98,7 @@ impl LogStore {
         let flusher = Flusher::start(
             move || {
                 noted
-                    .sync(|| synced.flush_wal(true))
+                    .timed_sync(|| synced.flush_wal(true))
                     .map_err(|error| error.to_string())
             },
             fatal.clone(),

@@ -1,6 +1,9 @@
 //! Tracks which writes are known to be durable, so that the next write can record it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::torn_tail::SyncMark;
 
@@ -17,7 +20,24 @@ pub(super) struct Wal {
 pub(super) struct Progress {
     written: AtomicU64,
     synced: AtomicU64,
+    /// The index of the last entry that this process has written, and of the last that it has synced.
+    pub(super) written_index: AtomicU64,
+    pub(super) synced_index: AtomicU64,
+    times: Mutex<SyncTimes>,
 }
+
+#[derive(Debug, Default)]
+struct SyncTimes {
+    running_since: Option<Instant>,
+    /// The end and duration of the last syncs, newest first.
+    recent: [Option<(Instant, Duration)>; 5],
+}
+
+/// A single sync counts as slow once it has taken this long.
+const STALL: Duration = Duration::from_secs(2);
+
+/// Older syncs say nothing about the disk now.
+const TIMES_KEPT: Duration = Duration::from_secs(60);
 
 impl Progress {
     /// Runs `sync`, which makes durable all that was written before, and notes it.
@@ -27,6 +47,36 @@ impl Progress {
         sync()?;
         self.synced.fetch_max(written, Ordering::AcqRel);
         Ok(())
+    }
+
+    /// [`sync`](Self::sync) for the flusher, which also tracks the synced index and the time.
+    pub(super) fn timed_sync<E>(&self, sync: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        let index = self.written_index.load(Ordering::Acquire);
+        let started = Instant::now();
+        self.times.lock().running_since = Some(started);
+        self.sync(sync)?;
+        self.synced_index.store(index, Ordering::Release);
+        let mut times = self.times.lock();
+        times.running_since = None;
+        times.recent.rotate_right(1);
+        times.recent[0] = Some((Instant::now(), started.elapsed()));
+        Ok(())
+    }
+
+    /// The time of the fastest recent sync, or of one that has stalled.
+    pub(super) fn sync_time(&self) -> Duration {
+        let times = self.times.lock();
+        let stalled = times
+            .running_since
+            .map(|since| since.elapsed())
+            .filter(|time| *time > STALL);
+        let recent = times.recent.map(|sync| {
+            sync.filter(|(end, _)| end.elapsed() < TIMES_KEPT)
+                .map(|(_, time)| time)
+        });
+        stalled
+            .max(recent.into_iter().min().flatten())
+            .unwrap_or_default()
     }
 
     /// A write stands in the WAL.

@@ -2,6 +2,8 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rocksdb::{ColumnFamily, DB, FlushOptions, WriteBatch, WriteOptions};
@@ -189,6 +191,20 @@ impl LogStore {
     /// Up to here entries are known to be committed; later ones may be.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.inner.contents.lock().committed
+    }
+
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.inner.contents.lock().vote
+    }
+
+    /// An index up to which the log is durable.
+    pub(crate) fn synced_index(&self) -> u64 {
+        self.inner.progress.synced_index.load(Ordering::Acquire)
+    }
+
+    /// How long a sync takes at present.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.inner.progress.sync_time()
     }
 
     /// The database's folder.

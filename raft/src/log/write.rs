@@ -1,6 +1,7 @@
-//! The log writer. It runs in the Raft core's task, so it must not block, except to persist a vote.
+//! The log writer. It runs in the Raft core's task, so it must not block, except to persist a vote or a truncation.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -51,6 +52,9 @@ impl Inner {
         self.metrics.appended_bytes.increment(bytes);
         self.write(batch)?;
 
+        self.progress
+            .written_index
+            .store(previous.unwrap_or(0), Ordering::Release);
         let mut contents = self.contents.lock();
         if committed.is_some() && contents.committed == committed {
             contents.committed_is_ahead = false;
@@ -78,6 +82,9 @@ impl Inner {
         let mut batch = WriteBatch::default();
         self.delete_entries(&mut batch, from, span.last.index())?;
         self.write(batch)?;
+        self.progress
+            .written_index
+            .store(from.saturating_sub(1), Ordering::Release);
         contents.cache.truncate_from(from);
         contents.sizes.truncate_from(from);
         contents.span = match last {
@@ -126,6 +133,15 @@ impl Inner {
     }
 }
 
+impl LogStore {
+    /// Waits until everything written so far is durable.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        let (sender, synced) = oneshot::channel();
+        self.inner.flusher.submit(Waiter::Vote(sender));
+        synced.await.map_err(io::Error::other)?
+    }
+}
+
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
@@ -147,9 +163,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .put_meta(&mut batch, MetaRow::Vote, &StoredVote::from(vote).encode_to_vec())?;
         self.inner.write(batch)?;
         self.inner.contents.lock().vote = Some(*vote);
-        let (sender, synced) = oneshot::channel();
-        self.inner.flusher.submit(Waiter::Vote(sender));
-        synced.await.map_err(io::Error::other)?
+        self.sync().await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -176,7 +190,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        self.inner.truncate_after(last_log_id)
+        self.inner.truncate_after(last_log_id)?;
+        // The state may apply the replacements before they are synced. A power cut must not bring the old entries back.
+        self.sync().await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {

@@ -28,11 +28,8 @@ use super::pacing::Pacer;
 use super::wire::{self, Header};
 use super::{append, snapshot_sender};
 use crate::consensus::{Peer, RaftId, Snapshot, TypeConfig, Vote};
+use crate::health::Health;
 use crate::snapshot::{BackgroundRelease, SnapshotHandle};
-
-/// A heartbeat's interval is what openraft allows for one. A peer whose disk is busy answers later, and an
-/// answer that comes late still counts; only a vote must not be waited for much longer than an election.
-const SHORTEST_LIMIT: Duration = Duration::from_millis(500);
 
 /// Pause after a call that could not be opened. openraft's own pauses are taken while its requests are read,
 /// which never happens to such a call: it would be tried again at once, hundreds of times in a second.
@@ -43,13 +40,20 @@ const OPEN_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Network {
     /// `None` in a cluster of one: every target is unknown.
     peers: Option<(Arc<Gate>, Arc<Links>)>,
+    health: Option<Arc<Health>>,
     demand: Arc<CommitDemand>,
     pacer: Arc<Pacer>,
 }
 
 impl Network {
-    pub(crate) fn new(gate: Arc<Gate>, links: Arc<Links>, demand: Arc<CommitDemand>) -> Self {
+    pub(crate) fn new(
+        gate: Arc<Gate>,
+        links: Arc<Links>,
+        demand: Arc<CommitDemand>,
+        health: Arc<Health>,
+    ) -> Self {
         Self {
+            health: Some(health),
             peers: Some((gate, links)),
             demand,
             pacer: Arc::default(),
@@ -67,6 +71,7 @@ impl Network {
             gate: self.peers.as_ref().map(|(gate, _)| Arc::clone(gate)),
             appends,
             heartbeats: Heartbeats::default(),
+            health: self.health.clone(),
             demand: Arc::clone(&self.demand),
             pacer: self.pacer(),
         }
@@ -113,20 +118,34 @@ pub(crate) struct Client {
     gate: Option<Arc<Gate>>,
     appends: Appends,
     heartbeats: Heartbeats,
+    health: Option<Arc<Health>>,
     demand: Arc<CommitDemand>,
     pacer: Arc<Pacer>,
 }
 
 impl Client {
+    /// The way for a vote request.
+    fn way_to_campaign(&self) -> Result<(Link, Header), CallFailed> {
+        if self.health.as_ref().is_some_and(|health| !health.may_campaign()) {
+            return Err(Status::unavailable("this node is catching up").into());
+        }
+        self.way()
+    }
+
     fn way(&self) -> Result<(Link, Header), CallFailed> {
+        if self
+            .health
+            .as_ref()
+            .is_some_and(|health| health.differs_from(self.target))
+        {
+            return Err(
+                Status::failed_precondition(format!("node {} has a different history", self.target)).into(),
+            );
+        }
         self.way.clone().ok_or_else(|| {
             Status::unavailable(format!("node {} is unknown to this node", self.target)).into()
         })
     }
-}
-
-fn limit(option: &RPCOption) -> Duration {
-    option.soft_ttl().max(SHORTEST_LIMIT)
 }
 
 impl RaftNetworkV2<TypeConfig> for Client {
@@ -143,12 +162,16 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let exchange = self
             .heartbeats
             .exchange(request, |requests| append::open(link, header, requests));
-        let answer = tokio::time::timeout(limit(&option), exchange).await;
-        let result = answer.map_err(|_| CallFailed::Silent(limit(&option)))??;
+        let answer = tokio::time::timeout(option.hard_ttl(), exchange).await;
+        let result = answer.map_err(|_| CallFailed::Silent(option.hard_ttl()))??;
         if from_the_beginning && matches!(result, Err(StreamAppendError::Conflict(_))) {
             // openraft would panic.
             let error = wire::Malformed("conflict reported at the start of the log");
             return Err(CallFailed::from(error).into());
+        }
+        // A heartbeat names the last entry that the follower has acknowledged.
+        if let (Err(StreamAppendError::Conflict(lost)), Some(health)) = (&result, &self.health) {
+            health.note_lost(self.target, lost.index());
         }
         if result.is_ok() {
             self.pacer.note_ack(self.target);
@@ -193,9 +216,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut message = wire::VoteRequest::from(request);
-        let (mut link, header) = self.way()?;
+        let (mut link, header) = self.way_to_campaign()?;
         message.header = Some(header);
-        let reply = within(limit(&option), link.vote(message)).await?;
+        let reply = within(option.hard_ttl(), link.vote(message)).await?;
         Ok(reply.try_into().map_err(CallFailed::from)?)
     }
 
@@ -205,9 +228,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut message = wire::VoteRequest::from(request);
-        let (mut link, header) = self.way()?;
+        let (mut link, header) = self.way_to_campaign()?;
         message.header = Some(header);
-        let reply = within(limit(&option), link.pre_vote(message)).await;
+        let reply = within(option.hard_ttl(), link.pre_vote(message)).await;
         // A removed node is not notified; it finds out when it starts an election.
         if let (Err(failed), Some(gate)) = (&reply, &self.gate) {
             gate.heard(failed);
@@ -248,7 +271,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let mut message = wire::TransferLeaderRequest::from(&request);
         let (mut link, header) = self.way()?;
         message.header = Some(header);
-        let reply = within(limit(&option), link.transfer_leader(message)).await?;
+        let reply = within(option.hard_ttl(), link.transfer_leader(message)).await?;
         Ok(reply.try_into().map_err(CallFailed::from)?)
     }
 }

@@ -104,6 +104,38 @@ impl From<Fault> for Refused {
     }
 }
 
+/// Returns the sender, if the request is for node `own` of this cluster and incarnation.
+pub(crate) fn check_address(
+    ours: &Membership,
+    own: RaftId,
+    header: Option<&Header>,
+) -> Result<RaftId, Refused> {
+    let header = header.ok_or(Refused::NoHeader)?;
+    if header.cluster != ours.cluster.0.as_slice() {
+        return Err(Refused::OtherCluster {
+            theirs: hex::encode(&header.cluster),
+            ours: ours.cluster.to_string(),
+        });
+    }
+    let incarnation = ours.incarnation;
+    if (header.incarnation, header.tag) != (incarnation.counter.0, incarnation.tag) {
+        return Err(Refused::OtherLife {
+            theirs: header.incarnation,
+            ours: incarnation.counter.0,
+        });
+    }
+    if header.group != GROUP {
+        return Err(Refused::OtherGroup(header.group));
+    }
+    if header.to != own {
+        return Err(Refused::OtherNode {
+            meant: header.to,
+            ours: own,
+        });
+    }
+    Ok(header.from)
+}
+
 impl Gate {
     pub(crate) fn new(membership: Membership, own: RaftId, state: Arc<StateStore>) -> Self {
         Self {
@@ -152,31 +184,7 @@ impl Gate {
         header: Option<&Header>,
         demanded: CallerTrust,
     ) -> Result<RaftId, Refused> {
-        let header = header.ok_or(Refused::NoHeader)?;
-        let ours = &self.membership;
-        if header.cluster != ours.cluster.0.as_slice() {
-            return Err(Refused::OtherCluster {
-                theirs: hex::encode(&header.cluster),
-                ours: ours.cluster.to_string(),
-            });
-        }
-        let life = ours.incarnation;
-        if (header.incarnation, header.tag) != (life.counter.0, life.tag) {
-            return Err(Refused::OtherLife {
-                theirs: header.incarnation,
-                ours: life.counter.0,
-            });
-        }
-        if header.group != GROUP {
-            return Err(Refused::OtherGroup(header.group));
-        }
-        if header.to != self.own {
-            return Err(Refused::OtherNode {
-                meant: header.to,
-                ours: self.own,
-            });
-        }
-        let number = header.from;
+        let number = check_address(&self.membership, self.own, header)?;
         let view = self.state.view();
         let standing = match self.standing(&view, name, number) {
             // The first node may have changed its name while it was alone, which the rest of its log will tell.

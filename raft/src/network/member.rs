@@ -69,6 +69,7 @@ impl Member {
         request: wire::AppendRequest,
     ) -> Result<wire::AppendReply, Status> {
         let request = AppendEntriesRequest::try_from(request)?;
+        check_append(&self.handle, &request)?;
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
@@ -99,18 +100,32 @@ impl Member {
                 }
             }
         });
+        let handle = self.handle.clone();
+        let requests =
+            requests.take_while(move |request| std::future::ready(check_append(&handle, request).is_ok()));
         let answers = self.raft.stream_append(requests);
         answers.map(|answer| answer.map(Into::into).map_err(stopped))
     }
 
     pub(super) async fn vote(&self, request: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
+        self.check_vote(&request)?;
         let response = self.raft.vote(request.try_into()?).await.map_err(stopped)?;
         Ok(response.into())
     }
 
     pub(super) async fn pre_vote(&self, request: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
+        self.check_vote(&request)?;
         let response = self.raft.pre_vote(request.try_into()?).await.map_err(stopped)?;
         Ok(response.into())
+    }
+
+    fn check_vote(&self, request: &wire::VoteRequest) -> Result<(), Status> {
+        if self.handle.shared().health.may_vote(request) {
+            return Ok(());
+        }
+        Err(Status::unavailable(
+            "this node does not vote until it has caught up",
+        ))
     }
 
     pub(super) async fn transfer_leader(
@@ -262,6 +277,20 @@ impl Member {
             leader: other.map_or(0, |leader| leader.0),
         }
     }
+}
+
+fn check_append(handle: &MetadataHandle, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
+    let shared = handle.shared();
+    let leader = wire::Ballot::from(&request.vote);
+    if crate::health::contradicts(shared, request) {
+        shared.health.note_different(leader.node);
+    }
+    if shared.health.differs_from(leader.node) || !shared.health.may_follow(leader.term) {
+        return Err(Status::failed_precondition(
+            "the sender is deposed or has a different history",
+        ));
+    }
+    Ok(())
 }
 
 fn reply(result: wire::read_index_reply::Result) -> wire::ReadIndexReply {

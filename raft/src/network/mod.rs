@@ -39,8 +39,10 @@ pub use peering::Peering;
 pub use stream::{Dial, PeerIo, PeerStream};
 
 pub(crate) use client::Network;
-pub(crate) use failure::within;
+pub(crate) use failure::{CallFailed, within};
+pub(crate) use gate::check_address;
 pub(crate) use hello::Introduction;
 pub(crate) use links::Link;
 pub(crate) use peer_resolver::PeerResolver;
 pub(crate) use peering::{Invitation, PeerNetwork};
+pub(crate) use server::serve_standby;

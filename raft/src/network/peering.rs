@@ -8,9 +8,7 @@ use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_types::{JoinToken, MillisUtc, NodeId, NodeName};
 use tokio::sync::{mpsc, watch};
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Server;
 
 use super::address_book::{AddressBook, Source};
 use super::client::Network;
@@ -18,23 +16,20 @@ use super::commit_demand::CommitDemand;
 use super::failure::within;
 use super::gate::Gate;
 use super::hello::{Hello, Introduction};
-use super::incoming::Incoming;
 use super::joining::Admission;
-use super::links::{CONNECTION_WINDOW, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Lane, Links, STREAM_WINDOW};
+use super::links::{Lane, Links};
 use super::member::Member;
 use super::peer_resolver::PeerResolver;
 use super::server::PeerService;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::stream::{Dial, PeerStream};
-use super::wire::peer_server::PeerServer;
-use super::wire::{self, MESSAGE_BYTES};
+use super::wire::{self};
 use crate::clock::{Clock, PeerClocks};
 use crate::directory::{Membership, Store};
 use crate::handle::{MetadataHandle, RaftCore};
+use crate::health::Health;
 use crate::node::{Join, Witness};
 
-/// Calls of one connection that may be open at once. A peer needs about ten.
-const CALLS_PER_CONNECTION: u32 = 256;
 /// Pause before peers that have not heard where this node is are told again.
 const ANNOUNCE_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 /// How often peers are asked what their clocks show. A jump of this node's own is seen without that.
@@ -141,28 +136,10 @@ impl PeerNetwork {
         mut stopping: watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + Send + 'static {
         let service = PeerService::new(Arc::clone(&self.hello), Arc::clone(&self.member));
-        let service = PeerServer::new(service)
-            .max_decoding_message_size(MESSAGE_BYTES)
-            .max_encoding_message_size(MESSAGE_BYTES);
-        let streams =
-            ReceiverStream::new(incoming).map(|stream| Ok::<_, std::io::Error>(Incoming::from(stream)));
-        async move {
-            let stopped = async move {
-                // An error means that the sender was dropped.
-                let _ = stopping.wait_for(|&stopping| stopping).await;
-            };
-            let served = Server::builder()
-                .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-                .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-                .initial_stream_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(CONNECTION_WINDOW)
-                .max_concurrent_streams(CALLS_PER_CONNECTION)
-                .add_service(service)
-                .serve_with_incoming_shutdown(streams, stopped);
-            if let Err(error) = served.await {
-                tracing::error!(%error, "the peer server stopped");
-            }
-        }
+        service.serve(ReceiverStream::new(incoming), async move {
+            // An error means that the sender was dropped.
+            let _ = stopping.wait_for(|&stopping| stopping).await;
+        })
     }
 
     /// This node's name.
@@ -349,11 +326,12 @@ impl PeerNetwork {
     }
 
     /// What openraft makes its clients with.
-    pub(crate) fn clients(&self, gate: &Arc<Gate>) -> Network {
+    pub(crate) fn clients(&self, gate: &Arc<Gate>, health: &Arc<Health>) -> Network {
         Network::new(
             Arc::clone(gate),
             Arc::clone(&self.links),
             Arc::clone(&self.demand),
+            Arc::clone(health),
         )
     }
 

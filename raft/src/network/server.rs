@@ -9,29 +9,97 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use raft_types::NodeName;
+use raft_types::{DiskId, NodeName};
+use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::gate::CallerTrust;
 use super::hello::Hello;
-use super::incoming::Caller;
+use super::incoming::{Caller, Incoming};
+use super::links::{CONNECTION_WINDOW, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW};
 use super::member::Member;
-use super::wire::peer_server::Peer;
+use super::wire::peer_server::{Peer, PeerServer};
 use super::wire::{self, Malformed};
+use super::{PeerStream, Peering};
+use crate::health::Standby;
 
 /// How long a call may take to say who it is from.
 const FIRST_MESSAGE_LIMIT: Duration = Duration::from_secs(5);
+
+/// Concurrent calls per connection. A peer needs about ten.
+const CALLS_PER_CONNECTION: u32 = 256;
+
+/// Serves only `Hello` and `Probe` while `work` runs.
+pub(crate) async fn serve_standby<T>(
+    peering: &mut Peering,
+    standby: Arc<Standby>,
+    work: impl Future<Output = T>,
+) -> T {
+    let hello = Hello::new(
+        peering.cluster_name.clone(),
+        peering.address.clone(),
+        DiskId(standby.identity.disk_id.as_slice().try_into().unwrap_or_default()),
+        Vec::new(),
+        Arc::default(),
+        crate::clock::inherited(),
+        Some(standby.membership.clone()),
+    );
+    let service = PeerService {
+        standby: Some(standby),
+        ..PeerService::new(Arc::new(hello), Arc::default())
+    };
+    let streams = stream::poll_fn(|context| peering.incoming.poll_recv(context));
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let work = async {
+        let result = work.await;
+        drop(stop);
+        result
+    };
+    tokio::join!(
+        work,
+        service.serve(streams, async { stopped.await.unwrap_or_default() })
+    )
+    .0
+}
 
 /// The service. One per node, from its start to its end.
 pub(crate) struct PeerService {
     hello: Arc<Hello>,
     member: Arc<OnceLock<Arc<Member>>>,
+    standby: Option<Arc<Standby>>,
 }
 
 impl PeerService {
     /// `member` is set once the node belongs to a cluster and its core runs.
     pub(crate) fn new(hello: Arc<Hello>, member: Arc<OnceLock<Arc<Member>>>) -> Self {
-        Self { hello, member }
+        Self {
+            hello,
+            member,
+            standby: None,
+        }
+    }
+
+    /// Serves until `stopped` completes, then closes the connections.
+    pub(super) async fn serve(
+        self,
+        streams: impl Stream<Item = PeerStream>,
+        stopped: impl Future<Output = ()>,
+    ) {
+        let service = PeerServer::new(self)
+            .max_decoding_message_size(wire::MESSAGE_BYTES)
+            .max_encoding_message_size(wire::MESSAGE_BYTES);
+        let streams = streams.map(|stream| Ok::<_, std::io::Error>(Incoming::from(stream)));
+        let served = Server::builder()
+            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_concurrent_streams(CALLS_PER_CONNECTION)
+            .add_service(service)
+            .serve_with_incoming_shutdown(streams, stopped);
+        if let Err(error) = served.await {
+            tracing::error!(%error, "the peer server stopped");
+        }
     }
 
     fn member(&self) -> Result<&Arc<Member>, Status> {
@@ -41,7 +109,7 @@ impl PeerService {
     }
 
     /// The running member, for a caller that is what the call demands.
-    fn admit<T>(
+    async fn admit<T>(
         &self,
         demanded: CallerTrust,
         request: &Request<T>,
@@ -49,10 +117,11 @@ impl PeerService {
     ) -> Result<&Arc<Member>, Status> {
         let member = self.member()?;
         let caller = caller(request)?;
-        member.gate.admit(caller, header, demanded).map_err(|refused| {
+        let from = member.gate.admit(caller, header, demanded).map_err(|refused| {
             tracing::warn!(peer = %caller, why = %refused, "rejected a peer request");
             Status::from(refused)
         })?;
+        member.handle.shared().check_history(from).await?;
         Ok(member)
     }
 
@@ -69,7 +138,7 @@ impl PeerService {
             .map_err(|_| Status::deadline_exceeded("the request does not identify its sender"))??
             .ok_or_else(|| Status::invalid_argument("the request stream is empty"))?;
         let request = Request::from_parts(metadata, extensions, ());
-        let member = self.admit(demanded, &request, header(&first))?;
+        let member = self.admit(demanded, &request, header(&first)).await?;
         Ok((member, first, messages))
     }
 }
@@ -103,12 +172,50 @@ impl Peer for PeerService {
         Ok(Response::new(self.hello.answer(&caller, &request.into_inner())))
     }
 
+    async fn probe(
+        &self,
+        request: Request<wire::ProbeRequest>,
+    ) -> Result<Response<wire::HealthReport>, Status> {
+        if let Some(standby) = &self.standby {
+            return standby.answer_probe(request.into_inner()).map(Response::new);
+        }
+        let member = self.member()?;
+        let from = member.gate.admit(
+            caller(&request)?,
+            request.get_ref().header.as_ref(),
+            CallerTrust::Possible,
+        )?;
+        let report = request.into_inner().report.unwrap_or_default();
+        Ok(Response::new(
+            member.handle.shared().answer_probe(from, report).await,
+        ))
+    }
+
+    async fn compare(
+        &self,
+        request: Request<wire::CompareRequest>,
+    ) -> Result<Response<wire::CompareReply>, Status> {
+        let member = self.member()?;
+        member.gate.admit(
+            caller(&request)?,
+            request.get_ref().header.as_ref(),
+            CallerTrust::Possible,
+        )?;
+        let position = request.into_inner().position.unwrap_or_default();
+        let comparison = crate::health::compare(member.handle.shared(), position)
+            .await
+            .into();
+        Ok(Response::new(wire::CompareReply { comparison }))
+    }
+
     /// Called only by earlier releases, during an upgrade.
     async fn append_once(
         &self,
         request: Request<wire::AppendRequest>,
     ) -> Result<Response<wire::AppendReply>, Status> {
-        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())
+            .await?;
         let reply = member.append_once(request.into_inner()).await?;
         Ok(Response::new(reply))
     }
@@ -126,7 +233,9 @@ impl Peer for PeerService {
     }
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Result<Response<wire::VoteReply>, Status> {
-        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.vote(request.into_inner()).await?))
     }
 
@@ -134,7 +243,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteReply>, Status> {
-        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.pre_vote(request.into_inner()).await?))
     }
 
@@ -142,7 +253,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderReply>, Status> {
-        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.transfer_leader(request.into_inner()).await?))
     }
 
@@ -150,7 +263,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::OfferSnapshotRequest>,
     ) -> Result<Response<wire::OfferSnapshotReply>, Status> {
-        let member = self.admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.offer_snapshot(request.into_inner()).await?))
     }
 
@@ -184,7 +299,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::ReadIndexRequest>,
     ) -> Result<Response<wire::ReadIndexReply>, Status> {
-        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())
+            .await?;
         let from = request.get_ref().header.as_ref().map_or(0, |header| header.from);
         Ok(Response::new(member.read_index(from).await?))
     }
@@ -193,7 +310,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::ReportRequest>,
     ) -> Result<Response<wire::ReportReply>, Status> {
-        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.report(request.into_inner())?))
     }
 
@@ -201,7 +320,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::OverviewRequest>,
     ) -> Result<Response<wire::OverviewReply>, Status> {
-        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.overview()))
     }
 
@@ -209,7 +330,9 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::HandOverRequest>,
     ) -> Result<Response<wire::HandOverReply>, Status> {
-        let member = self.admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())?;
+        let member = self
+            .admit(CallerTrust::Member, &request, request.get_ref().header.as_ref())
+            .await?;
         Ok(Response::new(member.hand_over(request.into_inner()).await))
     }
 

@@ -10,18 +10,14 @@ use crate::consensus::RaftId;
 use crate::directory::Store;
 use crate::error::Error;
 use crate::handle::RaftCore;
+use crate::health::Health;
 use crate::network::Network;
 use crate::state::StateMachine;
+use crate::timing::millis;
 
-/// Milliseconds between heartbeats.
-const HEARTBEAT_MS: u64 = 100;
 /// A periodic heartbeat is skipped if the follower acknowledged a request sent within this many milliseconds. Read
 /// barriers always send theirs.
-const HEARTBEAT_SKIP_MS: u64 = HEARTBEAT_MS / 2;
-/// Election timeout range in milliseconds: at least ten times the append latency under load, and short enough to fail
-/// over within three seconds.
-const ELECTION_MIN_MS: u64 = 600;
-const ELECTION_MAX_MS: u64 = 1200;
+const HEARTBEAT_SKIP_MS: u64 = 50;
 /// Entries of one replication request; its bytes are bounded by the log reader.
 const ENTRIES_PER_REQUEST: u64 = 2048;
 /// Entries of one append to the log.
@@ -33,13 +29,17 @@ const SNAPSHOT_MS: u64 = 30 * 60 * 1000;
 /// Retry backoff for an unreachable peer.
 const BACKOFF: &str = "100ms 200ms 400ms ..2s";
 
-fn config(cluster: &[u8]) -> Result<Config, Error> {
+fn config(cluster: &[u8], health: &Health) -> Result<Config, Error> {
+    let timing = health.timing;
     let config = Config {
         cluster_name: hex::encode(cluster),
-        heartbeat_interval: HEARTBEAT_MS,
+        heartbeat_interval: millis(timing.heartbeat()),
         heartbeat_min_interval: Some(HEARTBEAT_SKIP_MS),
-        election_timeout_min: ELECTION_MIN_MS,
-        election_timeout_max: ELECTION_MAX_MS,
+        election_timeout_min: millis(timing.election_min()),
+        election_timeout_max: millis(timing.election_max()),
+        enable_elect: !health.abstains(),
+        // A leader without a quorum pauses its heartbeats, so that its remaining followers can vote.
+        quorum_loss_probe_interval: Some(2 * millis(timing.election_max())),
         max_payload_entries: ENTRIES_PER_REQUEST,
         max_append_entries: Some(ENTRIES_PER_APPEND),
         // Snapshots and purges are triggered by the compactor.
@@ -51,16 +51,17 @@ fn config(cluster: &[u8]) -> Result<Config, Error> {
         enable_pre_vote: Some(true),
         // A restarted leader must be re-elected, because its unsynced state may lack writes that it acknowledged.
         enable_leader_restore: Some(false),
-        allow_log_reversion: Some(false),
+        // Safe because such a follower abstains until it has caught up; see `health`.
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     config.validate().map_err(|error| Error::Core(error.to_string()))
 }
 
 /// Starts the core of `store`. Must run on the Raft runtime.
-pub(super) async fn start(store: &Store, network: Network) -> Result<RaftCore, Error> {
+pub(super) async fn start(store: &Store, network: Network, health: &Health) -> Result<RaftCore, Error> {
     let id: RaftId = store.identity.raft_id;
-    let config = Arc::new(config(&store.identity.cluster_id)?);
+    let config = Arc::new(config(&store.identity.cluster_id, health)?);
     let mut machine = StateMachine::new(
         Arc::clone(&store.state),
         Arc::clone(&store.snapshots),
@@ -74,7 +75,7 @@ pub(super) async fn start(store: &Store, network: Network) -> Result<RaftCore, E
         .await
         .map_err(|error| Error::Core(error.to_string()))?;
     pacer.watch(raft.server_metrics());
-    if is_only_voter(&raft, id) {
+    if is_only_voter(&raft, id) && !health.abstains() {
         // There are no peers to wait for.
         raft.trigger()
             .elect(false)

@@ -28,6 +28,7 @@ use crate::handle::{
     Barrier, Boot, Boots, Forwarder, Leadership, MetadataHandle, NodeIdentity, OwnState, Proposer, RaftCore,
     Reports, RoutedReads, Shared, SoleLeader, watch_leadership,
 };
+use crate::health::Health;
 use crate::log::LogStore;
 use crate::network::{Network, PeerNetwork, Peering};
 use crate::state::StateStore;
@@ -197,10 +198,14 @@ impl Node {
         }
         let log = self.log.clone();
         let state = Arc::clone(&self.state);
+        let health = shared.has_peers().then(|| Arc::clone(&shared.health));
         let runtime = self.runtime.take();
         let closed = tokio::task::spawn_blocking(move || {
             if let Some(runtime) = runtime {
                 runtime.shutdown_timeout(RUNTIME_LIMIT);
+            }
+            if let Some(Err(error)) = health.map(|health| health.save()) {
+                tracing::warn!(%error, "cannot save the watermarks");
             }
             close(&log, &state)
         });
@@ -331,10 +336,11 @@ impl Launch {
             Some(network.gate(membership, &store))
         });
         let peers = network.zip(gate);
+        let health = Arc::new(Health::new(&store)?);
         let clients = peers
             .as_ref()
-            .map_or_else(Network::default, |(network, gate)| network.clients(gate));
-        let raft = core::start(&store, clients).await?;
+            .map_or_else(Network::default, |(network, gate)| network.clients(gate, &health));
+        let raft = core::start(&store, clients, &health).await?;
         let reach = peers.as_ref().map(|(network, gate)| network.reach(gate, &raft));
         let leadership = watch::Sender::new(Leadership::UNKNOWN);
         let leads = leadership.subscribe();
@@ -358,6 +364,7 @@ impl Launch {
         let others = others(&store);
         let stamper = Stamper::new(clock.clone());
         let shared = Shared {
+            health: Arc::clone(&health),
             log: store.log.clone(),
             identity: node_identity(&store),
             proposer: Proposer::start(raft.clone(), stamper),
@@ -369,6 +376,8 @@ impl Launch {
             clocks: Arc::clone(&clocks),
             barrier: Barrier::start(
                 RoutedReads {
+                    limit: store.timing.call(),
+                    health,
                     raft: raft.clone(),
                     own: NodeId(store.identity.raft_id),
                     leadership: leads.clone(),
@@ -385,6 +394,7 @@ impl Launch {
             state: Arc::clone(&store.state),
             snapshots: Arc::clone(&store.snapshots),
             leadership: leads,
+            had_session: false.into(),
             boots: Mutex::new(Boots {
                 unused: Some(Boot {
                     number: store.identity.boot,
@@ -396,6 +406,7 @@ impl Launch {
             runtime,
         };
         let handle = MetadataHandle::new(shared);
+        crate::health::start(&handle);
         if let Some((network, gate)) = peers {
             let reconciler = reconciler::Reconciler {
                 handle: handle.clone(),

@@ -21,7 +21,7 @@ use crate::members::{Facts, Plan, Seat, Step, plan};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for one step. An unfinished step is planned again.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
-/// A member is considered down after this long without a response: twenty heartbeats.
+/// A member is considered down after this long without a response.
 const SILENCE: Duration = Duration::from_secs(2);
 /// A member that lacks no more entries than this has caught up: a fraction of a second under full load.
 const CAUGHT_UP: u64 = 1000;

@@ -96,11 +96,22 @@ impl Session {
     /// # Errors
     /// If no leader takes it in time, the state refuses it, or no boot can be counted.
     pub async fn open(handle: &MetadataHandle, options: SessionOptions) -> Result<Self, OpenSessionError> {
-        let boot = handle
-            .next_boot()
-            .await
-            .map_err(|error| OpenSessionError::Boot(error.to_string()))?;
-        let id = open(handle, handle.identity().node, boot).await?;
+        let attempt = || async {
+            let boot = handle
+                .next_boot()
+                .await
+                .map_err(|error| OpenSessionError::Boot(error.to_string()))?;
+            Ok((open(handle, handle.identity().node, boot).await?, boot))
+        };
+        let (id, boot) = match attempt().await {
+            // The local state lagged, and has the registered boot now.
+            Err(OpenSessionError::Superseded) if handle.shared().may_be_rolled_back() => attempt().await?,
+            opened => opened?,
+        };
+        handle
+            .shared()
+            .had_session
+            .store(true, std::sync::atomic::Ordering::Relaxed);
         let core = SessionCore::start(handle.clone(), id, options, handle.runtime());
         Ok(Self { core, boot })
     }

@@ -216,15 +216,20 @@ fn apply_entries(
             });
         }
         last = Some(id);
+        let is_normal = matches!(entry.payload, EntryPayload::Normal(_));
         let answers = apply_entry(&mut transaction, entry, &mut pending)?;
+        let is_checkpoint = is_normal && answers.0.is_empty();
         pending.applied = Some(id);
         pending
             .answers
             .extend(responder.map(|responder| (responder, answers)));
-        if transaction.len() >= ROWS_PER_WRITE {
+        if is_checkpoint || transaction.len() >= ROWS_PER_WRITE {
             let full = std::mem::replace(&mut transaction, Transaction::new(&tables));
             commands += pending.commands;
             perform(store, &generation, full, std::mem::take(&mut pending))?;
+        }
+        if is_checkpoint {
+            *store.checkpoint_view.lock() = Some(store.view());
         }
     }
     commands += pending.commands;

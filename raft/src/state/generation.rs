@@ -1,6 +1,7 @@
 //! One generation of the state: a database and its directory.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -30,6 +31,8 @@ pub(crate) const FIRST: u64 = 1;
 pub(crate) struct Generation {
     /// Closed before the folder is removed: fields are dropped in the order of declaration.
     pub(crate) db: DB,
+    /// The first corruption that a view has found.
+    pub(crate) damage: OnceLock<String>,
     /// Bytes in the WAL that is being written. Held while it is written or another one is begun.
     wal_bytes: Mutex<u64>,
     folder: GenerationFolder,
@@ -96,6 +99,7 @@ impl Generation {
         }
         Ok(Self {
             db,
+            damage: OnceLock::new(),
             wal_bytes: Mutex::new(0),
             folder: GenerationFolder {
                 number,

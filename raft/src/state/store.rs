@@ -30,6 +30,8 @@ pub(crate) struct StateStore {
     /// The newest view, shared by all readers until the next write: taking a snapshot locks the
     /// database.
     newest_view: Mutex<Option<View>>,
+    /// The state exactly after the last entry without commands, until it is taken.
+    pub(super) checkpoint_view: Mutex<Option<View>>,
     applied: watch::Sender<u64>,
     effects: broadcast::Sender<Effect>,
     /// Channels for subscribers to a single effect.
@@ -70,6 +72,7 @@ impl StateStore {
             current: ArcSwap::from_pointee(current),
             block_cache,
             newest_view: Mutex::new(None),
+            checkpoint_view: Mutex::new(None),
             applied: watch::Sender::new(index),
             effects: broadcast::Sender::new(EFFECTS_KEPT),
             watched_effects: Mutex::default(),
@@ -127,6 +130,10 @@ impl StateStore {
             Some(view) => view.clone(),
             None => newest.insert(View::new(self.generation(), applied)).clone(),
         }
+    }
+
+    pub(crate) fn take_checkpoint_view(&self) -> Option<View> {
+        self.checkpoint_view.lock().take()
     }
 
     /// Announces that the entries up to `index` are applied.

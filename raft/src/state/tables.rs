@@ -1,5 +1,6 @@
 //! [`ReadTables`] implemented on RocksDB.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
@@ -17,8 +18,8 @@ pub struct NotInMemory;
 /// Where a read may look.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Tier<'a> {
-    /// Anywhere; may do IO.
-    Disk,
+    /// Anywhere; may do IO. Corruption is noted in the cell.
+    Disk(Option<&'a OnceLock<String>>),
     /// Memtables and block cache only. A read that would do IO fails and notes that it did.
     Memory(&'a AtomicBool),
 }
@@ -43,7 +44,7 @@ impl<'a> Tables<'a> {
         Self {
             db,
             snapshot: None,
-            tier: Tier::Disk,
+            tier: Tier::Disk(None),
         }
     }
 
@@ -69,6 +70,29 @@ impl<'a> Tables<'a> {
         cursor.iterator.seek_to_first();
         cursor.checked("cursor")?;
         Ok(cursor)
+    }
+
+    /// The CRC-64 of all rows, read past the block cache. `None` if `goes_on` ends the scan.
+    pub(super) fn checksum(&self, goes_on: impl Fn() -> bool) -> Result<Option<u64>, StorageFault> {
+        let mut options = self.options();
+        options.fill_cache(false);
+        let mut cursor = TablesCursor {
+            iterator: self.db.raw_iterator_opt(options),
+            tier: self.tier,
+        };
+        cursor.seek(FIRST_TABLE_KEY)?;
+        let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme);
+        while let Some((key, value)) = cursor.entry() {
+            if !goes_on() {
+                return Ok(None);
+            }
+            for part in [key, value] {
+                digest.update(&(part.len() as u64).to_le_bytes());
+                digest.update(part);
+            }
+            cursor.next()?;
+        }
+        Ok(Some(digest.finalize()))
     }
 
     fn options(&self) -> ReadOptions {
@@ -133,6 +157,11 @@ impl Tier<'_> {
         {
             missed.store(true, Ordering::Relaxed);
             return StorageFault::new(operation, NotInMemory);
+        }
+        if error.kind() == ErrorKind::Corruption
+            && let Tier::Disk(Some(damage)) = self
+        {
+            damage.get_or_init(|| error.to_string());
         }
         StorageFault::new(operation, error.into_string())
     }

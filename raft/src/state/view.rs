@@ -175,13 +175,18 @@ impl View {
         Ok((applied.index, queries::state_digest(self)?))
     }
 
+    /// A checksum of all rows; `None` if `goes_on` ends the scan.
+    pub(crate) fn checksum(&self, goes_on: impl Fn() -> bool) -> Result<Option<u64>, StorageFault> {
+        self.tables().checksum(goes_on)
+    }
+
     fn tables(&self) -> Tables<'_> {
         let pinned = &self.shared.pinned;
         Tables {
             db: &pinned.borrow_owner().db,
             snapshot: Some(pinned.borrow_dependent()),
             tier: match &self.reach {
-                ReadScope::Disk => Tier::Disk,
+                ReadScope::Disk => Tier::Disk(Some(&pinned.borrow_owner().damage)),
                 ReadScope::Memory(missed) => Tier::Memory(missed),
             },
         }

@@ -89,4 +89,6 @@ features! {
     ErasureCoding since 6: "erasure coding",
     /// Blobs can be compressed.
     Compression since 6: "compression",
+    /// The settings may require machines and zones of a write, and name an off-site backend.
+    Spread since 7: "`replication.min_machines`, `min_zones` and `offsite`",
 }

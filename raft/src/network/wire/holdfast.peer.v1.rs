@@ -539,6 +539,186 @@ pub struct Joined {
     #[prost(message, optional, tag = "2")]
     pub membership: ::core::option::Option<Membership>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProbeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<HealthReport>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HealthReport {
+    /// The sender's progress. Its nonce identifies the boot.
+    #[prost(message, optional, tag = "1")]
+    pub own: ::core::option::Option<Watermark>,
+    /// The last index that the sender had at boot; the maximum once it has recorded a rollback.
+    #[prost(uint64, tag = "2")]
+    pub start_index: u64,
+    #[prost(enumeration = "Stage", tag = "3")]
+    pub stage: i32,
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// The number of voters, if the sender leads with a quorum; otherwise 0.
+    #[prost(uint32, tag = "5")]
+    pub leads_voters: u32,
+    #[prost(message, optional, tag = "6")]
+    pub last: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "7")]
+    pub committed: ::core::option::Option<Position>,
+    #[prost(message, optional, tag = "8")]
+    pub checksum: ::core::option::Option<StateChecksum>,
+    #[prost(message, repeated, tag = "9")]
+    pub links: ::prost::alloc::vec::Vec<LinkReport>,
+    #[prost(bool, tag = "10")]
+    pub has_slow_log: bool,
+    #[prost(string, repeated, tag = "11")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The most that the sender has seen of it.
+    #[prost(message, optional, tag = "12")]
+    pub watermark: ::core::option::Option<Watermark>,
+    /// An index that it acknowledged to the sender and then lacked.
+    #[prost(uint64, tag = "13")]
+    pub lost_index: u64,
+    /// The nonce of its boot, if its history differs from the sender's.
+    #[prost(bytes = "bytes", tag = "14")]
+    pub differs_from: ::prost::bytes::Bytes,
+    /// An old entry of the sender that it may be able to compare.
+    #[prost(message, optional, tag = "15")]
+    pub landmark: ::core::option::Option<Position>,
+    /// The leader permits it to discard its metadata.
+    #[prost(bool, tag = "16")]
+    pub may_heal: bool,
+}
+/// Also stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Watermark {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub nonce: ::prost::bytes::Bytes,
+    /// Counts the reports of that boot.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// An index that was committed, and durable on the node.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+}
+/// A committed entry. Also stored.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// Of its commands; absent if the entry is purged.
+    #[prost(fixed64, optional, tag = "3")]
+    pub checksum: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateChecksum {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(fixed64, tag = "2")]
+    pub value: u64,
+}
+/// The sender's connection to another node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkReport {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// The lowest of the last few round trips; absent while the link is down.
+    #[prost(uint64, optional, tag = "2")]
+    pub round_trip_micros: ::core::option::Option<u64>,
+    /// Time since the last response.
+    #[prost(uint64, tag = "3")]
+    pub silent_millis: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    #[prost(message, optional, tag = "2")]
+    pub position: ::core::option::Option<Position>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareReply {
+    #[prost(enumeration = "Comparison", tag = "1")]
+    pub comparison: i32,
+}
+/// Whether a node's metadata can be trusted. The numbers are also stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Stage {
+    Sound = 0,
+    /// It has lost entries that it acknowledged, and does not vote.
+    CatchingUp = 1,
+    /// It waits for the leader's permission to discard its metadata.
+    Damaged = 2,
+    /// It has committed entries that the cluster lacks, and waits for an operator.
+    Diverged = 3,
+    /// The two steps of discarding the metadata.
+    MovingAside = 4,
+    Recreating = 5,
+}
+impl Stage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Sound => "STAGE_SOUND",
+            Self::CatchingUp => "STAGE_CATCHING_UP",
+            Self::Damaged => "STAGE_DAMAGED",
+            Self::Diverged => "STAGE_DIVERGED",
+            Self::MovingAside => "STAGE_MOVING_ASIDE",
+            Self::Recreating => "STAGE_RECREATING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STAGE_SOUND" => Some(Self::Sound),
+            "STAGE_CATCHING_UP" => Some(Self::CatchingUp),
+            "STAGE_DAMAGED" => Some(Self::Damaged),
+            "STAGE_DIVERGED" => Some(Self::Diverged),
+            "STAGE_MOVING_ASIDE" => Some(Self::MovingAside),
+            "STAGE_RECREATING" => Some(Self::Recreating),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Comparison {
+    /// The receiver has not committed that index.
+    Ahead = 0,
+    Same = 1,
+    Different = 2,
+    Purged = 3,
+}
+impl Comparison {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Ahead => "COMPARISON_AHEAD",
+            Self::Same => "COMPARISON_SAME",
+            Self::Different => "COMPARISON_DIFFERENT",
+            Self::Purged => "COMPARISON_PURGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPARISON_AHEAD" => Some(Self::Ahead),
+            "COMPARISON_SAME" => Some(Self::Same),
+            "COMPARISON_DIFFERENT" => Some(Self::Different),
+            "COMPARISON_PURGED" => Some(Self::Purged),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod peer_client {
     #![allow(
@@ -941,6 +1121,50 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Peer", "Join"));
             self.inner.unary(req, path, codec).await
         }
+        /// Exchanges health reports. Also served by a node that is out of service.
+        pub async fn probe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProbeRequest>,
+        ) -> std::result::Result<tonic::Response<super::HealthReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Peer/Probe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Peer", "Probe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Compares a committed entry with the receiver's log.
+        pub async fn compare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareRequest>,
+        ) -> std::result::Result<tonic::Response<super::CompareReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Peer/Compare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Peer", "Compare"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1046,6 +1270,16 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinReply>, tonic::Status>;
+        /// Exchanges health reports. Also served by a node that is out of service.
+        async fn probe(
+            &self,
+            request: tonic::Request<super::ProbeRequest>,
+        ) -> std::result::Result<tonic::Response<super::HealthReport>, tonic::Status>;
+        /// Compares a committed entry with the receiver's log.
+        async fn compare(
+            &self,
+            request: tonic::Request<super::CompareRequest>,
+        ) -> std::result::Result<tonic::Response<super::CompareReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct PeerServer<T> {
@@ -1724,6 +1958,92 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = JoinSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Peer/Probe" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProbeSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ProbeRequest>
+                    for ProbeSvc<T> {
+                        type Response = super::HealthReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProbeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::probe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProbeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Peer/Compare" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::CompareRequest>
+                    for CompareSvc<T> {
+                        type Response = super::CompareReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::compare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -33,6 +33,7 @@ pub(crate) struct Cluster {
     clocks: Vec<Arc<FakeClock>>,
     /// Heard by whoever founds a cluster.
     pub(crate) witness: Option<Arc<dyn Witness>>,
+    pub(crate) digest_interval: Duration,
 }
 
 /// Milliseconds since 1970.
@@ -78,6 +79,7 @@ impl Cluster {
             addresses: (1..=count).map(|number| address(&name(number))).collect(),
             clocks: (0..count).map(|_| Arc::default()).collect(),
             witness: None,
+            digest_interval: Duration::MAX,
         }
     }
 
@@ -110,7 +112,7 @@ impl Cluster {
         open_when_free(self.open_options(number)).await
     }
 
-    fn open_options(&self, number: usize) -> OpenOptions {
+    pub(crate) fn open_options(&self, number: usize) -> OpenOptions {
         let fatal = Arc::clone(&self.fatal);
         OpenOptions {
             path: self.folders[number].path().join("data"),
@@ -184,13 +186,20 @@ impl Cluster {
         join: Option<Join>,
     ) -> impl Future<Output = Result<Node, raft::Error>> + Send + 'static {
         let open = self.open_options(number);
-        let peering = self.peering_with(number, peers, join);
+        let mut peering = self.peering_with(number, peers, join);
+        let digest_interval = self.digest_interval;
         let options = NodeOptions {
             clock: Arc::<FakeClock>::clone(&self.clocks[number]),
             ..self.options.clone()
         };
         async move {
-            let store = open_when_free(open).await?;
+            let mut store = loop {
+                match Store::open_or_heal(open.clone(), &mut peering, &mut |_| {}).await {
+                    Err(raft::Error::InUse { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
+                    opened => break opened?,
+                }
+            };
+            store.set_digest_interval(digest_interval);
             let node = store.join_peers(peering, options).await?;
             node.wait_until_recovered(LIMIT).await?;
             Ok(node)

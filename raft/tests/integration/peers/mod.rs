@@ -3,6 +3,7 @@
 mod clocks;
 mod cluster;
 mod formation;
+mod health;
 mod incarnation;
 mod membership;
 mod net;

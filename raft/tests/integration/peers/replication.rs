@@ -304,8 +304,10 @@ async fn whoever_asks_a_node_that_hears_nothing_of_the_leader_is_answered_in_tim
     let leader = cluster.leader(0).await;
     let follower = (leader + 1) % 3;
     let session = cluster.session(follower).await;
-    // The follower can still ask the leader; what the leader sends by itself does not arrive.
-    cluster.net.mute(cluster.name(leader), cluster.name(follower));
+    // The follower can still ask the leader, but no node can send it the log.
+    for other in [leader, (leader + 2) % 3] {
+        cluster.net.mute(cluster.name(other), cluster.name(follower));
+    }
     let answer = tokio::time::timeout(
         std::time::Duration::from_secs(30),
         session.execute(create_bucket("applied-elsewhere")),

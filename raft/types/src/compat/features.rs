@@ -50,10 +50,10 @@ released_features! {
 }
 
 released_features! {
-    /// A feature of level 6. [`current::Feature`] has all features.
+    /// A feature of level 6, or a later one that settings can need. [`current::Feature`] has all features.
     #[non_exhaustive]
     pub enum FeatureV2 {
         ManagedSettings, Tenants, LiveTransfers, StableEventCursors, EncryptionRules, Declarations,
-        SingleSignOn, StorageClasses, ErasureCoding, Compression
+        SingleSignOn, StorageClasses, ErasureCoding, Compression, Spread
     }
 }

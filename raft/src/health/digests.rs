@@ -1,0 +1,60 @@
+//! Checksums the whole state at a log position that all nodes share.
+//!
+//! The position is an entry without commands, which every release applies as a no-op. Reading the state also finds
+//! damaged blocks that no request has touched.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::monitor::INTERVAL;
+use crate::MetadataHandle;
+use crate::consensus::Proposal;
+use crate::log::batch::CommandBatch;
+use crate::network::wire::StateChecksum;
+
+/// States are also compared this long after a node has started.
+const AFTER_BOOT: Duration = Duration::from_secs(60);
+
+/// Appends the entries while this node leads.
+pub(super) async fn request(handle: MetadataHandle) {
+    let shared = handle.shared();
+    let mut last = Instant::now();
+    let mut checked_boot = None;
+    loop {
+        sleep(INTERVAL).await;
+        let boot = shared.health.known.lock().peers.last_boot;
+        let is_after_boot = checked_boot != Some(boot) && boot.elapsed() >= AFTER_BOOT;
+        if !is_after_boot && last.elapsed() < shared.health.timing.digest_interval {
+            continue;
+        }
+        last = Instant::now();
+        checked_boot = Some(boot);
+        if shared.leads_with_quorum() && shared.has_peers() {
+            let entry = Proposal(CommandBatch::default().to_bytes());
+            // After a failure, the next interval is the retry.
+            let _ = shared.raft.client_write_ff(entry, None).await;
+        }
+    }
+}
+
+pub(super) async fn compute(handle: MetadataHandle) {
+    let shared = handle.shared();
+    // Dropped with this task, which stops the scan.
+    let running = Arc::new(());
+    loop {
+        sleep(INTERVAL).await;
+        let Some(view) = shared.state.take_checkpoint_view() else {
+            continue;
+        };
+        let index = view.applied_index();
+        let running = Arc::downgrade(&running);
+        let scan = tokio::task::spawn_blocking(move || view.checksum(|| running.strong_count() > 0));
+        match scan.await {
+            Ok(Ok(Some(value))) => shared.health.known.lock().checksum = Some(StateChecksum { index, value }),
+            Ok(Err(error)) => tracing::error!(%error, "cannot checksum the metadata"),
+            Ok(Ok(None)) | Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Describes the health of the nodes and links for operators. Needs no leader, and never blocks.
+
+use std::time::Duration;
+
+use super::peers::{Peers, mismatch};
+use crate::consensus::RaftId;
+use crate::handle::Shared;
+use crate::network::wire::Stage;
+use crate::timing::{Timing, millis};
+use crate::{ClockVerdict, MetadataHandle};
+
+/// A shorter fault is not reported, because starts and elections cause such faults too.
+const LASTING: Duration = Duration::from_secs(3);
+
+pub(super) const DIVERGED: &str = "it alone has acknowledged changes that the cluster lost when another node was \
+    rolled back. It stays out of service, and the sweep keeps their replicas; run `holdfast heal --config FILE` on it \
+    to list them and get them back";
+
+pub(super) const NEEDS_QUORUM: &str = "this needs a healthy majority of the other nodes, so start them; if they are \
+    lost, stop this node and run `holdfast recover` on a sound one, or `holdfast restore`";
+
+/// A problem of one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The node's name.
+    pub node: String,
+    /// The cause and the remedy.
+    pub what: String,
+}
+
+/// The connection from one member to another.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerLink {
+    /// The node that connects.
+    pub from: String,
+    /// The node that accepts.
+    pub to: String,
+    /// The lowest recent round trip; `None` while the link is down.
+    pub round_trip: Option<Duration>,
+}
+
+pub(super) fn damaged(cause: impl std::fmt::Display) -> String {
+    format!("its metadata is damaged ({cause})")
+}
+
+impl Shared {
+    pub(super) fn damage(&self) -> Option<String> {
+        self.state.generation().damage.get().map(damaged)
+    }
+
+    pub(super) fn slow_sync(&self) -> Option<Duration> {
+        Some(self.log.sync_time()).filter(|time| *time > self.health.timing.warning())
+    }
+
+    pub(super) fn own_problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        match self.damage() {
+            Some(damage) if self.has_peers() => {
+                problems.push(format!("{damage}. It heals itself; {NEEDS_QUORUM}"));
+            }
+            Some(damage) => problems.push(format!("{damage}; stop it and run `holdfast restore`")),
+            None => {}
+        }
+        let known = self.health.known.lock();
+        let blocked = known.last_tick.elapsed();
+        if self.reach.is_some() && blocked > LASTING {
+            problems.push(format!(
+                "the disk of its data directory hangs: its Raft thread has been blocked for {} s",
+                blocked.as_secs()
+            ));
+        } else if let Some(time) = self.slow_sync() {
+            let fault = if time > LASTING { "hangs" } else { "is slow" };
+            problems.push(format!(
+                "the disk of its data directory {fault}: a log sync takes {} ms, and cluster.max_round_trip allows {}",
+                millis(time),
+                millis(self.health.timing.max_round_trip)
+            ));
+        }
+        if known.record.stage() == Stage::CatchingUp {
+            problems.push(format!(
+                "{}. It does not vote until it has caught up; {NEEDS_QUORUM}",
+                known.record.reason
+            ));
+        } else if known.record.recheck_disks {
+            problems.push("it is checking which replicas its disks still have, after a rollback or a repair of its metadata".to_owned());
+        }
+        for (id, peer) in known.peers.all_fresh() {
+            let name = known.peers.name(id);
+            if peer.differs && peer.report.stage() == Stage::Damaged {
+                problems.push(format!(
+        "{name} is not healed, because its damaged metadata has changes that the cluster lacks. To discard them, stop \
+         it and run `holdfast admin nodes invite --replace {name}`"
+    ));
+            } else if peer.differs {
+                problems.push(format!(
+                    "its history differs from that of {name}; start all nodes, so that a majority decides"
+                ));
+            } else if mismatch(known.checksum, peer.report.checksum) {
+                problems.push(format!(
+                    "its metadata differs from that of {name}; start all nodes, so that a majority decides"
+                ));
+            }
+        }
+        problems
+    }
+}
+
+fn pairs(peers: &Peers) -> impl Iterator<Item = (RaftId, RaftId)> {
+    let ids = || peers.names.keys().copied();
+    ids().flat_map(move |from| ids().map(move |to| (from, to)))
+}
+
+fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Option<String> {
+    let link = peers.link(from, to)?;
+    let name = peers.name(to);
+    if let Some(round_trip) = link.round_trip_micros.map(Duration::from_micros) {
+        return (round_trip > timing.warning()).then(|| {
+            format!(
+                "its link to {name} has a round trip of {} ms, and cluster.max_round_trip allows {}; fix the link, or \
+                 raise that setting on every node",
+                millis(round_trip),
+                millis(timing.max_round_trip)
+            )
+        });
+    }
+    let running = if to == peers.own { from } else { to };
+    if link.silent_millis < millis(LASTING) || peers.get(running)?.alive_since?.elapsed() < LASTING {
+        return None;
+    }
+    let is_one_way = peers
+        .link(to, from)
+        .is_some_and(|back| back.round_trip_micros.is_some());
+    let fault = if is_one_way {
+        "works one way only"
+    } else {
+        "is down"
+    };
+    Some(format!(
+        "it cannot connect to {name}, which is running: the link {fault}; check routes and firewalls for the peer port"
+    ))
+}
+
+impl MetadataHandle {
+    /// The problems of this node, of the peers that it is in contact with, and of their links.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Finding> {
+        let shared = self.shared();
+        let own = shared.own_problems().into_iter();
+        let mut findings: Vec<_> = own
+            .map(|what| Finding {
+                node: shared.identity.name.to_string(),
+                what,
+            })
+            .collect();
+        let known = shared.health.known.lock();
+        let peers = &known.peers;
+        let mut add = |id, what| {
+            findings.push(Finding {
+                node: peers.name(id),
+                what,
+            });
+        };
+        for id in peers.others() {
+            if known.record.diverged.contains(&id) {
+                add(id, DIVERGED.to_owned());
+            } else if let Some(peer) = peers.fresh(id) {
+                peer.report.problems.iter().for_each(|what| add(id, what.clone()));
+            }
+        }
+        for (from, to) in pairs(peers) {
+            if let Some(what) = link_problem(peers, shared.health.timing, from, to) {
+                add(from, what);
+            }
+        }
+        findings
+    }
+
+    /// The links of this node and of the peers that it is in contact with.
+    #[must_use]
+    pub fn links(&self) -> Vec<PeerLink> {
+        let peers = &self.shared().health.known.lock().peers;
+        let describe = |(from, to)| {
+            Some(PeerLink {
+                round_trip: peers.link(from, to)?.round_trip_micros.map(Duration::from_micros),
+                from: peers.name(from),
+                to: peers.name(to),
+            })
+        };
+        pairs(peers).filter_map(describe).collect()
+    }
+
+    /// Whether this node's metadata is damaged, while that of a running peer is not.
+    #[must_use]
+    pub fn is_damaged_alone(&self) -> bool {
+        let shared = self.shared();
+        shared.damage().is_some() && shared.health.known.lock().peers.sound_voters().next().is_some()
+    }
+
+    /// How far this node's clock is from a majority of clocks that agree; zero within the tolerance.
+    #[must_use]
+    pub fn clock_skew(&self) -> Duration {
+        let shared = self.shared();
+        let offset = shared
+            .clocks
+            .median_ahead(shared.clock.clock.now(), std::time::Instant::now());
+        let offset = offset.filter(|_| shared.clock.verdict() == ClockVerdict::Off);
+        Duration::from_millis(offset.map_or(0, i64::unsigned_abs))
+    }
+
+    /// Whether the node is running, and alone has changes that the cluster has lost.
+    #[must_use]
+    pub fn is_diverged(&self, node: raft_types::NodeId) -> bool {
+        let known = self.shared().health.known.lock();
+        known.record.diverged.contains(&node.0) && known.peers.fresh(node.0).is_some()
+    }
+
+    /// Whether any member, running or not, is known to have changes that the cluster has lost.
+    #[must_use]
+    pub fn has_diverged_node(&self) -> bool {
+        !self.shared().health.known.lock().record.diverged.is_empty()
+    }
+
+    /// A node that has, or may have, acknowledged writes that this node's state lacks. While there is one, data that
+    /// the state does not reference must be kept.
+    #[must_use]
+    pub fn unconfirmed_node(&self) -> Option<String> {
+        let known = self.shared().health.known.lock();
+        let id = known
+            .record
+            .diverged
+            .first()
+            .copied()
+            .or(known.peers.unconfirmed_member())?;
+        Some(known.peers.name(id))
+    }
+}

@@ -1,0 +1,191 @@
+//! Detects the failures that Raft assumes away: lost writes, damaged state, and links that half work (ADR 61).
+//!
+//! All members probe each other, and each probe exchanges two reports. `exchange` builds and evaluates the reports,
+//! `monitor` acts on them, and `findings` describes them for operators. A node that must not serve restarts into
+//! `standby`, where it runs no Raft core. `record` is what survives a restart.
+
+mod digests;
+mod exchange;
+mod findings;
+mod history;
+mod monitor;
+mod peers;
+mod record;
+mod standby;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use self::peers::Peers;
+use self::record::Record;
+use crate::consensus::RaftId;
+use crate::network::wire::{self, Stage};
+use crate::timing::Timing;
+use crate::{Error, Fatal, Store};
+
+pub use findings::{Finding, PeerLink};
+pub use standby::Divergence;
+
+pub(crate) use history::{compare, contradicts};
+pub(crate) use monitor::start;
+pub(crate) use record::finish_reset;
+pub(crate) use standby::Standby;
+
+/// What a running node knows about itself and its peers.
+pub(crate) struct Health {
+    pub(crate) timing: Timing,
+    nonce: Bytes,
+    path: PathBuf,
+    fatal: Fatal,
+    /// Never held during I/O, so that status works while the disk hangs.
+    known: Mutex<Known>,
+    /// The record on the disk. Held while it is written.
+    saved: Mutex<Record>,
+}
+
+struct Known {
+    record: Record,
+    peers: Peers,
+    start_index: u64,
+    /// Counts this boot's reports.
+    sequence: u64,
+    checksum: Option<wire::StateChecksum>,
+    /// Whether a peer has seen this very process further along, so its memory is outdated too.
+    was_resumed: bool,
+    /// See [`Health::may_campaign`].
+    is_last_resort: bool,
+    last_tick: Instant,
+}
+
+impl Health {
+    pub(crate) fn new(store: &Store) -> Result<Self, Error> {
+        let record = Record::read(&store.path, &store.identity)?;
+        let last = store.log.last_log_id().max(store.snapshots.last());
+        let start_index = match record.stage() {
+            Stage::CatchingUp => u64::MAX,
+            _ => last
+                .map_or(0, |last| last.index())
+                .max(store.state.applied_index()),
+        };
+        Ok(Self {
+            timing: store.timing,
+            nonce: Bytes::copy_from_slice(&store.nonce.0),
+            path: store.path.clone(),
+            fatal: store.fatal.clone(),
+            saved: Mutex::new(record.clone()),
+            known: Mutex::new(Known {
+                record,
+                peers: Peers::new(store.identity.raft_id, store.timing),
+                start_index,
+                sequence: 0,
+                checksum: None,
+                was_resumed: false,
+                is_last_resort: false,
+                last_tick: Instant::now(),
+            }),
+        })
+    }
+
+    /// Whether this node takes no part in elections.
+    pub(crate) fn abstains(&self) -> bool {
+        self.known.lock().record.stage() != Stage::Sound
+    }
+
+    /// A node that abstains still votes if all other voters are present and none has more than the candidate. No
+    /// better leader can turn up then.
+    pub(crate) fn may_vote(&self, request: &wire::VoteRequest) -> bool {
+        let term = request.candidate.map_or(0, |ballot| ballot.term);
+        !self.abstains() || self.known.lock().is_best_candidate(request.last, term)
+    }
+
+    /// A node that abstains still campaigns if no better leader can turn up.
+    pub(crate) fn may_campaign(&self) -> bool {
+        !self.abstains() || self.known.lock().is_last_resort
+    }
+
+    /// A node that has discarded its vote must not follow a leader that was deposed before.
+    pub(crate) fn may_follow(&self, term: u64) -> bool {
+        term >= self.known.lock().record.min_term
+    }
+
+    /// Whether the peer and this node have committed different entries.
+    pub(crate) fn differs_from(&self, peer: RaftId) -> bool {
+        self.known.lock().peers.get(peer).is_some_and(|peer| peer.differs)
+    }
+
+    /// Whether nothing is known against the peer as a leader.
+    pub(crate) fn may_lead(&self, peer: RaftId) -> bool {
+        let known = self.known.lock();
+        known
+            .peers
+            .get(peer)
+            .is_none_or(|peer| peer.report.stage() == Stage::Sound)
+    }
+
+    pub(crate) fn note_different(&self, peer: RaftId) {
+        self.known.lock().peers.entry(peer).differs = true;
+    }
+
+    /// Notes that a follower lacks an entry that it has acknowledged.
+    pub(crate) fn note_lost(&self, peer: RaftId, index: u64) {
+        self.known.lock().peers.entry(peer).lost_index = index;
+    }
+
+    /// Notes that this node's data directory is older than what the cluster has seen of it.
+    pub(crate) fn note_rollback(&self) {
+        self.known.lock().note_rollback();
+    }
+
+    /// Writes the record if it has changed. Blocks on the disk.
+    pub(crate) fn save(&self) -> Result<(), Error> {
+        let mut saved = self.saved.lock();
+        let record = self.known.lock().record.clone();
+        // After a fatal error the file may have a later stage.
+        if *saved != record && !self.fatal.is_triggered() {
+            record.write(&self.path)?;
+            *saved = record;
+        }
+        Ok(())
+    }
+
+    async fn save_async(self: &Arc<Self>) -> Result<(), Error> {
+        let health = Arc::clone(self);
+        blocking(move || health.save()).await
+    }
+}
+
+impl Known {
+    fn is_best_candidate(&self, last: Option<wire::LogId>, term: u64) -> bool {
+        term >= self.record.min_term
+            && self
+                .peers
+                .is_best_candidate(last, term, self.record.watermarks.keys().copied())
+    }
+
+    fn note_rollback(&mut self) {
+        let is_recorded = self.start_index == u64::MAX && !self.was_resumed;
+        if is_recorded || self.record.stage() != Stage::Sound {
+            return;
+        }
+        tracing::warn!(
+            "this node was rolled back to an older state; it does not vote until it has caught up"
+        );
+        self.record.set_stage(Stage::CatchingUp);
+        self.record.reason = "it was rolled back to an older state".to_owned();
+        self.record.recheck_disks = true;
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Error::Start {
+        what: "a thread for the data directory",
+        source: std::io::Error::other(error),
+    })?
+}
