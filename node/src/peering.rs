@@ -14,7 +14,7 @@ use crate::http::bind;
 use crate::lifecycle::AssembleError;
 use crate::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener};
 use crate::renewal::Renewal;
-use crate::tls::{DISK_PROTOCOL, WORK_PROTOCOL};
+use crate::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, WORK_PROTOCOL};
 
 /// Streams that may wait for Raft to take them: several for each node of the largest cluster.
 const WAITING_STREAMS: usize = 1024;
@@ -55,7 +55,7 @@ impl Peers {
             access: access.clone(),
             cluster: cluster.clone(),
         };
-        tasks.spawn(route(calls, of_raft, renewal.clone()));
+        tasks.spawn(route(calls, of_raft, renewal.clone(), administrator.clone()));
         tasks.spawn(administrator.clone().admit_machines(machines));
         if cluster.renews {
             tasks.spawn(renewal.keep_own_valid(Arc::clone(&tls)));
@@ -97,14 +97,29 @@ impl Peers {
 }
 
 /// Hands each stream to the server of its protocol.
-async fn route(mut calls: mpsc::Receiver<PeerCall>, of_raft: mpsc::Sender<PeerStream>, renewal: Renewal) {
+async fn route(
+    mut calls: mpsc::Receiver<PeerCall>,
+    of_raft: mpsc::Sender<PeerStream>,
+    renewal: Renewal,
+    administrator: Administrator,
+) {
     let mut serving = JoinSet::new();
     while let Some(call) = calls.recv().await {
         while serving.try_join_next().is_some() {}
         // A node without metadata knows no members, and serves its disks to any node for a restore.
         let members = renewal.access.members();
         match call.protocol.as_deref() {
-            Some(DISK_PROTOCOL) if !members.is_empty() && !members.contains(&call.stream.name) => {}
+            Some(DISK_PROTOCOL | INSPECT_PROTOCOL)
+                if !members.is_empty() && !members.contains(&call.stream.name) => {}
+            Some(INSPECT_PROTOCOL) => {
+                drop(
+                    serving.spawn(
+                        administrator
+                            .clone()
+                            .serve_inspection(renewal.access.own.clone(), call.stream),
+                    ),
+                );
+            }
             Some(DISK_PROTOCOL) => {
                 drop(serving.spawn(Arc::clone(&renewal.access.disks).serve(call.stream.io)));
             }

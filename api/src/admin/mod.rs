@@ -35,6 +35,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
     ("classes.proto", include_str!("../../proto/classes.proto")),
     ("cluster.proto", include_str!("../../proto/cluster.proto")),
+    ("disks.proto", include_str!("../../proto/disks.proto")),
     ("explain.proto", include_str!("../../proto/explain.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),

@@ -27,6 +27,6 @@ pub use maintenance::{
 };
 #[doc(hidden)]
 pub use node_backend::https;
-pub use replication::{ReplicationSettings, Shortage};
+pub use replication::{MinSpread, ReplicationSettings, Shortage};
 #[doc(hidden)]
 pub use url::url_origin;

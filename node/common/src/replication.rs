@@ -43,3 +43,13 @@ pub enum Shortage {
     /// It fails.
     Refused,
 }
+
+/// How many machines and zones must hold a replica before a write is acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MinSpread {
+    /// `replication.min_machines`.
+    pub machines: usize,
+    /// `replication.min_zones`.
+    pub zones: usize,
+}

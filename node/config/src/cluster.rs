@@ -99,6 +99,10 @@ pub struct ClusterSettings {
     /// The compression of each bucket.
     #[doc(hidden)]
     pub compression: CompressionPolicy,
+    /// The machines and zones that a write must reach.
+    pub min_spread: node_common::MinSpread,
+    /// The backend with an extra copy of every object.
+    pub offsite: Option<BackendName>,
     pub(super) has_oidc_keys: bool,
     pub(super) has_declaration_keys: bool,
     pub(super) has_level_6_keys: bool,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
 use node_crypto::{ClusterSecret, Purpose};
@@ -56,6 +57,9 @@ pub struct FileSource {
     pub data_dir_warning: Option<crate::Warning>,
     /// `metadata.block_cache_size`; `None` without a file.
     pub block_cache_size: Option<usize>,
+    /// `cluster.max_round_trip` and `cluster.digest_interval`; `None` without a file.
+    pub max_round_trip: Option<Duration>,
+    pub digest_interval: Option<Duration>,
     /// `server.header_v2`.
     pub header_v2: bool,
     /// Whether `holdfast serve DIR` has generated the keys from the environment.
@@ -113,6 +117,8 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
         saved: SavedCluster::default(),
         data_dir_warning: crate::build::data_dir_warning(tree),
         block_cache_size: Some(*root.metadata.block_cache_size),
+        max_round_trip: Some(*root.cluster.max_round_trip),
+        digest_interval: Some(*root.cluster.digest_interval),
         header_v2: *root.server.header_v2,
         is_standalone,
     };

@@ -29,6 +29,53 @@ pub enum Precedence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Domain(pub u32);
 
+/// [`Candidate`] is a released type without a field for the machine, so a tagged number holds both levels.
+impl Domain {
+    /// The backend that holds an extra copy of every blob, and no ordinary replicas or shards.
+    pub const OFFSITE: Self = Self(0xA4 << 24);
+
+    const NESTED: u32 = 0xA5;
+    const LEVEL: u32 = 0xFFF;
+
+    /// A machine within a zone. Above 4,095, only the zone counts.
+    pub fn nested(zone: u32, machine: u32) -> Self {
+        if zone == machine || zone.max(machine) > Self::LEVEL {
+            return Self(zone);
+        }
+        Self(Self::NESTED << 24 | zone << 12 | machine)
+    }
+
+    /// The outer level. A domain that is not nested is both.
+    #[must_use]
+    pub fn zone(self) -> Self {
+        self.level(12)
+    }
+
+    /// The inner level.
+    #[must_use]
+    pub fn machine(self) -> Self {
+        self.level(0)
+    }
+
+    fn level(self, shift: u32) -> Self {
+        if self.0 >> 24 == Self::NESTED {
+            Self((self.0 >> shift) & Self::LEVEL)
+        } else {
+            self
+        }
+    }
+
+    /// How many of `others` are in this zone, and how many on this machine.
+    pub(crate) fn neighbours(self, others: impl Iterator<Item = Self>) -> (usize, usize) {
+        others.fold((0, 0), |(in_zone, on_machine), other| {
+            (
+                in_zone + usize::from(other.zone() == self.zone()),
+                on_machine + usize::from(other.machine() == self.machine()),
+            )
+        })
+    }
+}
+
 /// What placement knows of a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
@@ -92,7 +139,10 @@ impl Candidate {
 
     /// Whether a replica of this size may be placed on it.
     pub fn takes(&self, bytes: u64) -> bool {
-        self.state == BackendState::Active && self.availability != Availability::Down && self.has_room(bytes)
+        self.domain != Domain::OFFSITE
+            && self.state == BackendState::Active
+            && self.availability != Availability::Down
+            && self.has_room(bytes)
     }
 
     /// The share of its quota that is used, in units of 2^-64; zero without a quota.
@@ -105,7 +155,7 @@ impl Candidate {
 
 /// Chooses backends, best first; fewer than wanted where there are fewer.
 ///
-/// Those that may refuse a put of this length come last. Then the domain with the fewest replicas decides, then health,
+/// Those that may refuse a put of this length come last. Then the zone and machine with the fewest replicas, then health,
 /// then the strategy. So replicas share a domain only where the alternative is to have one replica less, or to risk it.
 /// [`Precedence::Health`] puts health before the domain.
 pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<BackendId> {
@@ -121,7 +171,11 @@ pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<Backend
 /// Whether k+m shards fit on distinct backends with at most m per failure domain. `domains` has one item per backend.
 pub fn fits_coding(domains: impl IntoIterator<Item = Domain>, coding: Coding) -> bool {
     let parity = usize::from(coding.parity);
-    let mut domains: Vec<_> = domains.into_iter().collect();
+    let mut domains: Vec<_> = domains
+        .into_iter()
+        .filter(|domain| *domain != Domain::OFFSITE)
+        .map(Domain::zone)
+        .collect();
     domains.sort_unstable();
     let groups = domains.chunk_by(|one, other| one == other);
     let places: usize = groups.map(|group| group.len().min(parity)).sum();
@@ -136,9 +190,10 @@ fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId
         .filter(|candidate| candidate.takes(placement.bytes))
         .filter(|candidate| !holds(candidate) && !placement.excluded.contains(&candidate.backend))
         .min_by_key(|candidate| {
-            let neighbours = candidates
+            let holders = candidates
                 .iter()
-                .filter(|other| other.domain == candidate.domain && holds(other));
+                .filter(|other| holds(other))
+                .map(|other| other.domain);
             let load = match placement.strategy {
                 RoutingStrategy::Pack => (0, 0),
                 RoutingStrategy::Spread => (candidate.share_used(), candidate.used),
@@ -146,7 +201,7 @@ fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId
             (
                 placement.longest_put > candidate.max_put,
                 placement.precedence == Precedence::Health && candidate.availability != Availability::Up,
-                neighbours.count(),
+                candidate.domain.neighbours(holders),
                 candidate.availability,
                 load,
                 candidate.rank,

@@ -87,6 +87,7 @@ impl AdminService {
             let view = self.metadata.local();
             let backs_up = self.config.lock().node.backup.enabled;
             let is_needed = backend.holds.replicas > 0
+                || self.metadata.handle().has_diverged_node()
                 || (backs_up && Position::read(&view).map_err(fault)?.needs(backend.id))
                 || queries::external_on(&view, backend.id).map_err(fault)? > 0
                 || queries::keyring(&view)
@@ -163,6 +164,7 @@ impl AdminService {
 
     async fn drain(&self, backend: &Named, goal: DrainGoal) -> Result<(), Error> {
         if backend.row.state == BackendState::Active {
+            self.check_spread(backend)?;
             self.check_buckets(backend)?;
             self.check_classes(backend)?;
             let has_classes = !self.backends.policy().classes.defined.is_empty();
@@ -174,6 +176,28 @@ impl AdminService {
         }
         self.begin_drain(backend, goal, self.backends.policy().replication.factor)
             .await
+    }
+
+    /// Refuses a drain that would end the off-site copy, or make writes miss their required machines or zones.
+    fn check_spread(&self, backend: &Named) -> Result<(), Error> {
+        if queries::settings(&self.metadata.local())
+            .map_err(fault)?
+            .is_none()
+        {
+            return Ok(());
+        }
+        let settings = self.current_settings()?;
+        if settings.offsite.as_ref() == Some(&backend.row.name) {
+            return Err(backend.refuse("holds the off-site copy; change replication.offsite first"));
+        }
+        let mut staying = queries::backends(&self.metadata.local()).map_err(fault)?;
+        staying.retain(|(id, row)| *id != backend.id && row.state == BackendState::Active);
+        match settings.unmet_spread(|name| staying.iter().any(|(_, row)| row.name == *name)) {
+            Some(why) => Err(backend.refuse(&format!(
+                "is needed: without it, {why}; add a backend or change that setting"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a drain that would leave a bucket with its own policy too few backends.
@@ -233,6 +257,9 @@ impl AdminService {
         let mut all = 0_u64;
         let mut staying = Vec::new();
         for other in self.backends.candidates(&view).map_err(fault)? {
+            if other.domain == node_planner::Domain::OFFSITE {
+                continue;
+            }
             let stored = queries::backend_counters(&view, other.backend)
                 .map_err(fault)?
                 .stored_bytes;

@@ -4,11 +4,15 @@
 use api::port::admin::Error;
 use node_backend::identity::Found;
 use raft_machine::queries;
+use raft_types::NodeName;
+use std::path::Path;
 
 use super::service::{AdminService, fault};
 use crate::attachment::access::BackendAccess;
 use crate::attachment::open::found_on;
 use crate::config::{BackendKind, BackendSettings, ClusterSettings, SettingChange};
+use crate::enrollment::directory::Directory;
+use crate::enrollment::disks::label;
 use crate::lifecycle::chain;
 
 const CREDENTIAL_KEYS: [&str; 4] = [
@@ -42,10 +46,68 @@ impl AdminService {
         Ok(())
     }
 
+    /// Tries a directory on its node; `None` if the node is down, or runs an earlier release.
+    pub(super) async fn try_directory(
+        &self,
+        node: &NodeName,
+        path: &Path,
+    ) -> Result<Option<Directory>, Error> {
+        let why = match Box::pin(self.directory_on(node, path)).await {
+            Ok(Ok(directory)) if directory.is_in_data_dir => {
+                format!("{} is inside the data directory; choose another", path.display())
+            }
+            Ok(Ok(directory)) => return Ok(Some(directory)),
+            Ok(Err(why)) => why,
+            Err(_) => return Ok(None),
+        };
+        Err(Error::Refused(format!("nothing was changed: on {node}, {why}")))
+    }
+
+    /// Says so if one of `others` is on the file system of a directory of `node`.
+    pub(super) async fn shared_filesystem(
+        &self,
+        node: &NodeName,
+        directory: &Directory,
+        others: Vec<&BackendSettings>,
+    ) -> Option<String> {
+        for other in others {
+            if let BackendKind::Node { node: owner, path } = &other.kind
+                && owner == node
+                && let Ok(Some(theirs)) = self.try_directory(node, path).await
+                && theirs.device == directory.device
+            {
+                return Some(format!(
+                    "the new disk is on the file system of backend {}, so both would fail together and their free space would count twice",
+                    other.name
+                ));
+            }
+        }
+        None
+    }
+
     async fn try_backend(&self, backend: &BackendSettings, new: &ClusterSettings) -> Result<(), Error> {
         let name = &backend.name;
         let row = queries::backend_by_name(&self.metadata.local(), name).map_err(fault)?;
         let row = row.filter(|(_, row)| row.state.takes_replicas());
+        if let BackendKind::Node { node, path } = &backend.kind
+            && let Some(directory) = self.try_directory(node, path).await?
+        {
+            let expected = row.map(|(_, row)| label(self.identity.cluster, row.nonce));
+            if directory.label != expected {
+                let why = if expected.is_some() {
+                    "its data is not there"
+                } else {
+                    "another backend is there"
+                };
+                return Err(Error::Refused(format!(
+                    "nothing was changed, because backend {name} cannot use {}: {why}",
+                    path.display()
+                )));
+            }
+            let others = new.backends.iter().filter(|other| other.name != *name);
+            super::warnings::add(self.shared_filesystem(node, &directory, others.collect()).await);
+            return Ok(());
+        }
         let mut config = self.config.lock().clone();
         if let Some(owner) = backend.node().filter(|owner| **owner != config.node.name) {
             let is_running = match queries::node_by_name(&self.metadata.local(), owner).map_err(fault)? {
@@ -57,6 +119,9 @@ impl AdminService {
                     "only {owner} can check the new place of backend {name}; run this against that node"
                 )));
             }
+            super::warnings::add([format!(
+                "the path of backend {name} was not tried, because {owner} does not respond"
+            )]);
             return Ok(());
         }
         // Clones share their secrets, and the ones in use must stay as they are.

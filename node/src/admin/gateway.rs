@@ -5,8 +5,9 @@ use std::sync::{Arc, OnceLock};
 use api::port::admin::{
     Admin, AdminGateway, AdminRole, ApplySettings, Backend, BackendAction, Backup, ChangeBackend,
     ClusterStatus, ControlJob, Drain, Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job,
-    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Quarantine, Rebuild, RemoveNode,
-    ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
+    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Problem, Quarantine, Rebuild,
+    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
+    Upgrade,
 };
 
 use bytes::Bytes;
@@ -18,21 +19,40 @@ use crate::jobs::JobId;
 
 /// Serves admin requests once the node has started. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Administrator(Arc<OnceLock<AdminService>>);
+pub(crate) struct Administrator {
+    service: Arc<OnceLock<AdminService>>,
+    /// What is known to be wrong until the node has started.
+    pub(super) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
+}
 
 impl Administrator {
     /// Starts serving requests.
     pub(crate) fn open(&self, service: AdminService) {
         // A node starts once.
-        let _ = self.0.set(service);
+        let _ = self.service.set(service);
+    }
+
+    /// Sets the nodes and problems that requests are refused with until the node has started.
+    pub(crate) fn set_startup_problems(&self, problems: impl IntoIterator<Item = (String, String)>) {
+        let problems = problems.into_iter().map(|(node, what)| Problem {
+            node: Some(node),
+            what,
+        });
+        *self.startup_problems.lock() = problems.collect();
     }
 
     /// The started node, or `Unavailable` while it is starting.
     pub(super) fn service(&self) -> Result<&AdminService, Error> {
-        self.0.get().ok_or_else(|| {
-            let why =
-                "this node is starting: it waits for a majority of the nodes, a provider or Vault; its log says which";
-            Error::Unavailable(why.to_owned())
+        self.service.get().ok_or_else(|| {
+            let problems = self.startup_problems.lock();
+            let mut why = "this node is starting".to_owned();
+            if problems.is_empty() {
+                why += ": it waits for a majority of the nodes, a provider or Vault; its log says which";
+            }
+            for Problem { node, what } in problems.iter() {
+                why += &format!("\n{}: {what}", node.as_deref().unwrap_or_default());
+            }
+            Error::Unavailable(why)
         })
     }
 }

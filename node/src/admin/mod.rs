@@ -32,6 +32,7 @@ mod gateway;
 mod health;
 mod http_api;
 mod incidents;
+mod inspect;
 mod jobs;
 mod keys;
 mod legacy_objects;

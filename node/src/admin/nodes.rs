@@ -251,6 +251,12 @@ impl AdminService {
         leaver: NodeId,
         successor: Option<NodeId>,
     ) -> Result<(), Error> {
+        if self.metadata.handle().is_diverged(leaver) {
+            return Err(Error::Refused(format!(
+                "{} alone has acknowledged changes, whose data would be deleted; run `holdfast heal --config FILE` on it first",
+                name_of(&self.metadata.local(), leaver)?
+            )));
+        }
         let overview = self.overview().await?;
         let votes = |node: NodeId| {
             let member = overview.members.iter().find(|member| member.node == node);

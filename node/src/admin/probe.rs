@@ -3,15 +3,34 @@
 use api::port::admin::{Admin, Error, Probe};
 use node_backend::capabilities::{CreateSupport, ListOrder};
 use node_common::audit;
+use std::time::{Duration, Instant};
 
 use super::service::{AdminService, name_of};
 use crate::lifecycle::chain;
 
+/// How long a backend that was just added may take to attach.
+const ATTACH_WAIT: Duration = Duration::from_secs(10);
+
 impl AdminService {
     pub(super) async fn probe_backend(&self, admin: &Admin, name: &str) -> Result<Probe, Error> {
         let node = name_of(&self.metadata.local(), self.agreement.node)?;
-        let mut all = self.backends.all().into_iter();
-        let Some(attached) = all.find(|attached| attached.backend.name().as_str() == name) else {
+        let find = || {
+            self.backends
+                .all()
+                .into_iter()
+                .find(|attached| attached.backend.name().as_str() == name)
+        };
+        let is_listed = self
+            .backends
+            .policy()
+            .backends
+            .iter()
+            .any(|listed| listed.name.as_str() == name);
+        let deadline = Instant::now() + ATTACH_WAIT;
+        while is_listed && find().is_none() && Instant::now() < deadline {
+            tokio::time::sleep(super::LOOK_EVERY).await;
+        }
+        let Some(attached) = find() else {
             return Err(Error::NotFound(format!(
                 "backend {name} is not attached on node {node}"
             )));

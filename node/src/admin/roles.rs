@@ -32,7 +32,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "CopyBucket", "ImportUser", "ListRemoteBuckets",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
         "AddIssuer", "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateIssuer", "UpdateRole",
-        "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "ChangeClass",
+        "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "ChangeClass", "AddDisk", "RemoveDisk",
     ]),
 ];
 

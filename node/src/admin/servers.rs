@@ -8,6 +8,7 @@ use api::admin::proto::accounts_server::AccountsServer;
 use api::admin::proto::buckets_server::BucketsServer;
 use api::admin::proto::classes_server::ClassesServer;
 use api::admin::proto::cluster_server::ClusterServer;
+use api::admin::proto::disks_server::DisksServer;
 use api::admin::proto::explain_server::ExplainServer;
 use api::admin::proto::keys_server::KeysServer;
 use api::admin::proto::logging_server::LoggingServer;
@@ -43,6 +44,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(ClassesServer::new(administrator.clone()))
         .add_service(ClusterServer::new(administrator.clone()))
+        .add_service(DisksServer::new(administrator.clone()))
         .add_service(ExplainServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
@@ -92,9 +94,12 @@ impl AdminServers {
         self.serve(streams);
     }
 
-    /// Serves the admin API on the Unix socket in `data_dir`, which this process must have locked. File permissions
+    /// Serves the admin API on the Unix socket in `data_dir`, which no other node may be using. File permissions
     /// control access.
     pub(crate) fn listen_locally(&mut self, data_dir: &Path) {
+        if self.socket.is_some() {
+            return;
+        }
         match LocalSocket::listen(data_dir) {
             Ok((socket, streams)) => {
                 self.socket = Some(socket);

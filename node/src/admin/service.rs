@@ -30,6 +30,7 @@ const LONGEST_QUERY: Duration = Duration::from_secs(30);
 pub(crate) struct AdminService {
     pub(crate) metadata: Metadata,
     pub(crate) identity: Identity,
+    pub(crate) access: crate::attachment::access::BackendAccess,
     pub(crate) config: crate::settings::managed::LoadedConfig,
     pub(crate) census: super::health::CensusCache,
     pub(crate) agreement: Arc<Agreement>,

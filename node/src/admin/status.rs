@@ -88,6 +88,7 @@ impl AdminService {
             now_ms: SystemClock.now().0,
         };
         let mut status = facts.status();
+        Box::pin(self.add_causes(&facts, &mut status)).await;
         let manual = queries::backups(&view)
             .map_err(fault)?
             .completed
@@ -130,6 +131,24 @@ impl AdminService {
                 .map(|what| Problem { node: None, what }),
         );
         Ok((status, findings.health))
+    }
+
+    /// Puts what the nodes know of themselves and their links before the symptoms.
+    async fn add_causes(&self, facts: &Facts<'_>, status: &mut ClusterStatus) {
+        let is_silent = |id: &NodeId| {
+            *id != facts.own.0 && !facts.received.get(id).is_some_and(|report| is_recent(report.age))
+        };
+        let mut causes = self.consensus_problems();
+        let is_explained = |name: &str| causes.iter().any(|cause| cause.node.as_deref() == Some(name));
+        let unexplained = facts
+            .nodes
+            .iter()
+            .filter(|(id, node)| is_silent(id) && !is_explained(node.name.as_str()));
+        let asking: Vec<_> = unexplained
+            .map(|(_, node)| self.problems_on(&node.name))
+            .collect();
+        causes.extend(futures_util::future::join_all(asking).await.into_iter().flatten());
+        status.problems.splice(..0, causes);
     }
 }
 
@@ -270,7 +289,15 @@ impl Facts<'_> {
         let mut found = Vec::new();
         let mut cluster = |what: String| found.push(Problem { node: None, what });
         if self.leader().is_none() {
-            cluster("no leader with a majority: writes are unavailable and reads are blocked".to_owned());
+            // Without an overview, this node may be the only one that is cut off.
+            let scope = if self.overview.is_some() {
+                ""
+            } else {
+                " on this node; ask another node too"
+            };
+            cluster(format!(
+                "no leader with a majority: writes are unavailable and reads are blocked{scope}"
+            ));
         }
         if self.incidents > 0 {
             cluster(format!(
@@ -281,7 +308,7 @@ impl Facts<'_> {
         }
         self.stuck_garbage().into_iter().for_each(cluster);
         for node in nodes {
-            let told = self.of_node(node).into_iter();
+            let told = self.of_node(node, median_clock(nodes)).into_iter();
             found.extend(told.map(|what| Problem {
                 node: Some(node.name.clone()),
                 what,
@@ -290,7 +317,7 @@ impl Facts<'_> {
         found
     }
 
-    fn of_node(&self, node: &NodeStatus) -> Vec<String> {
+    fn of_node(&self, node: &NodeStatus, median_clock: Option<i64>) -> Vec<String> {
         let mut found = Vec::new();
         // Without a leader every node looks unreachable, and that is already reported.
         if self.overview.is_some() && !node.reachable {
@@ -311,10 +338,16 @@ impl Facts<'_> {
             }
             return found;
         };
-        if report.clock_offset_ms.unsigned_abs() > u64::try_from(TOLERANCE.as_millis()).unwrap_or(u64::MAX) {
+        let offset = report.clock_offset_ms.saturating_sub(median_clock.unwrap_or(0));
+        if u128::from(offset.unsigned_abs()) > TOLERANCE.as_millis() {
+            let others = if median_clock.is_some() {
+                "other nodes'"
+            } else {
+                "queried node's"
+            };
             found.push(format!(
-                "its clock differs from the queried node's by {:.1} s",
-                report.clock_offset_ms as f64 / 1000.0
+                "its clock differs from the {others} by {:.1} s",
+                offset as f64 / 1000.0
             ));
         }
         if report.disk_free < LOW_DISK.min(report.disk_total / 4) {
@@ -392,6 +425,16 @@ impl Facts<'_> {
             .map(|(_, row)| row.name.to_string())
             .collect()
     }
+}
+
+/// The median clock offset. It takes three clocks to tell which one is wrong.
+fn median_clock(nodes: &[NodeStatus]) -> Option<i64> {
+    let mut offsets: Vec<_> = nodes
+        .iter()
+        .filter_map(|node| Some(node.report.as_ref()?.clock_offset_ms))
+        .collect();
+    offsets.sort_unstable();
+    (offsets.len() >= 3).then(|| offsets[offsets.len() / 2])
 }
 
 fn difference(drift: &Drift) -> Difference {

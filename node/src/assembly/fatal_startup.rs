@@ -9,6 +9,7 @@ use std::error::Error;
 use raft::{FatalCause, OpenSessionError};
 
 use crate::lifecycle::{AssembleError, Failure, chain};
+use crate::supervisor::RunError;
 
 /// Classifies a fatal error of the metadata store.
 pub(super) fn failure(cause: &FatalCause) -> Failure {
@@ -16,6 +17,16 @@ pub(super) fn failure(cause: &FatalCause) -> Failure {
         FatalCause::Removed => Failure::ForOperator(cause.to_string()),
         _ => Failure::Passing(cause.to_string()),
     }
+}
+
+/// Whether the process has ended with [`FatalCause::Restart`]. `Failure` is a released type that cannot say so.
+pub(crate) fn is_restart(error: &RunError) -> bool {
+    let failure = match error {
+        RunError::Failed(failure) => Some(failure),
+        RunError::Assemble(error) => error.downcast_ref::<Failure>(),
+        _ => None,
+    };
+    matches!(failure, Some(Failure::Passing(why)) if why.starts_with(&FatalCause::Restart(String::new()).to_string()))
 }
 
 /// Converts a startup error into a [`Failure`] if a restart would fail in the same way.

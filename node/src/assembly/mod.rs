@@ -9,7 +9,7 @@ mod components;
 mod context;
 mod data_path;
 mod digests;
-mod fatal_startup;
+pub(crate) mod fatal_startup;
 mod gauges;
 mod inventory;
 mod pass_through;

@@ -15,6 +15,7 @@ use raft_types::records::Identity;
 use tokio::sync::watch;
 
 use super::fatal_startup;
+use crate::admin::Administrator;
 use crate::attachment::access::BackendAccess;
 use crate::attachment::existing_cluster::ExistingClusterCheck;
 use crate::config::{Config, MetadataConfig, NodeConfig};
@@ -28,19 +29,31 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
 /// Effectively no timeout: a node waits indefinitely for its peers.
 const NO_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Opens the data directory.
-pub(super) async fn open_store(config: &Config, fatal: Fatal) -> Result<Store, AssembleError> {
+/// Opens the data directory. A node with peers may first have to wait until it can heal.
+pub(super) async fn open_store(
+    config: &Config,
+    fatal: Fatal,
+    peering: Option<&mut Peering>,
+    out_of_service: &mut (dyn FnMut(&str) + Send),
+) -> Result<Store, AssembleError> {
     let local = &config.node;
     let options = OpenOptions {
         path: local.data_dir.clone(),
         node_name: local.name.clone(),
         fatal,
     };
-    let store = tokio::task::spawn_blocking(move || {
-        super::ballast::release_if_needed(&options.path);
-        Store::open(options)
-    })
-    .await??;
+    let path = options.path.clone();
+    tokio::task::spawn_blocking(move || super::ballast::release_if_needed(&path)).await?;
+    let mut store = match peering {
+        Some(peering) => Store::open_or_heal(options, peering, out_of_service).await?,
+        None => tokio::task::spawn_blocking(move || Store::open(options)).await??,
+    };
+    if let Some(limit) = config.cluster.file.max_round_trip {
+        store.set_max_round_trip(limit);
+    }
+    if let Some(interval) = config.cluster.file.digest_interval {
+        store.set_digest_interval(interval);
+    }
     if let Some(size) = config.cluster.file.block_cache_size {
         store.set_block_cache_size(size);
         // RocksDB's own LOG has only the size at which the database was opened.
@@ -56,6 +69,7 @@ pub(super) async fn enter_cluster(
     peers: Option<Peering>,
     access: &BackendAccess,
     backends: &Arc<Backends>,
+    administrator: &Administrator,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
     let cluster_check = ExistingClusterCheck::on_backends_of(config, access, backends);
@@ -83,7 +97,18 @@ pub(super) async fn enter_cluster(
     };
     // Until the jobs run, no learner is known to be able to serve.
     node.handle().set_serving(BTreeSet::new());
-    node.wait_until_recovered(recovery).await?;
+    let publish_problems = async {
+        loop {
+            let findings = node.handle().findings().into_iter();
+            administrator.set_startup_problems(findings.map(|found| (found.node, found.what)));
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    };
+    tokio::select! {
+        recovered = node.wait_until_recovered(recovery) => recovered?,
+        () = publish_problems => {}
+    }
+    administrator.set_startup_problems([]);
     Ok(node)
 }
 

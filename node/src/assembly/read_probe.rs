@@ -13,9 +13,9 @@ use crate::metadata::Metadata;
 use crate::telemetry::names;
 
 /// Probe interval. Each probe costs as much as one read.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Probe timeout. Covers several elections; a client request would also have timed out by then.
-const LIMIT: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_millis(750);
+/// Probe timeout. Covers an election, and with the interval makes a node that is cut off unready within five seconds.
+const LIMIT: Duration = Duration::from_secs(4);
 /// Delay after a failed probe. Short, because the probe has already waited unless it was rejected immediately.
 const AGAIN: Duration = Duration::from_millis(100);
 

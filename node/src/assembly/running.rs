@@ -51,6 +51,9 @@ const MAJORITY_LIMIT: Duration = Duration::from_secs(2);
 /// Delay between quorum checks; small compared with their timeout.
 const MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 
+/// S3 refuses a signature whose time is further from the server's.
+const SIGNATURE_SKEW: Duration = Duration::from_secs(15 * 60);
+
 /// A started node.
 #[derive(Debug)]
 pub struct RunningNode {
@@ -221,6 +224,12 @@ impl Lifecycle for RunningNode {
         }
         if !self.settings.are_readable() {
             return Readiness::NotReady("this node cannot read the cluster settings");
+        }
+        if self.metadata.handle().is_damaged_alone() {
+            return Readiness::NotReady("this node's metadata is damaged");
+        }
+        if self.metadata.handle().clock_skew() > SIGNATURE_SKEW {
+            return Readiness::NotReady("this node's clock is too far off to accept signatures");
         }
         if !self.reads.is_answered() {
             return Readiness::NotReady("reads are unavailable");

@@ -11,6 +11,7 @@ use super::context::Context;
 use super::data_path::DataPath;
 use super::gauges::{GaugeParts, Gauges};
 use crate::admin::AdminService;
+use crate::attachment::access::BackendAccess;
 use crate::attachment::stores::ConfiguredStores;
 use crate::backup::Backup;
 use crate::backup::shipper::Shipper;
@@ -68,8 +69,10 @@ impl Context<'_> {
         config: &LoadedConfig,
         backup: Backup,
         oidc: Arc<Providers>,
+        access: BackendAccess,
     ) -> AdminService {
         AdminService {
+            access,
             config: Arc::clone(config),
             census: Default::default(),
             stores: Arc::<ConfiguredStores>::clone(&data.stores),

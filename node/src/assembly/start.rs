@@ -71,7 +71,7 @@ impl NodeAssembly {
         let administrator = Administrator::default();
         let mut admins = AdminServers::new(administrator.clone());
         let access = BackendAccess::new(&config)?;
-        let (peers, peering) = match &local.cluster {
+        let (peers, mut peering) = match &local.cluster {
             Some(cluster) => {
                 let (peers, peering) = Peers::start(&access, cluster, &administrator)?;
                 admins.listen(bind(&cluster.admin_addr)?, peers.tls());
@@ -79,13 +79,24 @@ impl NodeAssembly {
             }
             None => (None, None),
         };
-        let store = open_store(&config, fatal).await?;
+        let mut out_of_service = |problem: &str| {
+            administrator.set_startup_problems([(local.name.to_string(), problem.to_owned())]);
+            admins.listen_locally(&local.data_dir);
+        };
+        let store = Box::pin(open_store(&config, fatal, peering.as_mut(), &mut out_of_service)).await?;
         // This process now holds the lock on the data directory.
         admins.listen_locally(&local.data_dir);
         let backends = Arc::new(Backends::default());
         let node = unless_failed(
             failed.clone(),
-            Box::pin(enter_cluster(&config, store, peering, &access, &backends)),
+            Box::pin(enter_cluster(
+                &config,
+                store,
+                peering,
+                &access,
+                &backends,
+                &administrator,
+            )),
         )
         .await?;
         let startup = Startup {
@@ -100,9 +111,11 @@ impl NodeAssembly {
             administrator,
             admission: peers.as_ref().map_or_else(no_admission, Peers::admission),
         };
-        match unless_failed(failed, Box::pin(startup.run(&node, self.observer))).await {
+        match unless_failed(failed.clone(), Box::pin(startup.run(&node, self.observer))).await {
             Ok((s3, parts)) => Ok((s3, Arc::new(parts.running(node, peers, admins)))),
             Err(error) => {
+                node.handle().restart_if_damaged().await;
+                let error = failed.borrow().clone().map_or(error, Into::into);
                 if let Err(error) = node.shutdown().await {
                     tracing::error!(
                         error = &error as &dyn std::error::Error,
@@ -207,7 +220,7 @@ impl Startup<'_> {
         let config = context.loaded_config();
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
         let administrator = self.administrator;
-        administrator.open(context.admin_service(&data, &config, backup, oidc));
+        administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
         tasks.spawn(administrator.clone().finish_replacements());
         let following = KeepAdopted::start(Arc::clone(&adopted), Arc::clone(&context.local_status));

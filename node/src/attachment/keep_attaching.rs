@@ -34,6 +34,9 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
 /// Time between checks that a local directory still has its identity.
 const DIRECTORY_CHECK: Duration = Duration::from_secs(10);
 
+/// A disk whose small write takes longer is compared with the others.
+const SLOW_WRITE: Duration = Duration::from_millis(250);
+
 /// The dependencies for attaching a backend.
 #[derive(Debug, Clone)]
 pub(crate) struct AttachParts {
@@ -74,6 +77,9 @@ impl AttachParts {
     /// Notices a directory that was emptied, which fails no write. The first read is not metered, so that an idle node
     /// has no usage to report.
     async fn check_directory(&self, backend: &BackendSettings) {
+        if let BackendKind::Node { path, .. } = &backend.kind {
+            self.check_writes(&backend.name, path).await;
+        }
         if matches!(
             found_on(backend, &self.access, None).await,
             Ok(Found::Identity(_))
@@ -87,6 +93,19 @@ impl AttachParts {
         }
     }
 
+    /// Notices a disk that hangs, is slow or refuses writes, even while only other nodes write to it.
+    async fn check_writes(&self, name: &BackendName, path: &Path) {
+        let mut write = std::pin::pin!(crate::enrollment::directory::try_write(path));
+        let outcome = tokio::time::timeout(SLOW_WRITE, &mut write).await;
+        if !matches!(outcome, Ok(Ok(_))) {
+            self.backends.suspect_disk(name);
+        }
+        if outcome.is_err() {
+            // Waiting keeps a hung disk from taking another thread at each check.
+            drop(write.await);
+        }
+    }
+
     /// What an operator can do about a directory of this node that is missing or empty.
     fn remedy(&self, backend: &BackendSettings, error: &AttachError) -> Option<String> {
         let path = self.local_directory(backend)?.display();
@@ -96,7 +115,10 @@ impl AttachParts {
             _ => false,
         };
         let command = match backend.node() {
-            Some(node) => format!("stop the node and run `holdfast admin nodes invite --replace {node}`"),
+            Some(_) => format!(
+                "mount a new disk there and run `holdfast admin disks replace {}`",
+                backend.name
+            ),
             None => format!("see `holdfast admin backends lost --without {}`", backend.name),
         };
         is_gone.then(|| format!("; mount its disk at {path} or, if the data is gone, {command}"))

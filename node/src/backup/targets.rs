@@ -34,6 +34,7 @@ impl Shipper {
         {
             listed[..=provider].rotate_right(1);
         }
+        listed.sort_by_key(|listed| !policy.is_offsite(&listed.name));
         self.active_among(listed.iter().map(|listed| listed.name.as_str()))
     }
 
@@ -93,6 +94,9 @@ impl Shipper {
                     .affords(cost(Operation::Put, 1))
             });
         let targets = if funded.is_empty() { spent } else { funded };
+        let policy = self.backends.policy();
+        let machine = |target: &Arc<AttachedBackend>| Some(policy.locate(target.backend.name())?.1.machine());
+        let targets = distinct_domains_first(targets, machine);
         Ok(distinct_domains_first(targets, |target| self.domain_of(target)))
     }
 

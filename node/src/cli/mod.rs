@@ -15,6 +15,7 @@ mod admin;
 #[cfg(test)]
 pub(crate) mod captured;
 mod demo;
+mod heal;
 mod ownership;
 mod pki;
 mod rebuild;
@@ -28,12 +29,14 @@ mod tools;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use rustix::fs::Mode;
 
+use crate::assembly::fatal_startup::is_restart;
 use crate::config::{Loaded, Loader, Places, Problems};
 use crate::human::printable;
 use crate::pki::PkiError;
@@ -110,6 +113,11 @@ enum Command {
     /// modifies a backend. An interrupted rebuild resumes when run again. The cluster is read-only until
     /// `holdfast admin rebuild accept`.
     Rebuild(RebuildArgs),
+    /// List and export the changes that only this node has, or let it rejoin its cluster.
+    ///
+    /// For a node that `admin status` reports as out of service after another node was rolled back. The node may be
+    /// running. Other damage heals without this command.
+    Heal(heal::HealArgs),
     /// Inspect and manage a running cluster.
     Admin(AdminArgs),
     /// Exit with 0 if a URL answers 200, for container health checks. The certificate is not verified.
@@ -235,9 +243,23 @@ pub fn run() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             eprintln!("{}", format_error(&error));
+            if matches!(&error, CommandError::Start(StartError::Run(error)) if is_restart(error)) {
+                eprintln!("holdfast: cannot restart: {}", restart());
+            }
             exit_at_once(error.exit_code())
         }
     }
+}
+
+/// Replaces this process with the same command, so that a node heals without a service manager.
+fn restart() -> io::Error {
+    let mut arguments = std::env::args_os();
+    // A package upgrade may have replaced the file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    std::process::Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()))
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments)
+        .exec()
 }
 
 /// Exits without running C++ static destructors. After a failure a thread may still be inside RocksDB and would abort
@@ -281,6 +303,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Completions { shell } => tools::completions(shell).map_err(CommandError::Output)?,
         Command::Man { dir } => tools::man(&dir)?,
         Command::Pki(command) => pki::pki(command)?,
+        Command::Heal(arguments) => heal::heal(&arguments)?,
         Command::Recover(arguments) => recover::recover(&arguments)?,
         Command::Restore(arguments) => restore::restore(&arguments)?,
         Command::Rebuild(arguments) => rebuild::rebuild(arguments)?,

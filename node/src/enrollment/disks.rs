@@ -1,60 +1,110 @@
 //! Edits the node disks in a settings document as machines come and go.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use raft_types::{BackendNonce, ClusterId};
 use serde_json::{Value, json};
 
 use super::Member;
+use crate::config::merge;
 
 /// Identifies a backend on its disk and in the metadata.
 pub(crate) fn label(cluster: ClusterId, nonce: BackendNonce) -> String {
     format!("{cluster}/{}", hex::encode(nonce.0))
 }
 
-/// What happens to the disks when a machine joins.
+/// What happens to the disks of one node.
 #[derive(Default)]
 pub(crate) struct DiskPlan {
-    /// Disks of the replaced node that the machine holds, with their directories there.
+    pub(crate) node: String,
+    /// `None` keeps the zones that the disks have or inherit.
+    pub(crate) zone: Option<String>,
+    /// Disks of a replaced node that the machine holds, with their directories there.
     pub(crate) kept: Vec<(String, PathBuf)>,
-    /// Its other disks.
+    /// Disks that cannot be read any more.
     pub(crate) lost: Vec<String>,
-    /// The name of the machine's empty disk, if that is added.
-    pub(crate) added: Option<String>,
+    /// A disk that is replaced while it can still be read.
+    pub(crate) leaving: Option<String>,
+    pub(crate) added: Vec<(String, PathBuf)>,
     pub(crate) raises_factor: bool,
 }
 
-pub(crate) fn entry(name: &str, member: &Member) -> Value {
-    json!({"name": name, "type": "node", "node": member.name, "path": member.disk})
-}
-
 impl DiskPlan {
-    pub(crate) fn apply(&self, member: &Member, settings: &mut Value) {
-        let successor = self.added.as_ref().or(self.kept.first().map(|(name, _)| name));
+    pub(crate) fn of(member: &Member) -> Self {
+        Self {
+            node: member.name.clone(),
+            zone: member.zone.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Adds a disk under a name that is not `taken`. Names are not reused, so that logs and metrics keep a lost disk
+    /// apart from its successor.
+    pub(crate) fn add(&mut self, path: &Path, taken: &mut BTreeSet<String>) {
+        let numbered = (2..).map(|number: u32| format!("{:.50}-disk{number}", self.node));
+        let name = std::iter::once(self.node.clone())
+            .chain(numbered)
+            .find(|name| taken.insert(name.clone()));
+        self.added.extend(name.map(|name| (name, path.to_owned())));
+    }
+
+    /// Pairs each old disk with the new one at its path, or else with the next in order.
+    fn successors(&self, backends: &[Value]) -> Vec<(Value, &String)> {
+        let is_old = |backend: &&Value| {
+            self.lost
+                .iter()
+                .chain(&self.leaving)
+                .any(|name| backend["name"] == *name)
+        };
+        let mut in_order = if self.added.is_empty() {
+            &self.kept
+        } else {
+            &self.added
+        }
+        .iter()
+        .cycle();
+        let pair = |old: &Value| {
+            let at_its_path = self.added.iter().find(|(_, path)| old["path"] == json!(path));
+            Some((old.clone(), &at_its_path.or_else(|| in_order.next())?.0))
+        };
+        backends.iter().filter(is_old).filter_map(pair).collect()
+    }
+
+    pub(crate) fn apply(&self, settings: &mut Value) {
         let Some(backends) = settings["backends"].as_array_mut() else {
             return;
         };
-        // The new disk inherits the quota and the failure domain of a lost one.
-        let mut added = json!({});
+        let successors = self.successors(backends);
+        let entry = |name: &str, path: &Path| json!({"name": name, "type": "node", "node": self.node, "path": path, "domain": self.zone});
         for backend in backends.iter_mut() {
-            if let Some((_, path)) = self.kept.iter().find(|(name, _)| backend["name"] == *name) {
-                backend["node"] = json!(member.name);
-                backend["path"] = json!(path);
+            if let Some((name, path)) = self.kept.iter().find(|(name, _)| backend["name"] == *name) {
+                merge(backend, &entry(name, path));
                 backend["replaced_by"] = Value::Null;
             } else if self.lost.iter().any(|name| backend["name"] == *name) {
-                added = backend.clone();
-                backend["replaced_by"] = json!(successor);
+                backend["replaced_by"] = json!(
+                    successors
+                        .iter()
+                        .find(|(old, _)| old == backend)
+                        .map(|(_, new)| new)
+                );
             }
         }
-        if let Some(name) = &self.added {
-            crate::config::merge(&mut added, &entry(name, member));
+        for (name, path) in &self.added {
+            // A new disk inherits the quota and zone of the old one, or else the zone of its node.
+            let sibling = backends.iter().rfind(|other| other["node"] == self.node);
+            let mut added = match successors.iter().find(|(_, new)| *new == name) {
+                Some((old, _)) => old.clone(),
+                None => json!({"domain": sibling.map(|sibling| &sibling["domain"])}),
+            };
+            merge(&mut added, &entry(name, path));
             backends.push(added);
         }
         for allowed in backend_lists(settings) {
-            if self.lost.iter().any(|name| allowed.contains(&json!(name)))
-                && !allowed.contains(&json!(successor))
-            {
-                allowed.push(json!(successor));
+            for (old, new) in &successors {
+                if allowed.contains(&old["name"]) && !allowed.contains(&json!(new)) {
+                    allowed.push(json!(new));
+                }
             }
         }
         if self.raises_factor {
@@ -69,11 +119,12 @@ impl DiskPlan {
                 .iter()
                 .map(|(name, _)| format!("disk {name} keeps its objects")),
         );
-        notes.extend(
-            self.added
-                .iter()
-                .map(|name| format!("this machine's disk is added as backend {name}")),
-        );
+        notes.extend(self.added.iter().map(|(name, path)| {
+            format!(
+                "this machine's disk is added as backend {name}, at {}",
+                path.display()
+            )
+        }));
         notes.extend(self.lost.iter().map(|name| {
             format!(
                 "disk {name} is not on this machine; its replicas will be re-created from the other backends"
@@ -116,20 +167,16 @@ mod tests {
     fn a_new_disk_takes_the_place_of_a_lost_one_at_the_same_path() {
         let settings = "{backends: [{name: a, type: node, node: a, path: /d, domain: rack}], \
             buckets: [{name: pinned, backends: [a]}], storage_classes: [{name: STANDARD, backends: [a]}]}";
-        let member = Member {
-            name: "a".into(),
-            address: "a:1".into(),
-            disk: "/d".into(),
-            found: Vec::new(),
-        };
+
         let plan = DiskPlan {
             lost: vec!["a".into()],
-            added: Some("a-2".into()),
+            node: "a".into(),
+            added: vec![("a-2".into(), "/d".into())],
             ..DiskPlan::default()
         };
         let during = ClusterSettings::read(settings)
             .unwrap()
-            .edited(|json| plan.apply(&member, json))
+            .edited(|json| plan.apply(json))
             .unwrap();
         let nodes = during
             .backends

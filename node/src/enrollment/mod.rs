@@ -2,6 +2,7 @@
 
 pub(crate) mod bundle;
 pub(crate) mod channel;
+pub(crate) mod directory;
 pub(crate) mod disks;
 
 use std::net::SocketAddr;
@@ -19,7 +20,12 @@ pub(crate) struct Member {
     pub(crate) name: String,
     /// `host:port` of its peer port.
     pub(crate) address: String,
+    /// The first of its disks, which is all that release 0.3.0 sends.
     pub(crate) disk: PathBuf,
+    #[serde(default)]
+    pub(crate) further_disks: Vec<PathBuf>,
+    #[serde(default)]
+    pub(crate) zone: Option<String>,
     /// The directories that hold a backend, each with its [`disks::label`].
     pub(crate) found: Vec<(PathBuf, String)>,
 }
@@ -30,6 +36,9 @@ pub(crate) struct Vacancy {
     pub(crate) replaces: Option<String>,
     /// The directories of that node's disks.
     pub(crate) disks: Vec<PathBuf>,
+    /// Whether the node understands [`Member::further_disks`] and [`Member::zone`].
+    #[serde(default)]
+    pub(crate) knows_zones: bool,
 }
 
 /// What the machine gets once it is admitted.
@@ -40,16 +49,56 @@ pub(crate) struct Admitted {
     pub(crate) notes: Vec<String>,
 }
 
+/// The most disks that a machine can bring.
+const MAX_DISKS: usize = 64;
+
 impl Member {
+    pub(crate) fn disks(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.disk].into_iter().chain(&self.further_disks)
+    }
+
+    /// Replaces the disks, unless `paths` is empty.
+    pub(crate) fn set_disks(&mut self, paths: &[PathBuf]) {
+        if let Some((first, further)) = paths.split_first() {
+            self.disk.clone_from(first);
+            self.further_disks = further.to_vec();
+        }
+    }
+
     /// Checks what another machine has sent, because that goes into the settings.
     pub(crate) fn check(&self) -> Result<NodeName, Error> {
         BackendName::new(self.name.as_str())?;
         check_address(&self.address)?;
-        for path in self.found.iter().map(|(path, _)| path).chain([&self.disk]) {
+        for path in self.found.iter().map(|(path, _)| path).chain(self.disks()) {
             check_path(path)?;
         }
+        if self.disks().count() > MAX_DISKS {
+            return Err(format!("a machine can join with at most {MAX_DISKS} disks").into());
+        }
+        for (position, disk) in self.disks().enumerate() {
+            if self
+                .disks()
+                .take(position)
+                .any(|other| other.starts_with(disk) || disk.starts_with(other))
+            {
+                return Err(format!(
+                    "{} overlaps with another --disk; use separate directories",
+                    disk.display()
+                )
+                .into());
+            }
+        }
+        self.zone.as_deref().map(zone).transpose()?;
         Ok(self.name.parse()?)
     }
+}
+
+pub(crate) fn zone(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if (1..=63).contains(&text.len()) && text.bytes().all(is_allowed) {
+        return Ok(text.to_owned());
+    }
+    Err("a zone has 1 to 63 letters, digits, dots, hyphens and underscores")
 }
 
 pub(crate) fn check_address(address: &str) -> Result<(), Error> {

@@ -273,9 +273,7 @@ fn unseal(path: &Path, secret: &ClusterSecret) -> Result<impl Read, NewLifeError
 }
 
 pub(crate) async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
-    if rustix::process::geteuid().is_root() {
-        require_roots_own(&local.data_dir)?;
-    }
+    require_roots_own(&local.data_dir)?;
     crate::assembly::ballast::release_if_needed(&local.data_dir);
     open_folder(local, &local.data_dir).await
 }
@@ -291,7 +289,10 @@ pub(crate) async fn open_folder(local: &NodeConfig, path: &Path) -> Result<Store
 }
 
 /// Whoever has made the lock runs the node. Where it has not run yet, the folder says who will.
-fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
+pub(crate) fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
     let lock = data_dir.join("LOCK");
     let nearest = lock
         .ancestors()

@@ -157,6 +157,7 @@ impl Adopted {
             tracing::warn!(revision, warning, "the new settings lower redundancy");
         }
         self.backends.set_policy(policy);
+        self.backends.set_min_spread(present.min_spread);
         self.admission.send_replace(admission_under(&present));
         // They were made before the settings were offered. One may have been deleted in between, by who owned it.
         buckets::ensure(&self.agreement.metadata, &present).await?;

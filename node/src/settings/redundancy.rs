@@ -30,6 +30,16 @@ pub(crate) fn weakened(old: &StoragePolicy, new: &StoragePolicy) -> Vec<String> 
             }
         }
     }
+    for listed in old
+        .backends
+        .iter()
+        .filter(|listed| old.is_offsite(&listed.name) && !new.is_offsite(&listed.name))
+    {
+        warnings.push(format!(
+            "this ends the off-site copy on {}, and repair removes what is surplus there",
+            listed.name
+        ));
+    }
     let defaults: BTreeSet<_> = old
         .classes
         .bucket_defaults
@@ -60,7 +70,14 @@ pub(crate) fn moves_data(old: &StoragePolicy, new: &StoragePolicy) -> bool {
         own.map(|own| (own.factor, own.backends.clone()))
             .unwrap_or_default()
     };
-    old.replication.factor != new.replication.factor
+    let is_relabelled = new.backends.iter().any(|listed| {
+        let before = old.backends.iter().find(|before| before.name == listed.name);
+        before.map_or(new.is_offsite(&listed.name), |before| {
+            before.domain != listed.domain
+        })
+    });
+    is_relabelled
+        || old.replication.factor != new.replication.factor
         || old.classes.defined != new.classes.defined
         || buckets(old, new)
             .into_iter()
@@ -133,7 +150,7 @@ fn implicit_standard(settings: &StoragePolicy, bucket: Option<&BucketName>) -> C
     ClassPlacement {
         class: StorageClass::Standard,
         backends: names
-            .filter(|name| own.is_none_or(|own| own.allows(name)))
+            .filter(|name| !settings.is_offsite(name) && own.is_none_or(|own| own.allows(name)))
             .collect(),
         factor: own
             .and_then(|own| own.factor)

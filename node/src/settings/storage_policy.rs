@@ -6,7 +6,11 @@ use crate::replicas::{ListedBackend, StoragePolicy};
 pub(crate) fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) -> StoragePolicy {
     let backends = settings.backends.iter().map(|backend| ListedBackend {
         name: backend.name.clone(),
-        domain: backend.failure_domain(),
+        domain: if settings.offsite.as_ref() == Some(&backend.name) {
+            Some(ListedBackend::OFFSITE.to_owned())
+        } else {
+            backend.failure_domain()
+        },
         is_local: backend.node() == Some(own),
         node: backend.node().cloned(),
         is_provider: matches!(backend.kind, BackendKind::S3(_)),

@@ -18,6 +18,7 @@ mod pass_through;
 mod peers;
 mod remotes;
 mod s3;
+mod spread;
 mod storage;
 
 pub(super) use node::reserved_names;
@@ -158,10 +159,13 @@ fn cluster(
     ];
     let features_v2 = [
         classes::needs_feature(root).then_some(FeatureV2::StorageClasses),
+        spread::needs_feature(root).then_some(FeatureV2::Spread),
         compression::needs_feature(tree, root).then_some(FeatureV2::Compression),
     ];
     let replaced = storage::replaced(root, findings);
-    ClusterSettings {
+    let mut settings = ClusterSettings {
+        min_spread: Default::default(),
+        offsite: None,
         has_level_6_keys: root.disk_reserve.is_given()
             || root.background.is_given()
             || root.integrity.scrubber_period.is_given()
@@ -204,7 +208,9 @@ fn cluster(
         uploads: UploadSettings::from_keys(&root.uploads),
         statement: statement(tree),
         document: document(tree),
-    }
+    };
+    spread::complete(root, &mut settings, findings);
+    settings
 }
 
 /// A region stands in signatures between slashes.

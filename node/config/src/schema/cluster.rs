@@ -35,6 +35,11 @@ section! {
         settings_file: Option<PathBuf> = key(Form::Path).local();
         /// How long a request waits for a leader before it fails with 503.
         pub leader_wait: Duration = key(Form::Time(millis(0), hours(1))).default("5s").local();
+        /// The longest round trip between nodes, or sync of the Raft log, with which the cluster works. Failover
+        /// takes up to ten times as long. Set the same value on every node.
+        max_round_trip: Duration = key(Form::Time(millis(250), millis(600))).default("250ms").local();
+        /// How often all nodes checksum their metadata and compare the results. The leader's value applies.
+        digest_interval: Duration = key(Form::Time(millis(2000), hours(720))).default("1h").local();
         /// Maximum number of nodes promoted to voter automatically; must be odd. Additional nodes replicate and
         /// serve requests without voting. The leader's value applies.
         pub voters: usize = key(Form::Count(1, 9)).default("3").local();

@@ -29,7 +29,7 @@ section! {
         path: Option<PathBuf> = key(Form::Path);
         /// The `node_name` of the node that serves a `node` backend. It is also the default failure domain.
         node: Option<String> = key(Form::Text).goes_with("applies only to backends of type node");
-        /// Set by `holdfast join` on a lost disk: the backend that takes its place. The cluster re-creates its
+        /// Set on a lost disk when it is replaced: the backend that takes its place. The cluster re-creates its
         /// replicas, then removes this entry.
         replaced_by: Option<String> = key(Form::Text).goes_with("applies only to backends of type node");
         /// Whether `path` is the same shared directory on every node. Must be true in a multi-node cluster.
@@ -63,8 +63,8 @@ section! {
         strip_sdk_headers: Option<bool> = key(Form::Flag).goes_with(S3_ONLY);
         /// Prefix for every key on the backend; cannot be changed once the backend is attached.
         prefix: Option<String> = key(Form::Text).goes_with(S3_ONLY);
-        /// Failure domain: give the same name to backends that can fail together. Replicas share a domain only if
-        /// no other is available. If unset, the backend is its own domain.
+        /// The zone: give the same name to backends that can fail together. Replicas share a zone, and then a machine,
+        /// only if no other is available. If unset, the disks of a node form a zone, and any other backend is its own.
         pub domain: Option<String> = key(Form::Text).live();
         /// Storage quota in bytes; 0 means no limit. Counts stored data, pending deletions and reservations for
         /// writes.
@@ -167,6 +167,14 @@ section! {
         /// Fail writes with 503 when fewer than `write_copies` backends are usable. If false, such writes are
         /// acknowledged with fewer replicas and repaired later.
         shortage: Shortage = key(Form::Flag).named("write_copies_strict").default("false").live();
+        /// Fail writes with 503 unless their replicas reach this many machines. At most `factor`; a bucket or class
+        /// with a lower factor needs only that many.
+        min_machines: Option<usize> = key(Form::Count(1, 16)).live();
+        /// The same for zones, which are the values of `backends[].domain`.
+        min_zones: Option<usize> = key(Form::Count(1, 16)).live();
+        /// A backend that gets a whole copy of every object soon after its write, in addition to `factor`. It holds
+        /// no other replicas or shards. A bucket whose `backends` leave it out gets no such copy.
+        offsite: Option<String> = key(Form::Text).live();
         /// Retry interval for replicas that could not be created or moved.
         worker_interval: Duration = key(POSITIVE_TIME).default("5m").live();
         /// Number of blobs that repair plans per batch.

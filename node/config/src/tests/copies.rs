@@ -52,3 +52,17 @@ fn only_what_the_earlier_release_refuses_needs_the_feature() {
     let accepted = "replication: {batch_size: 7}\nbackend_circuit_breaker: {open_timeout: 5m}";
     assert_eq!(over_three(accepted).features(), []);
 }
+
+#[test]
+fn a_spread_that_no_write_could_meet_is_refused() {
+    let backends = "backends: [{name: a, path: /a, domain: x}, {name: b, path: /b, domain: x}]";
+    for (keys, expected) in [
+        ("min_machines: 3", "must not exceed replication.factor"),
+        ("min_zones: 2", "only 1 of the 2 zones"),
+        ("offsite: c", "must name an entry of `backends`"),
+        ("offsite: b", "needs 2 backends besides the off-site one"),
+    ] {
+        let error = load(&format!("{backends}\nreplication: {{factor: 2, {keys}}}")).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}

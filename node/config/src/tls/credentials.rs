@@ -114,6 +114,7 @@ impl Credentials {
             super::DISK_PROTOCOL.to_vec(),
             super::RENEWAL_PROTOCOL.to_vec(),
             super::WORK_PROTOCOL.to_vec(),
+            super::INSPECT_PROTOCOL.to_vec(),
         ];
         Ok(Self {
             server: Arc::new(of_peers),

@@ -27,3 +27,7 @@ pub const RENEWAL_PROTOCOL: &[u8] = b"holdfast-renew/1";
 /// The ALPN name under which it copies and verifies replicas for the leader.
 #[doc(hidden)]
 pub const WORK_PROTOCOL: &[u8] = b"holdfast-work/1";
+
+/// The ALPN name of the streams on which a node asks another about its problems and directories.
+#[doc(hidden)]
+pub const INSPECT_PROTOCOL: &[u8] = b"holdfast-inspect/1";

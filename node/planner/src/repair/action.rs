@@ -121,6 +121,8 @@ pub enum Hold {
     AwaitsCollection,
     /// Encoding or decoding it would take the free capacity that is kept for clients.
     Headroom,
+    /// The off-site backend cannot take its copy.
+    Offsite,
 }
 
 impl From<Obstacle> for Hold {
@@ -143,6 +145,7 @@ impl fmt::Display for Hold {
             Self::Undecodable => {
                 "the shards do not decode to the blob's checksum, so nothing is removed; the leader's log names the blob"
             }
+            Self::Offsite => "lacks its off-site copy: that backend is down, cordoned, full or over budget",
             Self::Recovery => "held since a recovery; see `holdfast admin jobs held`",
             Self::AwaitsCollection => {
                 "stays replicated until its replaced files are collected; see `holdfast admin garbage`"

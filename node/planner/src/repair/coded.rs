@@ -9,6 +9,7 @@ use super::salvage::salvage;
 use super::shards::{ShardSet, coding_of, codings, has_shards, index_of, live};
 use super::step::Copies;
 use super::{Action, Finding, Findings, Goal, Hold, Lane, Obstacle, Policy, Step, next_step};
+use crate::Candidate;
 
 type Planned = Result<Option<Action>, Hold>;
 
@@ -33,12 +34,43 @@ pub fn next_action(
     })
 }
 
+/// Restores the blob's own redundancy first, then its off-site copy, then everything else.
 pub(super) fn regular_action(
     goal: Goal<'_>,
     record: &BlobRecord,
     pending: &[BackendId],
     findings: &Findings,
 ) -> Planned {
+    let planned = onsite_action(goal, record, pending, findings);
+    let policy = goal.policy;
+    let Some((offsite, content)) = policy.offsite().zip(record.content.as_ref()) else {
+        return planned;
+    };
+    let is_urgent =
+        matches!(planned, Ok(Some(_))) && (goal.is_at_risk(record) || Lane::of(record) == Lane::Suspect);
+    if is_urgent
+        || !record.is_live()
+        || record
+            .replicas
+            .iter()
+            .any(|replica| policy.is_offsite_copy(replica))
+    {
+        return planned;
+    }
+    let blob = Blob {
+        policy,
+        record,
+        pending,
+        findings,
+        copies: Copies::new(policy, record, findings, content.stored),
+    };
+    // A provider's outage must not hold up the other work.
+    blob.copy_offsite(offsite)
+        .or_else(|hold| planned?.ok_or(hold))
+        .map(Some)
+}
+
+fn onsite_action(goal: Goal<'_>, record: &BlobRecord, pending: &[BackendId], findings: &Findings) -> Planned {
     let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
         return Ok(None);
     };
@@ -76,6 +108,23 @@ struct Blob<'a> {
 }
 
 impl Blob<'_> {
+    fn copy_offsite(&self, offsite: &Candidate) -> Result<Action, Hold> {
+        if !self.copies.fits_offsite(offsite) {
+            return Err(Hold::Offsite);
+        }
+        let target = offsite.backend;
+        match self.copies.sources() {
+            Ok(sources) => Ok(Action::Step(Step::Copy { sources, target })),
+            Err(obstacle) => {
+                let shards = self.shard_sets().find_map(|shards| shards.sources(self.findings));
+                Ok(Action::Decode {
+                    shards: shards.ok_or(obstacle)?,
+                    target,
+                })
+            }
+        }
+    }
+
     fn examine_suspect(&self) -> Option<Step> {
         let is_replaced = |suspect: &Replica| {
             live(self.record).any(|other| {
@@ -97,7 +146,7 @@ impl Blob<'_> {
             return self.tidy(&shards);
         }
         let has_other_coding = codings(self.record).any(|other| other != coding);
-        let stays_replicated = self.record.present() > 0 && !shards.can_complete(self.findings);
+        let stays_replicated = self.policy.is_replicated(self.record) && !shards.can_complete(self.findings);
         if has_other_coding || stays_replicated {
             return self
                 .towards_replicas(&shards.keepers)?
@@ -155,7 +204,7 @@ impl Blob<'_> {
     fn surplus(&self, shards: &ShardSet<'_>) -> impl Iterator<Item = &Replica> {
         let policy = self.policy;
         live(self.record)
-            .filter(move |replica| !shards.keepers.contains(replica))
+            .filter(move |replica| !shards.keepers.contains(replica) && !policy.is_offsite_copy(replica))
             .filter(move |replica| policy.is_reachable(replica.backend) || !policy.is_active(replica.backend))
     }
 
@@ -188,7 +237,10 @@ impl Blob<'_> {
         if targets.is_empty() {
             return Err(Obstacle::NoTarget.into());
         }
-        if let Ok(sources) = self.copies.sources() {
+        // Reading the off-site copy is billed, so it is the last resort.
+        let prefers_replica =
+            self.policy.is_replicated(self.record) || shards.sources(self.findings).is_none();
+        if prefers_replica && let Ok(sources) = self.copies.sources() {
             return Ok(Action::Encode {
                 sources,
                 coding,

@@ -286,3 +286,41 @@ fn a_held_drain_keeps_the_replicas_that_it_finds() {
         );
     }
 }
+
+#[test]
+fn replicas_spread_over_zones_and_then_machines() {
+    let mut cluster = Cluster::new(6);
+    cluster.set_coding(1, 2);
+    let places = [(0, 0), (0, 0), (0, 0), (0, 3), (0, 3), (5, 5)];
+    for (candidate, (zone, machine)) in cluster.policy.backends.iter_mut().zip(places) {
+        candidate.domain = Domain::nested(zone, machine);
+    }
+    cluster.settle();
+    assert_eq!(cluster.holders(), [0, 5, 3]);
+}
+
+#[test]
+fn offsite_copy_survives_every_change_of_coding() {
+    let mut cluster = Cluster::encoded(6);
+    cluster.policy.backends[5].domain = Domain::OFFSITE;
+    for (data, parity) in [(3, 2), (1, 1), (2, 1), (1, 0)] {
+        cluster.set_coding(data, parity);
+        cluster.settle();
+        let replicas = &cluster.state.after.replicas;
+        let offsite = replicas.iter().filter(|replica| replica.backend.0 == 5);
+        assert_eq!(Vec::from_iter(offsite.map(coding_of)), [None]);
+        assert_eq!(replicas.len(), usize::from(data + parity + 1));
+    }
+}
+
+#[test]
+fn offsite_outage_does_not_hold_up_repair() {
+    let mut cluster = Cluster::new(5);
+    cluster.set_coding(1, 2);
+    cluster.policy.backends[4].domain = Domain::OFFSITE;
+    cluster.take_away(4);
+    cluster.policy.backends[0].state = BackendState::Draining;
+    cluster.settle();
+    assert_eq!(cluster.holders(), [1, 2, 3]);
+    assert_eq!(cluster.state.hold, Some(Hold::Offsite));
+}

@@ -126,7 +126,10 @@ impl<'a> Goal<'a> {
 
     /// Why a replicated blob that its class would encode cannot be encoded now.
     pub fn stays_replicated(self, record: &BlobRecord) -> Option<Hold> {
-        let content = record.content.as_ref().filter(|_| record.present() > 0)?;
+        let content = record
+            .content
+            .as_ref()
+            .filter(|_| self.policy.is_replicated(record))?;
         let coding = self.coding_for(content.stored)?;
         if !self.fits(coding) {
             return Some(Hold::TooFewDomains);
@@ -160,8 +163,8 @@ impl<'a> Goal<'a> {
     fn active_domains(self) -> impl Iterator<Item = Domain> {
         let backends = self.policy.backends.iter();
         backends
-            .filter(|backend| backend.state == BackendState::Active)
-            .map(|backend| backend.domain)
+            .filter(|backend| backend.state == BackendState::Active && backend.domain != Domain::OFFSITE)
+            .map(|backend| backend.domain.zone())
     }
 }
 

@@ -16,7 +16,9 @@ pub(super) fn next_action(
     pending: &[BackendId],
     findings: &Findings,
 ) -> Result<Option<Action>, Hold> {
-    let coding = codings(record).last().filter(|_| record.present() == 0);
+    let coding = codings(record)
+        .last()
+        .filter(|_| !goal.policy.is_replicated(record));
     let unchanged = Goal {
         erasure: coding.map(|coding| Erasure::new(coding, 0)),
         is_class: false,
@@ -55,6 +57,7 @@ pub(super) fn next_action(
 fn found_factor(policy: &Policy, record: &BlobRecord, findings: &Findings) -> usize {
     let found = live(record).filter(|file| {
         file.shard.is_none()
+            && !policy.is_offsite_copy(file)
             && policy.is_reachable(file.backend)
             && findings.of(file) != Some(Finding::Written)
     });

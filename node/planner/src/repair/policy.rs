@@ -83,7 +83,10 @@ impl Policy {
 
     /// Whether a blob has too few copies, as opposed to copies in the wrong places.
     pub fn is_at_risk(&self, record: &BlobRecord) -> bool {
-        self.counted(record).count() < self.factor
+        self.counted(record)
+            .filter(|replica| !self.is_offsite_copy(replica))
+            .count()
+            < self.factor
     }
 
     pub(super) fn is_reachable(&self, backend: BackendId) -> bool {
@@ -95,18 +98,57 @@ impl Policy {
         self.is_reachable(backend) || self.read_only.contains(&backend)
     }
 
+    /// Whether ordinary replicas and shards may stay on the backend.
     pub(super) fn is_active(&self, backend: BackendId) -> bool {
         self.backend(backend)
-            .is_some_and(|found| found.state == BackendState::Active)
+            .is_some_and(|found| found.state == BackendState::Active && found.domain != Domain::OFFSITE)
     }
 
-    /// Whether one of `others` lies in the failure domain of `backend`.
-    pub(super) fn shares_domain(&self, backend: BackendId, others: &[&Replica]) -> bool {
-        let domain = self.domain(backend);
-        others.iter().any(|other| self.domain(other.backend) == domain)
+    /// The backend that holds an extra copy of every blob.
+    pub fn offsite(&self) -> Option<&Candidate> {
+        self.backends
+            .iter()
+            .find(|found| found.state == BackendState::Active && found.domain == Domain::OFFSITE)
     }
 
-    /// The replicas to keep, at most `factor`. Prefers distinct failure domains, then reachable backends, then the
+    pub(super) fn is_offsite_copy(&self, replica: &Replica) -> bool {
+        replica.state == ReplicaState::Present
+            && replica.shard.is_none()
+            && self
+                .offsite()
+                .is_some_and(|offsite| offsite.backend == replica.backend)
+    }
+
+    /// Whether the blob has a whole replica other than its off-site copy.
+    pub(super) fn is_replicated(&self, record: &BlobRecord) -> bool {
+        record.present()
+            > record
+                .replicas
+                .iter()
+                .filter(|replica| self.is_offsite_copy(replica))
+                .count()
+    }
+
+    /// How many of `others` are in the zone of `backend`, and how many on its machine.
+    pub(super) fn neighbours(
+        &self,
+        backend: BackendId,
+        others: impl Iterator<Item = BackendId>,
+    ) -> (usize, usize) {
+        let others = others
+            .filter_map(|other| self.backend(other))
+            .map(|other| other.domain);
+        self.backend(backend)
+            .map_or((0, 0), |found| found.domain.neighbours(others))
+    }
+
+    /// Whether one of `others` is in the zone of `backend`, and whether one is on its machine.
+    pub(super) fn sharing(&self, backend: BackendId, others: &[&Replica]) -> (bool, bool) {
+        let (in_zone, on_machine) = self.neighbours(backend, others.iter().map(|other| other.backend));
+        (in_zone > 0, on_machine > 0)
+    }
+
+    /// The replicas to keep, at most `factor`. Prefers distinct zones and machines, then reachable backends, then the
     /// oldest replicas, so a substitute for an unavailable backend is removed when that backend returns.
     pub(super) fn keepers<'a>(&self, record: &'a BlobRecord) -> Vec<&'a Replica> {
         let mut counted: Vec<_> = self
@@ -115,16 +157,12 @@ impl Policy {
             .collect();
         counted.sort_by_key(|replica| !self.is_reachable(replica.backend));
         let mut keepers = Vec::new();
-        let mut doubled = Vec::new();
-        for replica in counted {
-            if self.shares_domain(replica.backend, &keepers) {
-                doubled.push(replica);
-            } else {
-                keepers.push(replica);
-            }
+        while keepers.len() < self.factor
+            && let Some(best) =
+                (0..counted.len()).min_by_key(|index| self.sharing(counted[*index].backend, &keepers))
+        {
+            keepers.push(counted.remove(best));
         }
-        keepers.append(&mut doubled);
-        keepers.truncate(self.factor);
         keepers
     }
 
@@ -140,7 +178,7 @@ impl Policy {
     }
 
     pub(super) fn domain(&self, backend: BackendId) -> Option<Domain> {
-        self.backend(backend).map(|found| found.domain)
+        self.backend(backend).map(|found| found.domain.zone())
     }
 
     fn backend(&self, backend: BackendId) -> Option<&Candidate> {

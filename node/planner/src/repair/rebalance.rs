@@ -151,7 +151,8 @@ impl Balance {
             }
             let mut others = keepers.clone();
             others.retain(|kept| kept.backend != step.from);
-            others.len() < keepers.len() && !policy.shares_domain(step.to, &others)
+            others.len() < keepers.len()
+                && policy.sharing(step.to, &others) <= policy.sharing(step.from, &others)
         };
         let is_copied = |step: &Move| {
             let moving = policy.moving(*step);

@@ -178,11 +178,13 @@ impl<'a> ShardSet<'a> {
             .filter(|kept| self.policy.is_reachable(kept.backend) && !findings.has_failed(kept))
             .max_by_key(|kept| self.load(kept.backend, &holders))?;
         let load = self.load(crowded.backend, &holders);
-        if load < 2 || self.free_entries() == 0 {
+        if load < (2, 0) || self.free_entries() == 0 {
             return None;
         }
         let target = self.target(&holders, findings)?;
-        (self.load(target, &holders) + 1 < load).then_some((crowded, target))
+        let mut others = holders;
+        others.retain(|holder| *holder != crowded.backend);
+        (self.load(target, &others) < self.load(crowded.backend, &others)).then_some((crowded, target))
     }
 
     /// Whether moving a shard leaves the failure domains at least as even.
@@ -226,16 +228,12 @@ impl<'a> ShardSet<'a> {
     }
 
     fn is_domain_full(&self, backend: BackendId, holders: &[BackendId]) -> bool {
-        self.load(backend, holders) >= usize::from(self.coding.parity)
+        self.load(backend, holders).0 >= usize::from(self.coding.parity)
     }
 
-    /// How many of `holders` are in the failure domain of `backend`.
-    fn load(&self, backend: BackendId, holders: &[BackendId]) -> usize {
-        let domain = self.policy.domain(backend);
-        holders
-            .iter()
-            .filter(|holder| self.policy.domain(**holder) == domain)
-            .count()
+    /// How many of `holders` are in the zone of `backend`, and how many on its machine.
+    fn load(&self, backend: BackendId, holders: &[BackendId]) -> (usize, usize) {
+        self.policy.neighbours(backend, holders.iter().copied())
     }
 
     fn holders(&self) -> Vec<BackendId> {

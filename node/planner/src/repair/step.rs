@@ -6,7 +6,7 @@ use raft_types::records::{BlobRecord, Replica, ReplicaState};
 use raft_types::{AttemptAddress, BackendId, limits};
 
 use super::{Finding, Findings, Policy};
-use crate::{Placement, Precedence, place};
+use crate::{Candidate, Placement, Precedence, place};
 
 /// Maximum undeleted garbage attempts of one blob on one backend before it gets no new attempt. They occupy entries
 /// in the blob's row, which holds [`limits::REPLICAS`], and one failing backend must not use them all.
@@ -177,7 +177,7 @@ impl<'a> Copies<'a> {
     fn surplus(&self) -> Option<&Replica> {
         self.in_state(ReplicaState::Suspect)
             .chain(self.in_state(ReplicaState::Present))
-            .filter(|replica| !self.keepers.contains(replica))
+            .filter(|replica| !self.keepers.contains(replica) && !self.policy.is_offsite_copy(replica))
             .find(|replica| {
                 self.policy.is_reachable(replica.backend) || !self.policy.is_active(replica.backend)
             })
@@ -209,11 +209,12 @@ impl<'a> Copies<'a> {
     fn target_in_another_domain(&self) -> Option<BackendId> {
         // Those that share one stand last.
         let (last, others) = self.keepers.split_last()?;
-        if !self.policy.shares_domain(last.backend, others) {
+        let sharing = self.policy.sharing(last.backend, others);
+        if sharing == (false, false) {
             return None;
         }
         self.target(&[])
-            .filter(|target| !self.policy.shares_domain(*target, &self.keepers))
+            .filter(|target| self.policy.sharing(*target, &self.keepers) < sharing)
     }
 
     fn copy_to(&self, target: BackendId) -> Result<Step, Obstacle> {
@@ -253,6 +254,14 @@ impl<'a> Copies<'a> {
             excluded: &excluded,
         };
         place(&self.policy.backends, &placement).first().copied()
+    }
+
+    /// Whether the off-site backend can take its copy now.
+    pub(super) fn fits_offsite(&self, offsite: &Candidate) -> bool {
+        self.record.replicas.len() < limits::REPLICAS
+            && offsite.has_room(self.stored)
+            && self.policy.is_reachable(offsite.backend)
+            && !self.is_excluded(offsite.backend)
     }
 
     fn is_excluded(&self, backend: BackendId) -> bool {

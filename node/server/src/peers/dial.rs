@@ -213,8 +213,8 @@ impl Dialling {
             .await
             .map_err(|_| timed_out("the TCP connect", connect))??;
         socket::prepare(&stream)?;
-        if !self.client.alpn_protocols.is_empty() {
-            socket::detect_silence(&stream)?;
+        if let Some(protocol) = self.client.alpn_protocols.first() {
+            socket::detect_silence(&stream, protocol)?;
         }
         let stream = BufReader::with_capacity(socket::READ_BUFFER, stream);
         let connector = TlsConnector::from(Arc::clone(&self.client));

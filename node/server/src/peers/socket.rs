@@ -29,11 +29,18 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
-/// Ends a connection whose peer takes no data and answers no probe for five seconds. For protocols without heartbeats,
-/// whose requests would otherwise wait for their own timeout after a machine has lost its power or network.
-pub(super) fn detect_silence(stream: &TcpStream) -> io::Result<()> {
+/// Ends an idle connection whose peer answers no probe for five seconds. For protocols without heartbeats, whose
+/// requests would otherwise wait for their own timeout after a machine has lost its power or network.
+pub(super) fn detect_silence(stream: &TcpStream, protocol: &[u8]) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let probe = Duration::from_secs(2);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(probe).with_interval(probe / 2))?;
-    socket.set_tcp_user_timeout(Some(Duration::from_secs(5)))
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new()
+            .with_time(probe)
+            .with_interval(probe / 2)
+            .with_retries(3),
+    )?;
+    // This also covers unacknowledged data. It would fire on the full window of a live peer whose disk pauses.
+    socket
+        .set_tcp_user_timeout((protocol != node_config::tls::DISK_PROTOCOL).then_some(Duration::from_secs(5)))
 }

@@ -73,7 +73,10 @@ impl AdminService {
         Ok(node == self.agreement.node || reports.get(&node).is_some_and(|received| is_recent(received.age)))
     }
 
-    fn backend_row(&self, name: &BackendName) -> Result<Option<(BackendId, BackendRecord)>, Error> {
+    pub(super) fn backend_row(
+        &self,
+        name: &BackendName,
+    ) -> Result<Option<(BackendId, BackendRecord)>, Error> {
         queries::backend_by_name(&self.metadata.local(), name).map_err(fault)
     }
 
@@ -133,6 +136,14 @@ impl AdminService {
             self.keeps_majority(node, None).await?;
             is_running = self.is_running(node).await?;
         }
+        if let Some(why) = self
+            .current_settings()?
+            .unmet_spread(|name| own_disks.iter().all(|disk| disk.name != *name))
+        {
+            return Err(Error::Refused(format!(
+                "without {name}, {why}; add a machine or change that setting first"
+            )));
+        }
         let mut progress = Retirement::default();
         progress.done = true;
         for disk in &own_disks {
@@ -163,7 +174,7 @@ impl AdminService {
         Ok(progress)
     }
 
-    async fn retire_disk(
+    pub(super) async fn retire_disk(
         &self,
         admin: &Admin,
         row: &BackendRecord,
@@ -185,7 +196,7 @@ impl AdminService {
         .await
     }
 
-    async fn add_progress(
+    pub(super) async fn add_progress(
         &self,
         id: BackendId,
         row: &BackendRecord,

@@ -203,6 +203,7 @@ impl AdminService {
         Ok(Vacancy {
             replaces: record.name.map(|name| name.to_string()),
             disks: paths.collect(),
+            knows_zones: true,
         })
     }
 
@@ -223,7 +224,7 @@ impl AdminService {
         };
         let settings = self.current_settings()?;
         let plan = self.plan_disks(&settings, replaces, member)?;
-        let planned = settings.edited(|json| plan.apply(member, json)).map_err(failed)?;
+        let planned = settings.edited(|json| plan.apply(json)).map_err(failed)?;
         self.agreement.validate(&planned).map_err(refused)?;
         self.bundle().await?;
 
@@ -235,7 +236,7 @@ impl AdminService {
             self.until_gone(node, old.as_str(), REMOVAL_MS).await?;
         }
         self.agreement
-            .edit(|json| plan.apply(member, json))
+            .edit(|json| plan.apply(json))
             .await
             .map_err(refused)?;
         for (disk, _) in &plan.kept {
@@ -300,14 +301,13 @@ impl AdminService {
         replaces: Option<&NodeName>,
         member: &Member,
     ) -> Result<DiskPlan, Error> {
-        let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
         let node_disks = || {
             settings
                 .backends
                 .iter()
                 .filter(|backend| backend.node().is_some())
         };
-        let mut plan = DiskPlan::default();
+        let mut plan = DiskPlan::of(member);
         for BackendSettings { name, .. } in
             node_disks().filter(|disk| disk.node() == replaces || settings.replaced.contains_key(&disk.name))
         {
@@ -325,27 +325,25 @@ impl AdminService {
                 None => plan.lost.push(name.to_string()),
             }
         }
-        if plan.kept.iter().any(|(_, path)| *path == member.disk) || node_disks().next().is_none() {
+        if node_disks().next().is_none() {
             return Ok(plan);
         }
-        if member.found.iter().any(|(path, _)| *path == member.disk) {
-            return Err(failed(format!(
-                "{} holds a backend that was removed, or that belongs to another node or cluster; name that node \
+        let mut taken = self.backend_names(settings)?;
+        for disk in member.disks() {
+            if plan.kept.iter().any(|(_, path)| path == disk) {
+                continue;
+            }
+            if member.found.iter().any(|(path, _)| path == disk) {
+                return Err(failed(format!(
+                    "{} holds a backend that was removed, or that belongs to another node or cluster; name that node \
                  in `nodes invite --replace`, or pass an empty --disk",
-                member.disk.display()
-            )));
+                    disk.display()
+                )));
+            }
+            plan.add(disk, &mut taken);
         }
-        // Names are not reused, so that logs and metrics keep a lost disk apart from its successor.
-        let known = || {
-            rows.iter()
-                .map(|(_, row)| &row.name)
-                .chain(settings.backends.iter().map(|backend| &backend.name))
-        };
-        let numbered = (2..).map(|number: u32| format!("{:.50}-disk{number}", member.name));
-        plan.added = std::iter::once(member.name.clone())
-            .chain(numbered)
-            .find(|name| known().all(|known| known.as_str() != name));
-        plan.raises_factor = replaces.is_none()
+        plan.raises_factor = !plan.added.is_empty()
+            && replaces.is_none()
             && settings.replication.factor == 1
             && node_disks().all(|disk| disk.node() == Some(&self.metadata.handle().identity().name));
         Ok(plan)

@@ -1,6 +1,7 @@
 //! The `Cluster` service of `api/proto/cluster.proto`.
 
 mod departures;
+mod disks;
 mod invitations;
 pub(super) mod kit;
 

@@ -64,6 +64,21 @@ pub(crate) struct CensusCache {
     task: parking_lot::Mutex<tokio::task::JoinSet<()>>,
 }
 
+impl Census {
+    /// The number of blobs that are unreadable without the backend.
+    pub(in crate::admin) fn depending_on(&self, backend: BackendId) -> u64 {
+        let depends = |layout: &Layout| {
+            layout.fatal_failures(|other| other != backend, Some) == 0
+                && layout.fatal_failures(|_| true, Some) > 0
+        };
+        self.placements
+            .iter()
+            .filter(|(placement, _)| depends(&placement.layout))
+            .map(|(_, blobs)| blobs)
+            .sum()
+    }
+}
+
 impl CensusCache {
     /// `None` until a scan has finished since the node started or a backend was emptied.
     pub(in crate::admin) async fn get(

@@ -10,8 +10,15 @@ use crate::admin::service::{AdminService, ReceivedReport};
 use crate::admin::status::is_recent;
 use crate::config::NO_NODE;
 
-/// The reachable backends, each with its node if it is a node disk.
-pub(in crate::admin) struct Holders(BTreeMap<BackendId, Option<NodeName>>);
+/// The reachable backends.
+pub(in crate::admin) struct Holders(BTreeMap<BackendId, Holder>);
+
+struct Holder {
+    /// Set for a node disk.
+    node: Option<NodeName>,
+    /// `None` if it is a zone of its own.
+    zone: Option<String>,
+}
 
 /// How many more failures make a blob unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +26,7 @@ pub(super) struct Spread {
     pub(super) backends: usize,
     /// `usize::MAX` if it is readable without any node disk.
     pub(super) nodes: usize,
+    pub(super) zones: usize,
 }
 
 impl Holders {
@@ -45,17 +53,19 @@ impl Holders {
             .iter()
             .filter(|(_, row)| row.state.takes_replicas() && !row.is_abandoned())
         {
-            let owner = configured
-                .iter()
-                .find(|backend| backend.name == row.name)
-                .and_then(|backend| backend.node());
+            let settings = configured.iter().find(|backend| backend.name == row.name);
+            let owner = settings.and_then(|backend| backend.node());
             // Other nodes notice a lost disk only at their next request, so its own node decides.
             let is_reachable = match nodes.iter().find(|(_, node)| Some(&node.name) == owner) {
                 Some((node, _)) => can_use(*node, *id),
                 None if owner.is_some_and(|owner| owner.as_str() == NO_NODE) => false,
                 None => nodes.iter().any(|(node, _)| can_use(*node, *id)),
             };
-            reachable.extend(is_reachable.then(|| (*id, owner.cloned())));
+            let holder = Holder {
+                node: owner.cloned(),
+                zone: settings.and_then(|backend| backend.failure_domain()),
+            };
+            reachable.extend(is_reachable.then_some((*id, holder)));
         }
         Self(reachable)
     }
@@ -68,7 +78,10 @@ impl Holders {
         let is_up = |backend: BackendId| self.is_reachable(backend);
         Spread {
             backends: layout.fatal_failures(is_up, Some),
-            nodes: layout.fatal_failures(is_up, |backend| self.0.get(&backend).and_then(Option::as_ref)),
+            nodes: layout.fatal_failures(is_up, |backend| self.0.get(&backend)?.node.as_ref()),
+            zones: layout.fatal_failures(is_up, |backend| {
+                Some(self.0.get(&backend)?.zone.as_ref().ok_or(backend))
+            }),
         }
     }
 }
@@ -79,19 +92,25 @@ mod tests {
 
     #[test]
     fn disks_of_one_node_fail_together_and_a_provider_with_no_node() {
-        let owners =
-            [Some("a"), Some("a"), Some("b"), None].map(|node| node.map(|name| name.parse().unwrap()));
-        let holders = Holders((1..).map(BackendId).zip(owners).collect());
-        for (ids, backends, nodes) in [
-            ([1, 2], 2, 1),
-            ([1, 3], 2, 2),
-            ([1, 4], 2, usize::MAX),
-            ([1, 9], 1, 1),
-            ([8, 9], 0, 0),
+        let holders = [Some("a"), Some("a"), Some("b"), None].map(|node| Holder {
+            node: node.map(|name| name.parse().unwrap()),
+            zone: node.map(|_| "rack".to_owned()),
+        });
+        let holders = Holders((1..).map(BackendId).zip(holders).collect());
+        for (ids, backends, nodes, zones) in [
+            ([1, 2], 2, 1, 1),
+            ([1, 3], 2, 2, 1),
+            ([1, 4], 2, usize::MAX, 2),
+            ([1, 9], 1, 1, 1),
+            ([8, 9], 0, 0, 0),
         ] {
             assert_eq!(
                 holders.spread(&Layout::replicated(ids.map(BackendId).to_vec())),
-                Spread { backends, nodes },
+                Spread {
+                    backends,
+                    nodes,
+                    zones
+                },
                 "{ids:?}"
             );
         }

@@ -65,6 +65,10 @@ impl Layout {
         layout
     }
 
+    pub(super) fn has_replica_on(&self, backend: BackendId) -> bool {
+        self.whole.contains(&backend)
+    }
+
     pub(super) fn replicated(whole: Vec<BackendId>) -> Self {
         Self {
             whole,
@@ -96,7 +100,7 @@ impl Layout {
 }
 
 /// How many units must fail to leave fewer than `needed` shards. `units` has the unit of each shard.
-fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
+pub(super) fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
     let total = units.len();
     let mut by_unit = BTreeMap::<U, usize>::new();
     for unit in units.into_iter().flatten() {

@@ -8,6 +8,7 @@ mod monitor;
 mod overdue;
 mod policies;
 mod restorable;
+mod topology;
 
 use api::admin::proto::{DiskUsage, Health};
 use api::port::admin::Error;
@@ -66,6 +67,8 @@ impl<'a> Findings<'a> {
             findings.redundancy(census).map_err(fault)?;
             findings.space().map_err(fault)?;
         }
+        findings.links();
+        findings.locate_disks();
         findings.overdue()?;
         findings.blocked_coding().map_err(fault)?;
         findings.policies().map_err(fault)?;
@@ -94,7 +97,10 @@ impl<'a> Findings<'a> {
         let mut spreads = Vec::new();
         for (placement, blobs) in &census.placements {
             let spread = holders.spread(&placement.layout);
-            if spread.backends < required_spread(&goals, placement) {
+            let offsite = goals.policies.default.offsite().map(|offsite| offsite.backend);
+            let has_extra =
+                offsite.is_some_and(|id| holders.is_reachable(id) && placement.layout.has_replica_on(id));
+            if spread.backends < required_spread(&goals, placement) + usize::from(has_extra) {
                 self.health.under_replicated_blobs += blobs;
             }
             if spread.backends == 0 {
@@ -118,13 +124,18 @@ impl<'a> Findings<'a> {
             let class = policy.class_placement(None, policy.classes.default);
             let class = class.as_ref();
             let factor = class.map_or(policy.replication.factor, |class| class.factor);
-            let targets = backends
-                .iter()
-                .filter(|(_, row)| class.is_none_or(|class| class.backends.contains(&row.name)))
-                .map(|(id, _)| *id)
-                .filter(|id| holders.is_reachable(*id))
-                .take(factor as usize);
-            spreads.push(holders.spread(&Layout::replicated(targets.collect())));
+            let mut candidates = self.service.backends.candidates(self.view)?;
+            candidates.retain(|candidate| {
+                let row = backends.iter().find(|(id, _)| *id == candidate.backend);
+                holders.is_reachable(candidate.backend)
+                    && row
+                        .is_some_and(|(_, row)| class.is_none_or(|class| class.backends.contains(&row.name)))
+            });
+            let placement = node_planner::Placement {
+                copies: factor as usize,
+                ..Default::default()
+            };
+            spreads.push(holders.spread(&Layout::replicated(node_planner::place(&candidates, &placement))));
         }
 
         let voters = || {
@@ -148,6 +159,8 @@ impl<'a> Findings<'a> {
             .map(|spread| spread.backends)
             .min()
             .and_then(survivable);
+        self.zones(&spreads);
+        self.offsite(census, &goals);
         self.report_replicas(census.placements.values().sum(), goals.has_classes());
         Ok(())
     }

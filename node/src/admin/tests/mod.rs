@@ -20,6 +20,7 @@ use std::sync::Arc;
 use node_crypto::ClusterSecret;
 
 use super::AdminService;
+use crate::attachment::access::BackendAccess;
 use crate::backup::Backup;
 use crate::config::{ClusterSettings, Loader};
 use crate::settings::agreement::Agreement;
@@ -31,8 +32,10 @@ pub(super) fn admin_service(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
     let file = crate::config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+    let config = file.load().unwrap().config;
     AdminService {
-        config: Arc::new(file.load().unwrap().config.into()),
+        access: BackendAccess::new(&config).unwrap(),
+        config: Arc::new(config.into()),
         census: Default::default(),
         reader: Arc::clone(&world.gateway.parts.reader),
         stores: Arc::clone(&world.gateway.parts.stores),

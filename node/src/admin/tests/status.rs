@@ -245,7 +245,9 @@ fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_o
     };
     assert_eq!(
         problems(alone),
-        [": no leader with a majority: writes are unavailable and reads are blocked"]
+        [
+            ": no leader with a majority: writes are unavailable and reads are blocked on this node; ask another node too"
+        ]
     );
     let status = status(alone);
     let told: Vec<_> = status.nodes.iter().map(|node| node.report.is_some()).collect();
@@ -276,7 +278,7 @@ fn the_age_of_a_report_is_not_taken_for_a_clock_that_is_off() {
     let told = aged.problems.clone();
     assert_eq!(offsets(aged), [0, 3500, -1500]);
     assert_eq!(told.len(), 1, "{told:?}");
-    assert_eq!(told[0].what, "its clock differs from the queried node's by 3.5 s");
+    assert_eq!(told[0].what, "its clock differs from the other nodes' by 3.5 s");
 }
 
 #[test]

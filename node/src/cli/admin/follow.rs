@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::admin::proto::Retirement;
 use api::admin::{AdminClient, CallError};
 use api::port::admin::{Backend, BackendState, Error};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -78,6 +79,26 @@ impl Follower {
             self.next_line = Instant::now() + LINE_EVERY;
         }
         self.bar.set_message(line);
+    }
+}
+
+/// Repeats `step` until the machine or disk is retired, and shows the progress.
+pub(super) async fn retirement(
+    mut step: impl AsyncFnMut() -> Result<tonic::Response<Retirement>, CallError>,
+) -> Result<(), CallError> {
+    let mut follower = Follower::new();
+    loop {
+        let progress = follower.poll(&mut step).await?.into_inner();
+        if progress.done {
+            return Ok(());
+        }
+        let line = progress_line(
+            progress.replicas_left,
+            progress.bytes_left,
+            progress.remaining_ms,
+            &progress.waits_for,
+        );
+        follower.show(progress.bytes, progress.bytes_left, line);
     }
 }
 

@@ -11,7 +11,6 @@ use api::admin::proto::{
 use api::admin::{AdminClient, CallError};
 use clap::Args;
 
-use super::follow::{Follower, progress_line};
 use super::{AdminError, OutputFormat};
 use crate::config::parse_duration;
 use crate::enrollment::bundle::Bundle;
@@ -73,27 +72,13 @@ impl RetireArgs {
                 "holdfast: after the move, this waits until the old copies can be deleted; --now skips that"
             );
         }
-        let mut follower = Follower::new();
-        loop {
-            let step = async || {
-                client
-                    .retire_machine(request.clone())
-                    .await
-                    .map_err(CallError::from)
-            };
-            let progress = follower.poll(step).await?.into_inner();
-            if progress.done {
-                break;
-            }
-            let line = progress_line(
-                progress.replicas_left,
-                progress.bytes_left,
-                progress.remaining_ms,
-                &progress.waits_for,
-            );
-            follower.show(progress.bytes, progress.bytes_left, line);
-        }
-        drop(follower);
+        super::follow::retirement(async || {
+            client
+                .retire_machine(request.clone())
+                .await
+                .map_err(CallError::from)
+        })
+        .await?;
         eprintln!(
             "holdfast: {} is retired, and its service stops by itself. It still has the cluster's keys, so erase its \
              disks before you give it away",

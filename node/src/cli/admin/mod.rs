@@ -9,6 +9,7 @@ mod buckets;
 mod classes;
 mod connect;
 mod consent;
+mod disks;
 mod explain;
 mod follow;
 mod held_jobs;
@@ -103,6 +104,9 @@ enum AdminCommand {
     /// List, attach, drain and remove backends.
     #[command(subcommand)]
     Backends(BackendsCommand),
+    /// Add, replace and remove the disks of running nodes.
+    #[command(subcommand)]
+    Disks(disks::DisksCommand),
     /// Manage storage classes and erasure coding, and preview what a class or a lifecycle transition would move.
     #[command(subcommand, alias = "classes")]
     Class(classes::ClassCommand),
@@ -310,6 +314,11 @@ async fn execute(way: &Transport, arguments: AdminArgs) -> Result<ExitCode, Admi
                 .await?;
         }
         AdminCommand::Backends(command) => {
+            command
+                .at(&mut way.open().await?, arguments.timeout, form)
+                .await?;
+        }
+        AdminCommand::Disks(command) => {
             command
                 .at(&mut way.open().await?, arguments.timeout, form)
                 .await?;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use api::admin::AdminClient;
 use api::admin::proto::cluster_client::ClusterClient;
-use api::admin::proto::{GetHealthRequest, Health};
+use api::admin::proto::{GetHealthRequest, Health, NodeLink};
 use api::port::admin::{ClusterStatus, Problem};
 use serde::Serialize;
 
@@ -64,25 +64,65 @@ fn headline(health: &Health) -> String {
         failures(nodes, "node"),
         failures(backends, "backend")
     );
-    if health.replication_factor == 1 {
+    if let Some(zones) = health.survivable_zone_failures {
+        line += &format!(", or {}", failures(zones, "zone"));
+    }
+    if let Some(zone) = &health.quorum_zone {
+        line += &format!("\nwithout zone {zone} there is no quorum; spread the voters over three zones");
+    }
+    if health.replication_factor == 1 && health.blobs_awaiting_offsite.is_none() {
         line.push_str("\neach object has one replica; with a second backend, set replication.factor to 2");
     }
     line
 }
 
+fn round_trips(links: &[NodeLink]) -> String {
+    let describe = |link: &NodeLink| match link.round_trip_us {
+        Some(micros) => format!("{} {:.1} ms", link.to, micros as f64 / 1000.0),
+        None => format!("{} down", link.to),
+    };
+    let lines = links.chunk_by(|one, other| one.from == other.from).map(|links| {
+        format!(
+            "round trips from {}: {}",
+            links[0].from,
+            Vec::from_iter(links.iter().map(describe)).join(", ")
+        )
+    });
+    Vec::from_iter(lines).join("\n")
+}
+
 fn details(health: &Health) -> String {
     let mut out = String::new();
     if !health.disks.is_empty() {
-        let mut disks = table(&["DISK", ">USED", ">FREE FOR OBJECTS", ">RESERVE"]);
+        let mut disks = table(&[
+            "DISK",
+            ">USED",
+            ">FREE FOR OBJECTS",
+            ">RESERVE",
+            "NODE",
+            "ZONE",
+            "PATH",
+        ]);
         for disk in &health.disks {
             disks.add_row([
                 disk.backend.clone(),
                 bytes(disk.used_bytes),
                 bytes(disk.usable_bytes),
                 bytes(disk.reserve_bytes),
+                disk.node.clone(),
+                disk.zone.clone(),
+                disk.path.clone(),
             ]);
         }
         out = format!("\n{}\n", text(&disks));
+    }
+    if !health.links.is_empty() {
+        out += &format!("\n{}\n", round_trips(&health.links));
+    }
+    match health.blobs_awaiting_offsite {
+        Some(0) => out += "\nthe off-site copy is complete\n",
+        Some(count) => out += &format!("\n{count} blobs await their off-site copy\n"),
+        None => {}
     }
     if let Some(span) = &health.restorable {
         // Rounded up, so that `--until` with the time as printed is inside the span.

@@ -96,11 +96,13 @@ impl Machine {
         Ok(())
     }
 
-    /// Refuses a machine with a configuration, with metadata, or with anything in the `further` directories.
-    pub(super) fn check_unused(&self, further: &[PathBuf]) -> Result<(), Error> {
+    /// Refuses a machine with a configuration, with metadata, or with a backend on one of `disks`.
+    pub(super) fn check_unused<'a>(&self, disks: impl IntoIterator<Item = &'a PathBuf>) -> Result<(), Error> {
         self.check_unconfigured()?;
         check_empty(&self.state_dir.join("metadata"))?;
-        further.iter().try_for_each(|folder| check_empty(folder))
+        disks
+            .into_iter()
+            .try_for_each(|disk| check_empty(&disk.join(".holdfast")))
     }
 
     /// Creates the directories, and so fails before the machine is admitted.
@@ -112,14 +114,21 @@ impl Machine {
             return Err("--s3-port, --peer-port and --admin-port must differ".into());
         }
         let metadata = absolute(self.state_dir.join("metadata"))?;
-        if metadata.starts_with(&member.disk) || member.disk.starts_with(&metadata) {
+        member.check()?;
+        if member
+            .disks()
+            .any(|disk| metadata.starts_with(disk) || disk.starts_with(&metadata))
+        {
             return Err(format!(
                 "--disk overlaps with {}; use a separate directory",
                 metadata.display()
             )
             .into());
         }
-        for folder in [&self.config_dir, &self.state_dir, &member.disk] {
+        for folder in [&self.config_dir, &self.state_dir]
+            .into_iter()
+            .chain(member.disks())
+        {
             check_path(&absolute(folder)?)?;
             fs::create_dir_all(folder)
                 .and_then(|()| tempfile::tempfile_in(folder))
@@ -129,6 +138,12 @@ impl Machine {
                         folder.display()
                     )
                 })?;
+        }
+        let mut devices = std::collections::BTreeSet::new();
+        for disk in &self.disk {
+            if !devices.insert(fs::metadata(disk)?.dev()) && !self.same_filesystem {
+                return Err(format!("{} is on the file system of another --disk, whose free space would count twice; mount it first, or pass --same-filesystem", disk.display()).into());
+            }
         }
         Ok(())
     }
@@ -140,11 +155,10 @@ impl Machine {
         bundle: &Bundle,
         earlier: Option<Value>,
     ) -> Result<(), Error> {
-        for folder in [
-            &self.config_dir.join("keys"),
-            &self.state_dir.join("metadata"),
-            &member.disk,
-        ] {
+        for folder in [&self.config_dir.join("keys"), &self.state_dir.join("metadata")]
+            .into_iter()
+            .chain(member.disks())
+        {
             fs::create_dir_all(folder)?;
             self.hand_over(folder)?;
         }
@@ -299,10 +313,11 @@ impl Machine {
                 self.state_dir.display()
             );
         }
-        if !member.disk.starts_with(absolute(&self.state_dir)?) {
+        let state_dir = absolute(&self.state_dir)?;
+        for disk in member.disks().filter(|disk| !disk.starts_with(&state_dir)) {
             eprintln!(
                 "holdfast: let the service write to its disk: `systemctl edit holdfast`, and add ReadWritePaths={}",
-                member.disk.display()
+                disk.display()
             );
         }
         Ok(())

@@ -34,7 +34,7 @@ struct Joiner {
 pub(super) fn found(arguments: &InitArgs) -> Result<(), Error> {
     let machine = &arguments.machine;
     let own = machine.member(&arguments.address)?;
-    machine.check_unused(&[own.disk.join(".holdfast")])?;
+    machine.check_unused(own.disks())?;
     machine.prepare(&own)?;
     let access_key = hex::encode_upper(random::<10>()?);
     let secret_key = hex::encode(random::<20>()?);
@@ -119,16 +119,22 @@ fn new_bundle(arguments: &InitArgs) -> Result<Bundle, Error> {
 }
 
 fn new_cluster(members: &[&Member], access_key: &str, secret_key: &str) -> SavedCluster {
-    let settings = json!({
-        "backends": Vec::from_iter(members.iter().map(|member| disks::entry(&member.name, member))),
+    let mut settings = json!({
+        "backends": [],
         "routing_strategy": "spread",
-        "replication": {"factor": members.len().min(2)},
         "encryption": {"enabled": true},
         "integrity": {"enabled": true, "scrubber_period": "720h"},
         // What is left of the restore window when a disk is removed.
         "garbage": {"min_age": "1h"},
         "users": [{"access_key_id": access_key, "secret_access_key": secret_key, "allowed_buckets": ["*"]}],
     });
+    let mut names = std::collections::BTreeSet::new();
+    for member in members {
+        let mut plan = disks::DiskPlan::of(member);
+        member.disks().for_each(|disk| plan.add(disk, &mut names));
+        plan.apply(&mut settings);
+    }
+    settings["replication"] = json!({"factor": names.len().min(2)});
     let addresses = || {
         members
             .iter()

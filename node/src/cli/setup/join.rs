@@ -1,12 +1,10 @@
 //! `holdfast join`: as a founder, or with an invitation to a running cluster.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use node_backend::KeyPrefix;
-use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
-use node_backend::identity::{Found, read_identity};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -15,9 +13,9 @@ use super::{Error, JoinArgs, Machine, host, runtime};
 use crate::assembly::ballast;
 use crate::enrollment::bundle::CA_CERTIFICATE;
 use crate::enrollment::channel::{Connection, Token, connect, receive, reply, send};
-use crate::enrollment::{Admitted, Member, Vacancy, disks};
+use crate::enrollment::directory::label_of;
+use crate::enrollment::{Admitted, Member, Vacancy};
 use crate::human::printable;
-use crate::lifecycle::chain;
 
 /// How long the cluster may take to respond. It may have to remove the replaced node.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -56,7 +54,7 @@ async fn as_founder(
     machine: &Machine,
     member: &Member,
 ) -> Result<(), Error> {
-    machine.check_unused(&[member.disk.join(".holdfast")])?;
+    machine.check_unused(member.disks())?;
     machine.prepare(member)?;
     send(&mut stream, member).await?;
     reply::<()>(&mut stream).await?;
@@ -85,29 +83,34 @@ async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Me
         Some(config) => {
             keep_identity(config, arguments, &mut member);
             data_dir = crate::config::data_dir(&machine.config_file())?;
-            if machine.disk.is_none() && vacancy.replaces.as_ref() == Some(&member.name) {
-                member.disk = vacancy.disks.first().cloned().unwrap_or(member.disk);
+            if machine.disk.is_empty() && vacancy.replaces.as_ref() == Some(&member.name) {
+                // An empty directory is a new disk. If none is left, the first is created again.
+                member.set_disks(&Vec::from_iter(vacancy.disks.first().cloned()));
+                member.set_disks(&Vec::from_iter(
+                    vacancy.disks.iter().filter(|disk| disk.is_dir()).cloned(),
+                ));
             }
         }
         // A reinstalled machine may have kept its state directory.
         None if vacancy.replaces.is_some() => machine.check_unconfigured()?,
-        None => machine.check_unused(&[])?,
+        None => machine.check_unused([])?,
     }
     let _lock = lock(&data_dir)?;
     machine.prepare(&member)?;
-    for path in [member.disk.clone()].into_iter().chain(vacancy.disks) {
+    for path in BTreeSet::from_iter(member.disks().chain(&vacancy.disks).cloned()) {
         member
             .found
             .extend(label_of(&path).await?.map(|label| (path, label)));
     }
     // The machine has the old disk in its old place, so the default directory is not wanted beside it.
-    if machine.disk.is_none()
-        && let Some((path, _)) = member.found.first()
-    {
-        member.disk = path.clone();
+    if machine.disk.is_empty() && !vacancy.disks.contains(&member.disk) {
+        member.set_disks(&Vec::from_iter(member.found.iter().map(|(path, _)| path.clone())));
     }
-    if let Some(disk) = [&member.disk]
-        .into_iter()
+    if !vacancy.knows_zones && (machine.disk.len() > 1 || member.zone.is_some()) {
+        return Err("the inviting node runs an earlier release, which knows neither several --disk nor --zone; upgrade it first".into());
+    }
+    if let Some(disk) = member
+        .disks()
         .chain(member.found.iter().map(|(path, _)| path))
         .find(|disk| disk.starts_with(&data_dir))
     {
@@ -177,39 +180,12 @@ fn lock(data_dir: &Path) -> Result<Option<File>, Error> {
     };
     file.try_lock()
         .map_err(|_| "the node is running on this machine; run `systemctl stop holdfast` first")?;
+    if raft::Divergence::exists(data_dir) {
+        return Err(
+            "this node alone has acknowledged changes; run `holdfast heal --config FILE` instead".into(),
+        );
+    }
     Ok(Some(file))
-}
-
-/// Which backend a directory holds, if any.
-async fn label_of(path: &Path) -> Result<Option<String>, Error> {
-    if !path.join(".holdfast").try_exists()? {
-        return Ok(None);
-    }
-    let options = FsOptions {
-        path: path.to_owned(),
-        root: RootPolicy::MustExist,
-    };
-    let read = async {
-        Ok::<_, Error>(
-            read_identity(
-                &FsBackend::open("disk".parse()?, options).await?,
-                &KeyPrefix::root(),
-            )
-            .await?,
-        )
-    };
-    match read
-        .await
-        .map_err(|error| format!("cannot read {}: {}", path.display(), chain(&*error)))?
-    {
-        Found::Identity(identity) => Ok(Some(disks::label(identity.cluster, identity.nonce))),
-        Found::Missing => Ok(None),
-        Found::Unreadable => Err(format!(
-            "{} holds a backend with a damaged identity; move it away",
-            path.display()
-        )
-        .into()),
-    }
 }
 
 /// Moves old metadata into a subdirectory, because the data directory may be a mount point.

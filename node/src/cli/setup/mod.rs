@@ -42,7 +42,7 @@ pub(super) struct InitArgs {
     #[arg(long)]
     console: bool,
     /// Do not create a cluster: set this machine up from a recovery kit, for `restore` or `rebuild`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "wait", "tls", "console", "disk"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "wait", "tls", "console", "disk", "zone"])]
     kit: Option<PathBuf>,
     /// With --kit: the new address of another machine. Can be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "kit", value_parser = peer)]
@@ -77,9 +77,15 @@ struct Machine {
     /// Directory for metadata/ and objects/. All files get its owner.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/holdfast")]
     state_dir: PathBuf,
-    /// Directory for objects instead, such as a mounted disk.
+    /// Directory for objects instead, such as a mounted disk. Repeat it for up to 64 disks.
     #[arg(long, value_name = "DIR")]
-    disk: Option<PathBuf>,
+    disk: Vec<PathBuf>,
+    /// Allow several --disk on one file system.
+    #[arg(long)]
+    same_filesystem: bool,
+    /// The rack, room or site of this machine. Replicas go to different zones where possible.
+    #[arg(long, value_name = "NAME", value_parser = crate::enrollment::zone)]
+    zone: Option<String>,
     /// Address to listen on.
     #[arg(long, value_name = "IP", default_value = "0.0.0.0")]
     listen: IpAddr,
@@ -121,18 +127,18 @@ impl Machine {
             .to_lowercase();
         let short = hostname.split('.').next().unwrap_or_default();
         let name = self.name.clone().or(short.parse().ok());
-        Ok(Member {
+        let mut member = Member {
             name: name
                 .ok_or("the host name is not a valid node name; pass --name")?
                 .to_string(),
             address: format!("{host}:{}", self.peer_port),
-            disk: absolute(
-                self.disk
-                    .clone()
-                    .unwrap_or_else(|| self.state_dir.join("objects")),
-            )?,
+            disk: absolute(self.state_dir.join("objects"))?,
+            further_disks: Vec::new(),
+            zone: self.zone.clone(),
             found: Vec::new(),
-        })
+        };
+        member.set_disks(&self.disk.iter().map(absolute).collect::<Result<Vec<_>, _>>()?);
+        Ok(member)
     }
 
     fn config_file(&self) -> PathBuf {
@@ -177,8 +183,8 @@ fn unpack(
             own_disks.extend((node.as_str() == member.name).then_some(path));
         }
     }
-    member.disk = own_disks.into_iter().next().unwrap_or(member.disk);
-    machine.check_unused(&[])?;
+    member.set_disks(&own_disks);
+    machine.check_unused([])?;
     machine.prepare(&member)?;
     bundle.cluster.members.extend(peer.iter().cloned());
     bundle

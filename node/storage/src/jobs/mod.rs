@@ -13,6 +13,7 @@ mod activate;
 mod ages;
 mod backup_hold;
 mod collect;
+mod compare_disks;
 mod control;
 mod convert;
 mod deletion;
@@ -29,6 +30,7 @@ mod notify;
 mod per_backend;
 mod progress;
 mod prove_keys;
+mod recheck_disks;
 mod recovery_hold;
 mod relabel;
 mod repair;
@@ -207,6 +209,10 @@ enum JobError {
     /// A name that no backend can hold: a defect of this node.
     #[error(transparent)]
     Key(#[from] node_backend::KeyError),
+    #[error(
+        "unreferenced data is kept until {0} is back in service or removed, because it alone may know of that data"
+    )]
+    Unconfirmed(String),
     /// A row names a life of the cluster that has no row.
     #[error("unknown incarnation {0}")]
     UnknownIncarnation(raft_types::IncarnationCounter),
@@ -300,6 +306,8 @@ impl Jobs {
 
         // Requests depend on these, so they run under every schedule.
         jobs.spawn(activate::ActivateBackends);
+        jobs.spawn(compare_disks::CompareDisks::default());
+        jobs.spawn(recheck_disks::RecheckDisks::default());
         jobs.spawn(discard::Discard {
             queue: discards,
             batch: Vec::new(),

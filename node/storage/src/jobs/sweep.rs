@@ -141,6 +141,11 @@ impl Shared {
                     continue;
                 }
                 Ok(Swept::Stopped) => return,
+                // Counts as a failure, so that the job backs off instead of listing the backend at every turn.
+                Err(error @ JobError::Unconfirmed(_)) => {
+                    pass.fail(&error);
+                    continue;
+                }
                 Err(error) => Err(error),
             };
             match swept {
@@ -302,6 +307,9 @@ impl Shared {
         drop(view);
         if targets.is_empty() {
             return Ok(Swept::Clean);
+        }
+        if let Some(node) = self.metadata.handle().unconfirmed_node() {
+            return Err(JobError::Unconfirmed(node));
         }
         tracing::info!(
             backend = %attached.backend.name(),

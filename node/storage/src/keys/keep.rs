@@ -18,7 +18,7 @@ use super::contents::ContentsError;
 use super::incarnations::{self, Spared};
 use super::make::{BucketKeys, KeysError};
 use super::{holders, keyring_object};
-use crate::replicas::AttachedBackend;
+use crate::replicas::{AttachedBackend, Stall};
 
 /// How long the next copy of a keyring is waited for once one is verified. The first writes of all buckets wait
 /// meanwhile, and the leader makes up for a copy that was left out.
@@ -232,6 +232,7 @@ async fn write_copies(
     spared: &Spared,
 ) -> Result<Vec<Arc<AttachedBackend>>, KeysError> {
     let mut writing = FuturesUnordered::new();
+    let mut pending = targets.clone();
     for attached in targets {
         writing.push(async move {
             (
@@ -246,9 +247,16 @@ async fn write_copies(
         let next = if verified.is_empty() {
             writing.next().await
         } else {
-            timeout(STRAGGLER_WAIT, writing.next()).await.unwrap_or(None)
+            let are_slow = || pending.iter().all(|attached| attached.condition.suspect());
+            let next = timeout(STRAGGLER_WAIT, writing.next());
+            Stall::default()
+                .unless(are_slow, next)
+                .await
+                .and_then(Result::ok)
+                .flatten()
         };
         let Some((result, attached)) = next else { break };
+        pending.retain(|other| other.id != attached.id);
         match result {
             Ok(()) => verified.push(attached),
             Err(error) => {

@@ -64,7 +64,7 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
         PlaceError::DisksFull => no_space(&error, BACKENDS_FULL),
         PlaceError::MetadataFull => no_space(&error, METADATA_FULL),
         PlaceError::OverBudget => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)),
-        PlaceError::TooFew { .. } => {
+        PlaceError::TooFew { .. } | PlaceError::TooNarrow => {
             tracing::warn!(%error, "write rejected");
             unavailable()
         }

@@ -226,6 +226,7 @@ impl Gateway {
             Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
             Err(
                 PlaceError::TooFew { .. }
+                | PlaceError::TooNarrow
                 | PlaceError::NoCapacity { .. }
                 | PlaceError::DisksFull
                 | PlaceError::MetadataFull,

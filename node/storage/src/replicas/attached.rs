@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use node_backend::breaker::{Breaker, Circuit, CircuitState};
 use node_backend::identity::{Identity, Verdict};
 use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix, Operation};
+use node_common::MinSpread;
 use parking_lot::Mutex;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
@@ -20,6 +21,7 @@ use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
 use super::retry_budget::RetryBudget;
+use super::slowness::DiskCondition;
 use crate::pace::Pace;
 use crate::telemetry::copies;
 use crate::usage::Usage;
@@ -44,6 +46,7 @@ pub struct AttachedBackend {
     pub(super) is_check_deferred: bool,
     pub(super) retries: RetryBudget,
     pub(super) response_times: ResponseTimes,
+    pub(crate) condition: DiskCondition,
 }
 
 impl AttachedBackend {
@@ -67,6 +70,7 @@ impl AttachedBackend {
             is_check_deferred: false,
             retries: RetryBudget::default(),
             response_times: ResponseTimes::default(),
+            condition: DiskCondition::default(),
         })
     }
 
@@ -135,6 +139,7 @@ impl AttachedBackend {
 pub struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
     policy: ArcSwap<StoragePolicy>,
+    pub(super) min_spread: ArcSwap<MinSpread>,
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
     pub(super) connections: ConnectionShares,
@@ -166,6 +171,12 @@ impl Backends {
     /// The backend quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
+    }
+
+    /// Sets how many machines and zones a write must reach.
+    #[doc(hidden)]
+    pub fn set_min_spread(&self, spread: MinSpread) {
+        self.min_spread.store(Arc::new(spread));
     }
 
     /// Replaces the policy. Writes in progress keep the previous one.

@@ -25,22 +25,28 @@ pub(crate) struct CheckedBody {
 
 impl CheckedBody {
     pub(crate) async fn open(backend: &dyn Backend, key: BackendKey, content: &BlobContent) -> Result<Self> {
+        Self::open_stored(backend, key, content.stored, content.crc).await
+    }
+
+    pub(super) async fn open_stored(
+        backend: &dyn Backend,
+        key: BackendKey,
+        stored: u64,
+        expected: Crc64,
+    ) -> Result<Self> {
         // The range tells the meter the length in advance.
-        let range = ByteRange::new(0, content.stored);
+        let range = ByteRange::new(0, stored);
         let Download { head, body } = backend.get(&key, GetOptions { range }).await?;
         let opened = Self {
             left: body.length(),
             body,
             found: Crc64Nvme::new(),
-            expected: content.crc,
+            expected,
             backend: Arc::clone(backend.name()),
             key,
         };
-        if head.size != content.stored {
-            return Err(opened.corrupt(format!(
-                "found {} stored bytes, expected {}",
-                head.size, content.stored
-            )));
+        if head.size != stored {
+            return Err(opened.corrupt(format!("found {} stored bytes, expected {stored}", head.size)));
         }
         Ok(opened)
     }

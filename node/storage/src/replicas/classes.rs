@@ -32,6 +32,7 @@ impl StoragePolicy {
         let own = bucket.and_then(|name| self.buckets.get(name));
         let names = self.backends.iter().map(|listed| &listed.name);
         let backends: Vec<_> = names
+            .filter(|name| !self.is_offsite(name))
             .filter(|name| definition.allows(name) && own.is_none_or(|own| own.allows(name)))
             .cloned()
             .collect();
@@ -95,7 +96,7 @@ pub(crate) fn spans_domains<'a>(
     factor: usize,
 ) -> bool {
     let writable = candidates.filter(|candidate| candidate.takes(bytes));
-    let mut domains: Vec<_> = writable.map(|candidate| candidate.domain).collect();
+    let mut domains: Vec<_> = writable.map(|candidate| candidate.domain.zone()).collect();
     domains.sort_unstable();
     domains.dedup();
     domains.len() >= factor

@@ -43,7 +43,7 @@ pub(crate) struct Destination {
     pub(super) attempt: BlobAttempt,
     pub(super) backend: Arc<AttachedBackend>,
     ticket: Ticket,
-    key: BackendKey,
+    pub(super) key: BackendKey,
 }
 
 /// A verified replica that no row references yet. Dropping it discards the attempt.

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::port::BodyError;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use futures_util::future::select_all;
 use node_backend::{BodyWriter, ErrorKind, Taken};
 use raft_types::checksum::Crc64;
 use raft_types::{BackendId, BlobId};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::attached::AttachedBackend;
 use super::destination::{BeginError, Destination, FailedReplica, VerifiedReplica};
@@ -20,6 +20,7 @@ use super::epoch::Epochs;
 use super::put_task::{Ended, PutTask};
 use super::replay::Replay;
 use super::route::Route;
+use super::slowness::{CHECK_INTERVAL, Stall};
 use super::writer::WriteError;
 use crate::telemetry::copies;
 
@@ -29,9 +30,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
-
-/// How often a write that waits for its quorum checks whether it depends on a silent node.
-const HEDGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The attempts of one blob. Dropping this discards them all.
 #[derive(Debug)]
@@ -62,6 +60,8 @@ struct Lane {
     /// `None` if the put received its whole body at the start.
     writer: Option<BodyWriter>,
     intake: Intake,
+    started: Instant,
+    stall: Stall,
 }
 
 /// Whether a put has accepted the latest piece.
@@ -121,13 +121,14 @@ impl<'a> FanOut<'a> {
         self.patience = PATIENCE.min(self.patience + PATIENCE_PER_BYTE * piece.len() as u32);
         for lane in &mut self.lanes {
             lane.intake = Intake::Behind;
+            lane.stall.credit(piece.len());
             lane.feed(piece).now_or_never();
         }
         loop {
             if let Some(closed) = self.find(Intake::Closed) {
                 let mut put = self.lanes.remove(closed).put;
                 let ended = (&mut put).await;
-                self.note_end(&put.backend, ended).await?;
+                self.note_end(&put, ended).await?;
             } else if let Some(behind) = self.find(Intake::Behind) {
                 self.catch_up(behind, piece).await?;
             } else {
@@ -148,16 +149,16 @@ impl<'a> FanOut<'a> {
     /// Waits until enough replicas are verified.
     pub(super) async fn finish(mut self) -> Result<Finished, WriteError> {
         while !self.lanes.is_empty() && !self.route.is_quorum(&self.holders, |id| self.is_verified(id)) {
-            let Ok((put, ended)) = timeout(HEDGE_INTERVAL, self.next_end()).await else {
-                Box::pin(self.hedge()).await;
+            let Ok((put, ended)) = timeout(CHECK_INTERVAL, self.next_end()).await else {
+                Box::pin(self.check_unfinished()).await?;
                 continue;
             };
-            self.note_end(&put.backend, ended).await?;
+            self.note_end(&put, ended).await?;
         }
         // Abandon a put that hedging has made surplus. Its task discards the attempt when it ends.
         let missing = self.route.factor().saturating_sub(self.finished.verified.len());
         self.lanes
-            .sort_by_cached_key(|lane| self.route.is_silent(lane.put.backend.id));
+            .sort_by_cached_key(|lane| self.route.is_avoided(lane.put.backend.id));
         self.lanes.truncate(missing);
         self.route.readmit(&self.holders);
         let Self {
@@ -174,41 +175,81 @@ impl<'a> FanOut<'a> {
         Ok(finished)
     }
 
-    /// Waits until one more put accepts `piece`, or drops the lagging put at index `behind`.
+    /// Waits a moment for the lagging puts to accept `piece`. Drops the one at index `behind` if the write can go on
+    /// without it.
     async fn catch_up(&mut self, behind: usize, piece: &Bytes) -> Result<(), WriteError> {
         let is_dispensable = self.route.is_quorum(&self.holders, |id| self.keeps_up(id));
         let lagging = self.lanes.iter_mut().filter(|lane| lane.intake == Intake::Behind);
         let fed = select_all(lagging.map(|lane| Box::pin(lane.feed(piece))));
-        if !is_dispensable {
-            // Bounded by the timeout of the backends.
-            fed.await;
-            return Ok(());
-        }
         let began = Instant::now();
-        let is_fed = timeout(self.patience, fed).await.is_ok();
-        self.patience = self.patience.saturating_sub(began.elapsed());
-        if is_fed {
-            return Ok(());
+        drop(timeout(CHECK_INTERVAL, fed).await);
+        if is_dispensable {
+            self.patience = self.patience.saturating_sub(began.elapsed());
         }
-        // Dropping the lane truncates its body, so its task fails and discards the attempt.
-        let slow = self.lanes.remove(behind).put.backend;
-        tracing::warn!(blob = %self.blob, backend = %slow.backend.name(), "continuing the write without a slow \
-            backend");
-        slow.circuit.write_failed();
-        self.patience = PATIENCE;
-        self.replace(&slow).await
+        let lane = &mut self.lanes[behind];
+        let is_slow = lane.note_wait(began.elapsed());
+        if lane.is_cut_off() || (is_dispensable && self.patience.is_zero()) {
+            return self.fail_lane(behind).await;
+        }
+        if is_slow && (is_dispensable || self.can_move()) {
+            // The disk is not excluded: if the spare fails, the write waits for this one after all.
+            let slow = self.drop_lane(behind);
+            if !is_dispensable {
+                return self.refill(&slow).await;
+            }
+        }
+        Ok(())
     }
 
-    /// Starts one put beyond the replication factor if the quorum depends on a silent node. The put to that node
-    /// continues, because the node may be merely busy and the spare may fail.
+    /// Whether a spare could get the bytes that were already sent, and would complete the quorum.
+    fn can_move(&mut self) -> bool {
+        let is_source = |lane: &Lane| {
+            self.route.is_disk(&lane.put.backend) && !self.route.is_avoided(lane.put.backend.id)
+        };
+        (self.can_replay() || self.lanes.iter().any(is_source))
+            && self.route.spare_for_avoided(&self.holders, &[]).is_some()
+    }
+
+    fn can_replay(&self) -> bool {
+        self.replay.as_ref().is_none_or(Replay::is_complete)
+    }
+
+    /// Truncates the lane's body, so that its task fails and discards the attempt.
+    fn drop_lane(&mut self, index: usize) -> Arc<AttachedBackend> {
+        let slow = self.lanes.remove(index).put.backend;
+        tracing::warn!(blob = %self.blob, backend = %slow.backend.name(), "continuing the write without a slow backend");
+        self.holders.retain(|id| *id != slow.id);
+        self.patience = PATIENCE;
+        slow
+    }
+
+    async fn fail_lane(&mut self, index: usize) -> Result<(), WriteError> {
+        let failed = self.drop_lane(index);
+        failed.circuit.write_failed();
+        self.replace(&failed).await
+    }
+
+    /// Runs periodically while puts that have every byte do not respond.
+    async fn check_unfinished(&mut self) -> Result<(), WriteError> {
+        for lane in &mut self.lanes {
+            lane.note_wait(CHECK_INTERVAL);
+        }
+        if let Some(index) = self.lanes.iter().position(Lane::is_cut_off) {
+            return self.fail_lane(index).await;
+        }
+        self.hedge().await;
+        Ok(())
+    }
+
+    /// Starts one put beyond the replication factor if the quorum depends on an avoided disk. The put to that disk
+    /// continues, because it may be merely busy and the spare may fail.
     async fn hedge(&mut self) {
-        let can_replay = self.replay.as_ref().is_some_and(Replay::is_complete);
-        if !can_replay || self.holders.len() > self.route.factor() {
+        if !self.can_replay() || self.holders.len() > self.route.factor() {
             return;
         }
         let mut verified = self.holders.clone();
         verified.retain(|id| self.is_verified(*id));
-        let Some(spare) = self.route.spare_for_silent(&self.holders, &verified) else {
+        let Some(spare) = self.route.spare_for_avoided(&self.holders, &verified) else {
             return;
         };
         let id = spare.id;
@@ -237,11 +278,31 @@ impl<'a> FanOut<'a> {
         (self.lanes.remove(index).put, ended)
     }
 
-    async fn note_end(&mut self, backend: &AttachedBackend, ended: Ended) -> Result<(), WriteError> {
+    async fn note_end(&mut self, put: &PutTask, ended: Ended) -> Result<(), WriteError> {
+        let backend = &put.backend;
         match ended {
             Some(Ok(copy)) => {
                 self.finished.verified.push(copy);
+                if let Some(replay) = &mut self.replay
+                    && !replay.is_complete()
+                    && self.route.is_disk(backend)
+                {
+                    replay.fall_back_to(put);
+                    if !self.route.accepts(&self.holders) {
+                        Box::pin(self.replenish()).await?;
+                        self.start_puts();
+                    }
+                }
                 return Ok(());
+            }
+            // The replica that was to be copied cannot be read.
+            Some(Err(failed))
+                if matches!(self.replay, Some(Replay::Stored(..))) && is_client_pause(&failed.cause) =>
+            {
+                return Err(WriteError::Backends {
+                    blob: self.blob,
+                    source: Some(failed.cause),
+                });
             }
             Some(Err(failed)) => {
                 if failed.cause.is_transient() || is_client_pause(&failed.cause) {
@@ -257,6 +318,10 @@ impl<'a> FanOut<'a> {
     async fn replace(&mut self, failed: &AttachedBackend) -> Result<(), WriteError> {
         self.route.exclude(failed.id);
         self.holders.retain(|id| *id != failed.id);
+        self.refill(failed).await
+    }
+
+    async fn refill(&mut self, failed: &AttachedBackend) -> Result<(), WriteError> {
         // Box this rare path to keep the future of every write small.
         Box::pin(self.replenish()).await?;
         if self.unstarted.0.iter().any(|next| next.backend.id != failed.id) {
@@ -270,8 +335,7 @@ impl<'a> FanOut<'a> {
     /// attempts to acknowledge the write.
     async fn replenish(&mut self) -> Result<(), WriteError> {
         let mut refusal = None;
-        while self.holders.len() < self.route.factor() && self.replay.as_ref().is_none_or(Replay::is_complete)
-        {
+        while self.holders.len() < self.route.factor() && self.can_replay() {
             let Some(backend) = self.route.next_or_retry(&self.holders).await else {
                 break;
             };
@@ -292,7 +356,16 @@ impl<'a> FanOut<'a> {
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.route.accepts(&self.holders) {
+        // A disk that is still being written can be copied from when it is done. Reading from a provider is billed.
+        let will_copy = || {
+            !self.can_replay()
+                && self.route.has_untried(&self.holders)
+                && self
+                    .lanes
+                    .iter()
+                    .any(|lane| self.route.is_disk(&lane.put.backend))
+        };
+        if self.route.accepts(&self.holders) || will_copy() {
             return Ok(());
         }
         Err(self.failure(refusal))
@@ -325,6 +398,8 @@ impl<'a> FanOut<'a> {
                 put,
                 writer,
                 intake: Intake::Taken,
+                started: Instant::now(),
+                stall: Stall::default(),
             });
         }
     }
@@ -359,6 +434,16 @@ impl Drop for Unstarted {
 }
 
 impl Lane {
+    /// Returns whether the put has waited long for a disk that is slower than the others.
+    fn note_wait(&mut self, waited: Duration) -> bool {
+        self.stall.add(waited);
+        self.stall.is_long() && self.put.backend.condition.suspect()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.stall.is_long() && self.put.backend.condition.was_unreachable_after(self.started)
+    }
+
     /// Passes `piece` to the put. Cancel safe.
     async fn feed(&mut self, piece: &Bytes) {
         let is_closed = match &mut self.writer {

@@ -35,10 +35,10 @@ impl Backends {
         }
     }
 
-    /// The circuit's outlook, except that the disk of a silent node is at best doubted.
+    /// The circuit's outlook, except that an avoided disk is at best doubted.
     fn availability_of(&self, id: BackendId, outlook: Outlook) -> Availability {
         match availability(outlook) {
-            Availability::Up if self.is_silent(id) => Availability::Doubted,
+            Availability::Up if self.is_avoided(id) => Availability::Doubted,
             other => other,
         }
     }
@@ -71,6 +71,10 @@ impl Backends {
                         .any(|listed| listed.is_local && listed.name == **attached.backend.name())
                 })
             };
+            let is_offsite = |replica: &Replica| {
+                self.get(replica.backend)
+                    .is_some_and(|attached| policy.is_offsite(attached.backend.name()))
+            };
             let price = |replica: &Replica| {
                 let price = self
                     .get(replica.backend)
@@ -78,7 +82,9 @@ impl Backends {
                 price.map_or(0.0, |price| price.of_traffic(&cost(Operation::Get, bytes)))
             };
             // The bits of non-negative floats sort like their values. Both sorts are stable.
-            replicas.sort_by_cached_key(|replica| (price(replica).to_bits(), is_remote(replica)));
+            replicas.sort_by_cached_key(|replica| {
+                (is_offsite(replica), price(replica).to_bits(), is_remote(replica))
+            });
             node_planner::read_order(replicas, |id| Health {
                 latency: None,
                 ..self.health(id)

@@ -43,7 +43,21 @@ pub struct ListedBackend {
     pub node: Option<NodeName>,
 }
 
+impl ListedBackend {
+    /// The `domain` of the backend that `replication.offsite` names. No file can spell it.
+    #[doc(hidden)]
+    pub const OFFSITE: &str = "\0offsite";
+}
+
 impl StoragePolicy {
+    /// Whether the backend holds an extra copy of everything, and no ordinary replicas.
+    #[doc(hidden)]
+    pub fn is_offsite(&self, name: &BackendName) -> bool {
+        self.backends
+            .iter()
+            .any(|listed| listed.domain.as_deref() == Some(ListedBackend::OFFSITE) && listed.name == *name)
+    }
+
     pub(super) fn providers(&self) -> impl Iterator<Item = &BackendName> {
         self.backends
             .iter()
@@ -55,7 +69,15 @@ impl StoragePolicy {
     pub fn locate(&self, name: &BackendName) -> Option<(u32, Domain)> {
         let ranked = || (0..).zip(&self.backends);
         let (rank, listed) = ranked().find(|(_, listed)| listed.name == *name)?;
-        let first = ranked().find(|(_, other)| other.domain.is_some() && other.domain == listed.domain);
-        Some((rank, Domain(first.map_or(rank, |(first, _)| first))))
+        let shares_domain = |other: &ListedBackend| other.domain.is_some() && other.domain == listed.domain;
+        let first = ranked().find(|(_, other)| shares_domain(other));
+        // Backends of one domain without a node count as one machine.
+        let machine = ranked()
+            .find(|(_, other)| other.node == listed.node && (other.node.is_some() || shares_domain(other)));
+        let number = |found: Option<(u32, _)>| found.map_or(rank, |(first, _)| first);
+        if self.is_offsite(name) {
+            return Some((rank, Domain::OFFSITE));
+        }
+        Some((rank, Domain::nested(number(first), number(machine))))
     }
 }

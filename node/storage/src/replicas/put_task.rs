@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use node_backend::BackendKey;
 use node_backend::Taken;
 use node_backend::meter::charged_as_caller;
 use raft_trace::Instrument;
@@ -23,6 +24,7 @@ pub(super) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
 pub(super) struct PutTask {
     pub(super) attempt: BlobAttempt,
     pub(super) backend: Arc<AttachedBackend>,
+    pub(super) key: BackendKey,
     task: JoinHandle<Result<VerifiedReplica, FailedReplica>>,
 }
 
@@ -37,6 +39,7 @@ impl PutTask {
         F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
     {
         let attempt = destination.attempt.clone();
+        let key = destination.key.clone();
         let backend = Arc::clone(&destination.backend);
         let put = charged_as_caller(put(destination)).instrument(raft_trace::current());
         let task = tokio::spawn(async move {
@@ -46,6 +49,7 @@ impl PutTask {
         Self {
             attempt,
             backend,
+            key,
             task,
         }
     }

@@ -28,6 +28,7 @@ use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use super::shards::ShardReadError;
+use super::slowness::Stall;
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
 /// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
@@ -73,6 +74,8 @@ pub(crate) enum ReplicaError {
     /// The shards of a coding failed. Each bad shard has been reported.
     #[error(transparent)]
     Shards(#[from] ShardReadError),
+    #[error("its disk is slow")]
+    Slow,
     /// This node has not attached the backend.
     #[error("backend {0} is not attached on this node")]
     NotAttached(BackendId),
@@ -90,7 +93,11 @@ impl ReplicaError {
         match self {
             Self::Backend(error) => error.class() == Class::Suspect,
             Self::Damaged(_) => true,
-            Self::Shards(_) | Self::NotAttached(_) | Self::UnknownIncarnation(_) | Self::Key(_) => false,
+            Self::Slow
+            | Self::Shards(_)
+            | Self::NotAttached(_)
+            | Self::UnknownIncarnation(_)
+            | Self::Key(_) => false,
         }
     }
 
@@ -145,6 +152,7 @@ pub struct PieceStream {
     /// The stored offset at which the recording begins.
     recorded_from: u64,
     source: Option<Source>,
+    stall: Stall,
     last: Option<ReplicaError>,
 }
 
@@ -238,6 +246,7 @@ impl BlobReader {
             cached: None,
             recording: None,
             source: None,
+            stall: Stall::default(),
             last: None,
         })
     }
@@ -262,22 +271,39 @@ impl BlobReader {
     }
 
     pub(super) fn is_healthy(&self, replica: &Replica) -> bool {
-        replica.state == ReplicaState::Present && self.backends.is_usable(replica.backend)
+        replica.state == ReplicaState::Present
+            && self.backends.is_usable(replica.backend)
+            && !self.backends.is_avoided(replica.backend)
+    }
+
+    fn is_offsite(&self, replica: &Replica) -> bool {
+        let attached = self.backends.get(replica.backend);
+        attached.is_some_and(|attached| self.backends.policy().is_offsite(attached.backend.name()))
     }
 
     /// Completes when a get that is sent to `first` now should also be sent to `second`.
     async fn until_hedge(&self, first: BackendId, second: Option<&Replica>) {
-        if let Some(budget) = &self.hedges
-            && let Some(attached) = self.backends.get(first)
+        if let Some(attached) = self.backends.get(first)
             && second.is_some_and(|second| self.is_healthy(second))
         {
-            attached.response_times.until_hedge(budget, 1).await;
+            self.until_late(&attached, 1).await;
             return metrics::counter!(names::READ_HEDGES).increment(1);
         }
         std::future::pending::<()>().await;
     }
 
-    pub(super) fn locate(
+    /// Completes when `gets` further requests should race one that is sent now. Leaving a slow disk needs no budget.
+    pub(super) async fn until_late(&self, attached: &AttachedBackend, gets: u32) {
+        let Some(budget) = &self.hedges else {
+            return attached.condition.until_slow().await;
+        };
+        tokio::select! {
+            () = attached.response_times.until_hedge(budget, gets) => {}
+            () = attached.condition.until_slow() => {}
+        }
+    }
+
+    pub(crate) fn locate(
         &self,
         blob: BlobId,
         address: &AttemptAddress,
@@ -353,6 +379,7 @@ impl PieceStream {
                     return Ok(Some(bytes));
                 }
                 Ok(None) => return Ok(None),
+                Err(ReplicaError::Slow) => self.untried.insert(0, source.replica),
                 Err(error) => self.note_break(source, error),
             }
         }
@@ -413,8 +440,20 @@ impl PieceStream {
             {
                 return Ok(Some(bytes));
             }
-            match source.body.next().await {
-                Some(bytes) => source.buffered = bytes?,
+            let reader = &self.reader;
+            let leaves = || {
+                self.untried.last().is_some_and(|other| reader.is_healthy(other))
+                    && reader
+                        .backends
+                        .get(source.replica.backend)
+                        .is_some_and(|disk| disk.condition.suspect())
+            };
+            let next = self.stall.unless(leaves, source.body.next()).await;
+            match next.ok_or(ReplicaError::Slow)? {
+                Some(bytes) => {
+                    source.buffered = bytes?;
+                    self.stall.credit(source.buffered.len());
+                }
                 None => {
                     self.decoder.finish()?;
                     return Ok(None);

@@ -4,9 +4,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node_backend::{Body, BodyWriter, Taken};
+use node_backend::{Backend, BackendKey, Body, BodyWriter, Taken};
 use raft_types::checksum::Crc64;
 
+use super::checked::CheckedBody;
 use super::destination::Destination;
 use super::put_task::PutTask;
 
@@ -22,6 +23,8 @@ pub(super) enum Replay {
         capacity: Option<u64>,
         checksum: Arc<OnceLock<Crc64>>,
     },
+    /// A replica that this write has completed, after the buffer overflowed.
+    Stored(Arc<dyn Backend>, BackendKey, Crc64),
 }
 
 impl Replay {
@@ -37,6 +40,19 @@ impl Replay {
     /// Whether the buffer still holds every byte, so that a new put can start.
     pub(super) fn is_complete(&self) -> bool {
         !matches!(self, Self::Streamed { capacity: None, .. })
+    }
+
+    /// Replays from a verified replica from now on, if the buffer has overflowed.
+    pub(super) fn fall_back_to(&mut self, put: &PutTask) {
+        if let Self::Streamed {
+            capacity: None,
+            checksum,
+            ..
+        } = self
+            && let Some(crc) = checksum.get()
+        {
+            *self = Self::Stored(Arc::clone(&put.backend.backend), put.key.clone(), *crc);
+        }
     }
 
     /// Appends the next piece of the stream.
@@ -71,6 +87,12 @@ impl Replay {
                 let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), None)
             }
+            Self::Stored(backend, key, crc) => {
+                let body = copied(Arc::clone(backend), key.clone(), destination.attempt.stored, *crc);
+                let checksum = OnceLock::from(*crc);
+                let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
+                (PutTask::start(destination, memory, put), None)
+            }
             Self::Streamed { pieces, checksum, .. } => {
                 let (writer, body) = resumed(pieces.clone(), destination.attempt.stored);
                 let checksum = Arc::clone(checksum);
@@ -79,6 +101,16 @@ impl Replay {
             }
         }
     }
+}
+
+fn copied(backend: Arc<dyn Backend>, key: BackendKey, length: u64, crc: Crc64) -> Body {
+    let opened = stream::once(async move { CheckedBody::open_stored(&*backend, key, length, crc).await });
+    let pieces = opened.map_ok(|body| {
+        stream::try_unfold(body, |mut body| async move {
+            body.next().await.map(|piece| piece.map(|piece| (piece, body)))
+        })
+    });
+    Body::from_stream(length, pieces.try_flatten().err_into())
 }
 
 /// A body of `length` bytes that begins with `pieces`.

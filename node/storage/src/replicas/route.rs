@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use node_backend::backoff;
-use node_common::{CompressionSettings, ReplicationSettings, Shortage, names};
-use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrategy};
+use node_common::{CompressionSettings, MinSpread, ReplicationSettings, Shortage, names};
+use node_planner::{Availability, Candidate, Domain, Placement, Precedence, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::current::Feature;
@@ -39,6 +39,8 @@ pub(crate) enum PlaceError {
     /// The remaining space for metadata is kept for deletes.
     #[error("the disks of the data directories are full")]
     MetadataFull,
+    #[error("too few machines or zones accept writes for replication.min_machines and min_zones")]
+    TooNarrow,
     /// Too few backends currently accept writes.
     #[error("too few writable backends: {usable} available, {needed} required")]
     TooFew {
@@ -62,6 +64,10 @@ pub struct Route {
     pub(crate) compression: Option<CompressionSettings>,
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
+    min_spread: MinSpread,
+    pub(super) has_offsite_copy: bool,
+    /// Whether a candidate is a slow disk or on a silent node.
+    has_avoided: bool,
     bytes: u64,
     /// Stored size of the largest blob so far, so that a small final blob is placed on the same backends as the others.
     longest_put: u64,
@@ -70,6 +76,9 @@ pub struct Route {
     /// Quota claimed for those blobs.
     claims: Vec<Claim>,
 }
+
+/// [`Domain::zone`] or [`Domain::machine`].
+type Level = fn(Domain) -> Domain;
 
 /// The cluster's settings with the factor of a bucket or class.
 fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> ReplicationSettings {
@@ -115,8 +124,13 @@ impl Route {
         let mut cold = Vec::new();
         let mut candidates = Vec::new();
         let mut over_budget = 0;
+        let mut has_offsite_copy = false;
         for (candidate, row) in backends.survey(tables)? {
             if row.cordoned || own.is_some_and(|own| !own.allows(&row.name)) {
+                continue;
+            }
+            if candidate.domain == Domain::OFFSITE {
+                has_offsite_copy = candidate.state == BackendState::Active;
                 continue;
             }
             match &placement {
@@ -149,6 +163,9 @@ impl Route {
             compression,
             strategy: policy.routing,
             replication,
+            min_spread: **backends.min_spread.load(),
+            has_offsite_copy,
+            has_avoided: false,
             bytes,
             longest_put: 0,
             to_come: 0,
@@ -157,7 +174,7 @@ impl Route {
         let needed = route.fewest();
         let usable = route.usable();
         if usable >= needed || (needed == 1 && route.last_resort().is_some()) {
-            return Ok(route);
+            return route.with_spread();
         }
         let with_room = route
             .active()
@@ -175,6 +192,33 @@ impl Route {
         Err(PlaceError::TooFew { usable, needed })
     }
 
+    fn with_spread(self) -> Result<Self, PlaceError> {
+        if self.requires_spread() {
+            let chosen = self.first_choice();
+            if !self.is_spread(|id| chosen.contains(&id)) {
+                return Err(PlaceError::TooNarrow);
+            }
+        }
+        Ok(self)
+    }
+
+    fn requires_spread(&self) -> bool {
+        self.min_spread
+            .machines
+            .max(self.min_spread.zones)
+            .min(self.factor())
+            > 1
+    }
+
+    /// Whether these backends span the required machines and zones. A lower factor lowers the requirement.
+    fn is_spread(&self, holds: impl Fn(BackendId) -> bool) -> bool {
+        let spans =
+            |level: Level, required: usize| self.domains(level, &holds) >= required.min(self.factor());
+        !self.requires_spread()
+            || (spans(Domain::machine, self.min_spread.machines)
+                && spans(Domain::zone, self.min_spread.zones))
+    }
+
     /// Prefers the upload's backends while they accept writes, and otherwise the same substitutes each time. An
     /// object whose parts are spread over every pair of backends would be lost if any two of them failed.
     pub(crate) fn pinned_to(mut self, pinned: &[BackendId]) -> Self {
@@ -189,14 +233,15 @@ impl Route {
                 candidate.availability = Availability::Up;
             }
         }
-        self.doubt_silent();
+        self.doubt_avoided();
         self
     }
 
-    /// Updates the snapshot with the disks whose nodes are silent now.
-    fn doubt_silent(&mut self) {
+    /// Updates the snapshot with the disks that are avoided now.
+    fn doubt_avoided(&mut self) {
         for candidate in &mut self.candidates {
-            if self.backends.is_silent(candidate.backend) {
+            if self.backends.is_avoided(candidate.backend) {
+                self.has_avoided = true;
                 candidate.availability = candidate.availability.max(Availability::Doubted);
             }
         }
@@ -265,19 +310,26 @@ impl Route {
         None
     }
 
-    /// Whether a backend is the disk of a silent node.
-    pub(super) fn is_silent(&self, id: BackendId) -> bool {
-        self.backends.is_silent(id)
+    pub(super) fn is_disk(&self, attached: &AttachedBackend) -> bool {
+        self.backends
+            .policy()
+            .providers()
+            .all(|name| name != &**attached.backend.name())
     }
 
-    /// A spare backend that would complete a quorum which now depends on the disk of a silent node.
-    pub(super) fn spare_for_silent(
+    /// Whether a backend is a slow disk, or the disk of a silent node.
+    pub(super) fn is_avoided(&self, id: BackendId) -> bool {
+        self.backends.is_avoided(id)
+    }
+
+    /// A spare backend that would complete a quorum which now depends on an avoided disk.
+    pub(super) fn spare_for_avoided(
         &mut self,
         holders: &[BackendId],
         verified: &[BackendId],
     ) -> Option<Arc<AttachedBackend>> {
-        self.doubt_silent();
-        let responds = |id: BackendId| verified.contains(&id) || !self.is_silent(id);
+        self.doubt_avoided();
+        let responds = |id: BackendId| verified.contains(&id) || !self.is_avoided(id);
         let suffice = |ids: &[BackendId]| self.is_quorum(ids, |id| ids.contains(&id) && responds(id));
         if suffice(holders) {
             return None;
@@ -290,8 +342,7 @@ impl Route {
 
     /// Notes a transient failure. Only providers are retried: a disk that fails once fails again.
     pub(super) fn allow_retry(&mut self, failed: &AttachedBackend) {
-        let policy = self.backends.policy();
-        if policy.providers().any(|name| name == &**failed.backend.name()) {
+        if !self.is_disk(failed) {
             self.retryable.push(failed.id);
         }
     }
@@ -310,7 +361,7 @@ impl Route {
     pub(super) fn announce_blob(&mut self, stored: u64, to_come: u64) {
         self.longest_put = self.longest_put.max(stored);
         self.to_come = to_come;
-        self.doubt_silent();
+        self.doubt_avoided();
     }
 
     /// Starts an attempt. Under a quota it also claims capacity for the remaining blobs, so that a body that does not
@@ -349,32 +400,38 @@ impl Route {
     /// Whether replicas on `holders` are enough to acknowledge the write: `write_copies` of them or, unless the policy
     /// is strict, as many as are possible.
     pub(super) fn accepts(&self, holders: &[BackendId]) -> bool {
-        holders.len() >= self.write_copies()
-            || (holders.len() >= self.fewest() && self.place(1, holders).is_empty())
+        let has_enough = holders.len() >= self.write_copies()
+            || (holders.len() >= self.fewest() && self.place(1, holders).is_empty());
+        has_enough && self.is_spread(|id| holders.contains(&id))
     }
 
     /// Whether the `ready` members of `holders` are enough to commit without the rest: there are `write_copies` of
-    /// them, in as many failure domains as possible.
+    /// them, in as many zones and machines as the healthy holders allow.
     pub(super) fn is_quorum(&self, holders: &[BackendId], ready: impl Fn(BackendId) -> bool) -> bool {
         let needed = self.write_copies();
+        let is_awaited = |id| holders.contains(&id) && (ready(id) || !self.is_avoided(id));
+        let spans = |level: Level| self.domains(level, &ready) >= needed.min(self.domains(level, is_awaited));
         holders.iter().filter(|id| ready(**id)).count() >= needed
-            && self.domains(&ready) >= needed.min(self.domains(|id| holders.contains(&id)))
+            && spans(Domain::zone)
+            && spans(Domain::machine)
+            && self.is_spread(&ready)
     }
 
-    fn domains(&self, holds: impl Fn(BackendId) -> bool) -> usize {
+    fn domains(&self, level: Level, holds: impl Fn(BackendId) -> bool) -> usize {
         let holders = || {
             self.candidates
                 .iter()
                 .filter(|candidate| holds(candidate.backend))
         };
-        let is_first = |one: &&Candidate| holders().find(|other| other.domain == one.domain) == Some(*one);
+        let is_first =
+            |one: &&Candidate| holders().find(|other| level(other.domain) == level(one.domain)) == Some(*one);
         holders().filter(is_first).count()
     }
 
     fn place(&self, copies: usize, holders: &[BackendId]) -> Vec<BackendId> {
-        // A long body cannot fail over once it exceeds the replay buffer. The client must retry, and the retry must
-        // avoid the backend that failed.
-        let precedence = if self.longest_put > REPLAY {
+        // Beyond the replay buffer a failover takes a copy, or a retry by the client, which must avoid what failed.
+        let prefers_health = self.longest_put > REPLAY || self.has_avoided;
+        let precedence = if prefers_health && self.is_spread(|id| self.is_healthy(id)) {
             Precedence::Health
         } else {
             Precedence::Domain
@@ -389,6 +446,15 @@ impl Route {
             excluded: &self.excluded,
         };
         node_planner::place(&self.candidates, &placement)
+    }
+
+    fn is_healthy(&self, id: BackendId) -> bool {
+        let is_up = |found: &Candidate| found.availability == Availability::Up && found.takes(self.bytes);
+        !self.excluded.contains(&id)
+            && self
+                .candidates
+                .iter()
+                .any(|found| found.backend == id && is_up(found))
     }
 
     /// A backend whose circuit is open. It may have recovered, and the write would otherwise certainly fail.

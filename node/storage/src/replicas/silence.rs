@@ -34,9 +34,12 @@ impl Backends {
         self.silent_since.store(Arc::new(silent));
     }
 
-    /// Whether a backend is the disk of a silent node.
-    pub(super) fn is_silent(&self, id: BackendId) -> bool {
+    /// Whether a backend is a slow disk, or the disk of a silent node.
+    pub(crate) fn is_avoided(&self, id: BackendId) -> bool {
         self.silent_since.load().contains_key(&id)
+            || self
+                .get(id)
+                .is_some_and(|attached| attached.condition.has_fault())
     }
 
     /// The silent disks to probe. An avoided disk fails no request, so its circuit would otherwise stay closed, and

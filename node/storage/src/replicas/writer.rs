@@ -242,6 +242,8 @@ impl BlobWriter {
             let digests = body.finish().await?;
             let (new, finished) = one.end(Some(body_results(&digests))).await?;
             attempts.enter(&mut written, new, finished);
+            // This queues the blobs for repair, which makes the off-site copy.
+            written.wanted += u32::from(route.has_offsite_copy);
             return Ok(WrittenBody {
                 written,
                 digests,

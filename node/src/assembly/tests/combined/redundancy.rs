@@ -123,3 +123,31 @@ fn a_class_is_in_force_when_its_command_returns() {
         .ok();
     assert_eq!(super::audit::stored_attempts(&world.path("disk2")).len(), 1);
 }
+
+#[test]
+fn the_offsite_copy_outlives_jobs_a_restore_and_all_other_disks() {
+    let mut world = World::new(CLASSES);
+    put_coded(&mut world);
+    wait_a_month(&mut world);
+    let far = json!({"name": "far", "path": world.new_folder("far")});
+    world.backends().push(far);
+    world.config["replication"]["offsite"] = json!("far");
+    world.start();
+    put_coded(&mut world);
+    for action in [
+        wait_a_month,
+        super::operators::rebalance,
+        super::recoveries::restore,
+        wait_a_month,
+    ] {
+        action(&mut world).unwrap();
+        world.settle();
+    }
+    assert!(world.path("far/.holdfast/backups").exists());
+    let expected = world.observe();
+    for disk in world.backends().iter().filter(|disk| disk["name"] != "far") {
+        let path = disk["path"].as_str().unwrap();
+        fs::rename(path, format!("{path}-lost")).unwrap();
+    }
+    assert_eq!(world.observe(), expected);
+}

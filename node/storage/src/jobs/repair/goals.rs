@@ -28,7 +28,13 @@ pub(super) fn goals_for(
     survey: Vec<(Candidate, BackendRecord)>,
     is_backed_off: impl Fn(BackendId) -> bool,
 ) -> Result<Goals, Fault> {
-    let (candidates, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
+    let (mut candidates, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
+    // A preview passes settings that are not in effect yet.
+    for (candidate, row) in candidates.iter_mut().zip(&rows) {
+        candidate.domain = settings
+            .locate(&row.name)
+            .map_or(candidate.domain, |(_, domain)| domain);
+    }
     let mut goals = Goals::new(Policies {
         default: default_policy(backends, settings, candidates, &rows, is_backed_off),
         buckets: BTreeMap::new(),
@@ -47,9 +53,11 @@ pub(super) fn goals_for(
         return Ok(goals);
     }
     for (bucket, name) in scopes {
+        let own = name.and_then(|name| settings.buckets.get(name));
         for placement in settings.class_placements(name) {
             let mut policy = restricted(&goals.policies.default, &rows, |backend| {
                 placement.backends.contains(backend)
+                    || (settings.is_offsite(backend) && own.is_none_or(|own| own.allows(backend)))
             });
             policy.factor = placement.factor.max(1) as usize;
             let erasure = placement

@@ -33,6 +33,7 @@ pub(super) use rebalance::Rebalance;
 pub use rebalance::RebalancePlan;
 pub use remote::{DialWorker, RemoteWorkers};
 pub(super) use remote::{serve_leaders, verify_on_owner};
+pub(super) use safety_stop::expect_suspects;
 pub(super) use transfer::file_of;
 pub(super) use walk::Walk;
 pub(super) use work::Repair;

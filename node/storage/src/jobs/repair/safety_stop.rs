@@ -78,6 +78,16 @@ impl SafetyStop {
     }
 }
 
+/// Keeps the suspects of the next minute from raising the alarm, because their cause is known.
+pub(in crate::jobs) async fn expect_suspects(shared: &Shared) -> Result<(), JobError> {
+    let cursor = shared.job_record(JobId::Repair)?.cursor;
+    let until = Bytes::copy_from_slice(&(now().0 + 60_000).to_be_bytes());
+    if cursor != RAISED && cursor < until {
+        shared.save_cursor(JobId::Repair, cursor, until).await?;
+    }
+    Ok(())
+}
+
 /// Whether `repair` is paused by the alarm, as opposed to an operator.
 pub(super) fn has_paused(tables: &impl ReadTables) -> Result<bool, Fault> {
     let record = queries::job(tables, JobId::Repair.name())?;

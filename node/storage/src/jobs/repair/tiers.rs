@@ -15,7 +15,8 @@ pub(super) struct Tier {
 }
 
 /// Disjoint tiers. Without classes, `all` form one.
-pub(super) fn tiers(policy: &StoragePolicy, all: BTreeSet<BackendName>, has_classes: bool) -> Vec<Tier> {
+pub(super) fn tiers(policy: &StoragePolicy, mut all: BTreeSet<BackendName>, has_classes: bool) -> Vec<Tier> {
+    all.retain(|name| !policy.is_offsite(name));
     let factor = policy.replication.factor;
     if !has_classes {
         return vec![Tier {

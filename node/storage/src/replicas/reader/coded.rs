@@ -20,7 +20,7 @@ pub(super) struct CodedSource {
 }
 
 impl PieceStream {
-    /// Whether the next bytes come from shards. A healthy whole replica is preferred, because it takes one request.
+    /// Whether the next bytes come from shards. A healthy replica on site is preferred, because it takes one request.
     pub(super) fn reads_shards(&self) -> bool {
         if self.shards.is_empty() || self.source.is_some() {
             return false;
@@ -29,7 +29,7 @@ impl PieceStream {
             || self
                 .untried
                 .last()
-                .is_none_or(|best| !self.reader.is_healthy(best))
+                .is_none_or(|best| !self.reader.is_healthy(best) || self.reader.is_offsite(best))
     }
 
     pub(super) async fn prefetch_shards(&mut self) {

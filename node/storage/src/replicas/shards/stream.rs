@@ -17,6 +17,7 @@ use raft_types::BlobId;
 
 use super::{ShardCursor, ShardFile};
 use crate::replicas::BlobReader;
+use crate::replicas::Stall;
 
 /// After this many failures, a read stops using a shard. Each request is billed.
 const MAX_FAILURES: u32 = 8;
@@ -60,6 +61,7 @@ pub struct ShardStream {
     /// The requested parts of `left`, in order.
     segments: VecDeque<Segment>,
     is_checked: bool,
+    stall: Stall,
     /// The owner of the hedge budget; `None` if slow shards are not hedged.
     reader: Option<Arc<BlobReader>>,
     last: Option<Error>,
@@ -115,6 +117,7 @@ impl ShardStream {
             left: range,
             segments: VecDeque::new(),
             is_checked: true,
+            stall: Stall::default(),
             reader: None,
             last: None,
         }
@@ -150,8 +153,13 @@ impl ShardStream {
                     continue;
                 }
             }
-            match segment.next().await {
+            let Some(next) = self.next_unless_slow(&mut segment).await else {
+                self.segments.clear();
+                continue;
+            };
+            match next {
                 Ok(bytes) => {
+                    self.stall.credit(bytes.len());
                     self.left.start += bytes.len() as u64;
                     segment.left.start += bytes.len() as u64;
                     segment.may_have_idled = true;

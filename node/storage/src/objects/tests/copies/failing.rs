@@ -44,14 +44,12 @@ async fn a_backend_is_replaced_while_the_body_fits_its_buffer() {
 }
 
 #[tokio::test]
-async fn beyond_the_buffer_a_write_fails_without_a_trace_and_its_retry_goes_elsewhere() {
+async fn beyond_the_buffer_a_write_copies_its_finished_replica() {
     let mut world = world(3, 2, 2).await;
     world.change_policy(|policy| policy.breaker.enabled = true);
     on_puts(&world, 0, Fault::FailAfter(|| ErrorKind::Full));
-    assert_unavailable(&world.put("k", &bytes(1, LARGE)).await);
-    assert_eq!(world.get("k").await, Err(Error::NoSuchKey { marker: None }));
-    world.assert_handed_over().await;
     assert_eq!(store(&world, "k", LARGE).await, [1, 2]);
+    world.assert_handed_over().await;
     assert!(
         world.attached.is_usable(world.backends[0].id),
         "what is full can be read"
@@ -228,14 +226,13 @@ async fn refusals_shut_a_backend_unless_the_blobs_exceed_its_largest_put() {
 }
 
 #[tokio::test]
-async fn the_retry_of_a_long_body_shares_a_domain_until_its_copy_can_be_moved() {
+async fn a_long_body_shares_a_domain_until_its_copy_can_be_moved() {
     let mut world = world(3, 2, 2).await;
     world.change_policy(|policy| policy.breaker.enabled = true);
     share_a_domain(&world, [0, 1]);
     let rule = on_puts(&world, 2, ANSWER_LOST);
-    assert_unavailable(&world.put("k", &bytes(1, LARGE)).await);
-    world.assert_handed_over().await;
     assert_eq!(store(&world, "k", LARGE).await, [0, 1]);
+    world.assert_handed_over().await;
     world.backends[2].script.end(rule);
     assert_eq!(store(&world, "short", SMALL).await, [0, 2]);
     world.jobs.replicate().await;

@@ -4,6 +4,7 @@ mod failing;
 mod placing;
 mod running_on;
 mod silent;
+mod slow;
 
 use api::port::{Error, StoredObject};
 use node_backend::fault::{Fault, RuleId, When};

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use node_backend::Error;
 use node_common::names;
 use node_crypto::shard::BLOCK_LEN;
 
-use super::{Segment, ShardStream};
+use super::{Failure, Segment, ShardStream};
 use crate::replicas::BlobReader;
 
 impl ShardStream {
@@ -21,11 +22,10 @@ impl ShardStream {
     /// Waits for the responses of `segment`, or replaces it with a faster one. An error comes with the position of its
     /// candidate.
     pub(super) async fn open(&mut self, segment: &mut Segment) -> Result<(), (usize, Error)> {
-        let reader = self.reader.clone();
-        let Some(budget) = reader.as_ref().and_then(|reader| reader.hedges.as_ref()) else {
+        let Some(reader) = self.reader.clone() else {
             return segment.open_all().await;
         };
-        budget.deposit();
+        reader.hedges.iter().for_each(|budget| budget.deposit());
         while segment.opened < segment.cursors.len() {
             let awaited = segment.cursors[segment.opened].0;
             let attached = self.candidates[awaited].file.attached.clone();
@@ -37,7 +37,7 @@ impl ShardStream {
             let is_slow = tokio::select! {
                 biased;
                 opened = segment.open_next() => opened.map(|()| false)?,
-                () = attached.response_times.until_hedge(budget, gets) => true,
+                () = reader.until_late(&attached, gets) => true,
             };
             if is_slow && let Ok(hedge) = self.decoded_segment(segment.index, others) {
                 metrics::counter!(names::READ_HEDGES).increment(u64::from(gets));
@@ -45,6 +45,32 @@ impl ShardStream {
             }
         }
         Ok(())
+    }
+
+    /// The next bytes of `segment`, or `None` after leaving a slow disk that other shards can replace.
+    pub(super) async fn next_unless_slow(&mut self, segment: &mut Segment) -> Option<Result<Bytes, Failure>> {
+        let positions: Vec<usize> = segment.cursors.iter().map(|(position, _)| *position).collect();
+        let candidates = &mut self.candidates;
+        let needed = self.layout.data();
+        let leaves = || {
+            let has_spare = candidates
+                .iter()
+                .filter(|candidate| !candidate.file.is_avoided)
+                .count()
+                > needed;
+            has_spare
+                && positions.iter().any(|position| {
+                    let file = &mut candidates[*position].file;
+                    let is_slow = !file.is_avoided
+                        && file
+                            .attached
+                            .as_ref()
+                            .is_some_and(|disk| disk.condition.suspect());
+                    file.is_avoided |= is_slow;
+                    is_slow
+                })
+        };
+        self.stall.unless(leaves, segment.next()).await
     }
 
     /// The best k healthy candidates other than `awaited`, if there are so many.

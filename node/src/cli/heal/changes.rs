@@ -1,0 +1,111 @@
+//! Describes the log entries that a client or an operator has caused.
+
+use raft::View;
+use raft_machine::queries;
+use raft_types::commands::{BucketTarget, ConfigureBucket, PutUser};
+use raft_types::current::{Command, Proposal};
+use raft_types::{BucketId, ObjectKey};
+
+/// One line per change. Housekeeping has none.
+pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
+    let Proposal::Numbered(numbered) = proposal else {
+        return Vec::new();
+    };
+    let bucket = |id: BucketId| match queries::bucket(view, id) {
+        Ok(Some(row)) => row.name.to_string(),
+        _ => format!("(deleted bucket {id})"),
+    };
+    let object = |id: BucketId, key: &ObjectKey| format!("{} {:?}", bucket(id), key.as_str());
+    let name = numbered.command.name();
+    let (kind, subject) = match numbered.command {
+        Command::CommitObject(put) => ("write", object(put.bucket, &put.key)),
+        Command::CopyReference(copy) => ("write", object(copy.bucket, &copy.key)),
+        Command::CompleteUpload(complete) => ("write", object(complete.target.bucket, &complete.target.key)),
+        Command::DeleteObjects(delete) | Command::DeleteBypassingGovernance(delete) => {
+            let lines = delete.targets.iter().map(|target| {
+                let version = target
+                    .version
+                    .map(|version| format!(" version {version}"))
+                    .unwrap_or_default();
+                format!("delete  {}{version}", object(delete.bucket, &target.key))
+            });
+            return lines.collect();
+        }
+        Command::ChangeObject(change) => (
+            "change",
+            format!("{}: {:?}", object(change.bucket, &change.key), change.change),
+        ),
+        Command::CreateBucket(create) => ("create", format!("bucket {}", create.name)),
+        Command::DeleteBucket(delete) => ("delete", bucket(delete.bucket)),
+        Command::SetVersioning(set) => (
+            "change",
+            format!("bucket {}: versioning {:?}", bucket(set.bucket), set.versioning),
+        ),
+        Command::ConfigureBucket(configure) => match &configure.bucket {
+            BucketTarget::Existing(id) => (
+                "access",
+                format!("bucket {}: {}", bucket(*id), documents(&configure)),
+            ),
+            BucketTarget::New(create) => (
+                "create",
+                format!("bucket {}: {}", create.name, documents(&configure)),
+            ),
+        },
+        Command::SetBucketOwner(set) => (
+            "access",
+            format!("bucket {}: owner {}", bucket(set.bucket), set.owner),
+        ),
+        Command::PutUser(put) => ("access", user(&put)),
+        Command::RevokeRoleSessions(revoke) => {
+            ("access", format!("revoked the sessions of role {}", revoke.role))
+        }
+        Command::RevokeToken(revoke) => ("access", format!("revoked or used join token {}", revoke.id)),
+        Command::LogOut(_) => ("access", "ended a console session".to_owned()),
+        Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => (
+            "access",
+            "settings were proposed, by an admin or a starting node; check `admin settings show`".to_owned(),
+        ),
+        Command::RetireNode(_)
+        | Command::ReplaceNode(_)
+        | Command::SetNodeVote(_)
+        | Command::DrainBackend(_)
+        | Command::CordonBackend(_)
+        | Command::PutMasterKey(_)
+        | Command::RaiseFeatureLevel(_)
+        | Command::EndQuarantine(_)
+        | Command::ChangeTransfer(_) => ("admin", name.to_owned()),
+        _ => return Vec::new(),
+    };
+    vec![format!("{kind:<6}  {subject}")]
+}
+
+fn documents(configure: &ConfigureBucket) -> String {
+    let mut parts: Vec<_> = configure
+        .documents
+        .iter()
+        .map(|document| format!("{document:?}"))
+        .collect();
+    parts.extend(configure.lock.iter().map(|lock| format!("{lock:?}")));
+    parts.join("; ")
+}
+
+fn user(put: &PutUser) -> String {
+    let name = &put.name;
+    match &put.user {
+        None => format!("user {name}: deleted"),
+        Some(user) if user.disabled => format!("user {name}: disabled"),
+        Some(user) => {
+            let keys: Vec<_> = user
+                .keys
+                .iter()
+                .filter(|key| !key.disabled)
+                .map(|key| key.id.to_string())
+                .collect();
+            let role = user.role.map_or("none", |role| role.name());
+            format!(
+                "user {name}: role {role}, buckets {:?}, enabled keys {keys:?}",
+                user.buckets
+            )
+        }
+    }
+}
