@@ -197,8 +197,21 @@ campaign: test-deps optimized
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture $(CAMPAIGN_TEST)
 
-# Benchmarks Holdfast beside nginx and MinIO, and writes the report to target/bench.
-bench: bench-deps optimized
+# Half-failed disks, links and machines on a cluster from `init`: whole rounds of all kinds, at least FAULTS in all.
+FAULTS ?= 100
+campaign-gray: REPORTS = campaign
+campaign-gray: export HOLDFAST_REQUIRE_FUSE = 1
+bench-stalls: REPORTS = bench
+bench-stalls: FAULTS = 1
+.PHONY: campaign-gray bench-stalls
+campaign-gray bench-stalls: test-deps optimized
+	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+	HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" HOLDFAST_FAULTS=$(FAULTS) \
+		HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/$(REPORTS)" \
+		$(PREBUILT) $(CARGO) test --locked --workspace --test gray_failures -- --nocapture --ignored campaign
+
+# Benchmarks Holdfast beside nginx and MinIO, and writes the reports to target/bench.
+bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls)
 	$(PREBUILT) deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --package raft --bin holdfast --bin raft-state-size
 	$(CARGO) build --release --locked --package cluster-tests-bench --package cluster-tests-powercut
 	$(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(CARGO_TARGET_DIR)/release/holdfast" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)

@@ -20,7 +20,7 @@ use crate::proxy::{Counters, Direction, Flow};
 #[derive(Debug)]
 pub struct Link {
     address: SocketAddr,
-    state: Arc<State>,
+    pub(super) state: Arc<State>,
     accepting: JoinHandle<()>,
 }
 

@@ -11,8 +11,10 @@ mod flow;
 mod link;
 mod mesh;
 mod pump;
+mod router;
 
 pub use counters::{Counters, Traffic};
 pub use flow::{Direction, Flow};
 pub use link::Link;
 pub use mesh::Mesh;
+pub use router::Router;

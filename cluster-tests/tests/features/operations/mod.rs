@@ -3,6 +3,7 @@
 pub(crate) mod admin_api;
 mod automation;
 mod console;
+mod disks_and_zones;
 mod first_start;
 mod installation;
 pub(crate) mod job_board;
