@@ -52,6 +52,7 @@ job "holdfast" {
       health_check     = "checks"
       min_healthy_time = "10s"
       healthy_deadline = "5m"
+      auto_revert      = true
     }
 
     # A node's data is local to its machine, so always restart it in place. Nomad cannot distinguish exit codes, so it
