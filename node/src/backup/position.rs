@@ -111,7 +111,7 @@ impl Position {
     }
 
     /// If another leader has saved its position meanwhile, the next step goes on from that.
-    pub(super) async fn save(&self, metadata: &Metadata) -> Result<(), Error> {
+    pub(crate) async fn save(&self, metadata: &Metadata) -> Result<(), Error> {
         let from = queries::job(&metadata.local(), JOB)?.cursor;
         let to = self.encode_to_vec().into();
         let change = JobChange::MoveCursor(MoveCursor { from, to });

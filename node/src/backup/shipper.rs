@@ -154,6 +154,10 @@ impl Shipper {
             tail.changed.get_or_insert_with(Instant::now);
         } else if is_due {
             self.write_log(&mut progress, &mut position).await?;
+            if !position.is_short {
+                // The outage is over, and the next one starts with a short backoff.
+                position.retries = 0;
+            }
             position.save(metadata).await?;
         }
 

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::audit::files_under;
 use super::clients::put;
 use super::world::{DAY, World};
+use crate::backup::position::Position;
 
 fn files(world: &World, backend: &str, kind: &str) -> Vec<PathBuf> {
     let mut files = files_under(&world.path(backend));
@@ -36,6 +37,19 @@ fn restorable_since(world: &mut World) -> u64 {
     world.admin("status")["health"]["restorable"]["since_ms"]
         .as_u64()
         .unwrap()
+}
+
+#[test]
+fn backoff_ends_with_the_outage() {
+    let mut world = with_log();
+    let mut position = Position::read(&world.node().view()).unwrap();
+    position.retries = 5;
+    world.node().set_backup_position(&position);
+    let bucket = world.any_bucket().unwrap();
+    world.write_key(&bucket, "d");
+    world.node().back_up();
+    let later = Position::read(&world.node().view()).unwrap();
+    assert_eq!((later.retries, later.snapshot_ms), (0, position.snapshot_ms));
 }
 
 #[test]

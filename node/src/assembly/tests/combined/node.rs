@@ -17,6 +17,7 @@ use sha2::{Digest, Sha256};
 use tokio::runtime::Runtime;
 
 use crate::assembly::{NodeAssembly, RunningNode};
+use crate::backup::position::Position;
 use crate::config::{Config, Loader};
 use crate::jobs::{Schedule, SteppedJob};
 use crate::lifecycle::Lifecycle;
@@ -262,6 +263,14 @@ impl Node {
                 member.runtime.block_on(Box::pin(shipper.step())).unwrap();
             }
         }
+    }
+
+    pub(super) fn set_backup_position(&self, position: &Position) {
+        let member = self.own();
+        member
+            .runtime
+            .block_on(position.save(&member.running.metadata))
+            .unwrap();
     }
 
     pub(super) fn end_epoch(&self) {
