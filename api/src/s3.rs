@@ -25,6 +25,7 @@ mod config;
 mod cors;
 mod error;
 mod incoming;
+mod misdirected;
 mod observe;
 mod observed_call;
 mod ops;

@@ -16,7 +16,9 @@ groups:
     rules:
       - alert: HoldfastHighErrorRate
         expr: |
-          sum by (job) (rate(s3o_requests_total{job="holdfast",status_code=~"5.."}[5m]))
+          (sum by (job) (rate(s3o_requests_total{job="holdfast",status_code=~"5.."}[5m]))
+            - (sum by (job) (rate(holdfast_tenant_rejections_total{job="holdfast"}[5m]))
+               or 0 * sum by (job) (s3o_requests_total{job="holdfast"})))
             / sum by (job) (rate(s3o_requests_total{job="holdfast"}[5m])) > 0.05
         for: 10m
         labels: {severity: critical}

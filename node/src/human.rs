@@ -1,6 +1,7 @@
 //! Sizes, times and names as people read and write them, for the CLI and the console.
 
 use raft::{Clock, SystemClock};
+use raft_types::records::BucketLock;
 use raft_types::records::ObjectRecord;
 use time::OffsetDateTime;
 
@@ -84,6 +85,21 @@ pub(crate) fn parse_expiry(text: &str) -> Result<u64, &'static str> {
         .ok()
         .and_then(|time| u64::try_from(time.as_millisecond()).ok());
     millis.ok_or("expected an expiry such as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
+}
+
+/// What a transfer locks in a bucket with Object Lock.
+pub(crate) fn locks_of_copies(here: Option<BucketLock>, source: Option<BucketLock>) -> Option<String> {
+    let others = match here?.default.filter(|_| here != source) {
+        Some(default) => format!(
+            "versions that never had a retention are locked for {} days in {} mode, by this bucket's default",
+            default.days + 365 * default.years,
+            api::documents::mode_name(default.mode)
+        ),
+        None => "nothing else is locked".to_owned(),
+    };
+    Some(format!(
+        "copies keep the retentions and legal holds that are in force at the source; {others}"
+    ))
 }
 
 /// The Object Lock that protects a version now.

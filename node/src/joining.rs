@@ -89,10 +89,9 @@ async fn objection(
 
 /// The addresses that `cluster.join` or `cluster.discovery` gives now.
 pub(crate) fn known_addresses(cluster: &ClusterConfig) -> Vec<String> {
-    let file = cluster
-        .discovery
-        .as_ref()
-        .and_then(|discovery| std::fs::read_to_string(&discovery.addresses_file).ok());
+    let file = cluster.discovery.as_ref().and_then(|discovery| {
+        crate::config::read_text(&discovery.addresses_file, crate::config::MAX_TOKEN_FILE_BYTES).ok()
+    });
     let configured = cluster.join.iter().flat_map(|join| join.addresses.clone());
     configured
         .chain(
@@ -153,7 +152,7 @@ fn invitation(join: &JoinConfig) -> Result<Join, AssembleError> {
     let text = match &join.token {
         TokenSource::Text(text) => text.clone(),
         TokenSource::File(path) => {
-            let text = std::fs::read_to_string(path);
+            let text = crate::config::read_text(path, crate::config::MAX_TOKEN_FILE_BYTES);
             let text =
                 text.map_err(|error| format!("cluster.join.token_file {}: {error}", path.display()))?;
             Secret::new(text)

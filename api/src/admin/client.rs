@@ -273,6 +273,17 @@ impl AdminClient {
         decode_response(self.0.apply_settings(request.encode()).await)
     }
 
+    /// Like [`apply_settings`](Self::apply_settings), with the metadata of the response, which has its warnings.
+    #[doc(hidden)]
+    pub async fn apply_settings_verbosely(
+        &mut self,
+        request: ApplySettings,
+    ) -> Result<(SettingsApplied, tonic::metadata::MetadataMap), CallError> {
+        let response = self.0.apply_settings(request.encode()).await?;
+        let metadata = response.metadata().clone();
+        Ok((decode_response(Ok(response))?, metadata))
+    }
+
     /// Returns the active feature level and the levels that each node supports.
     ///
     /// # Errors

@@ -29,7 +29,21 @@ impl PublicAccessBlock {
     const ROOT: &str = "PublicAccessBlockConfiguration";
 
     pub(crate) fn parse(text: &str) -> Result<Self, Invalid> {
-        xml::parse(text, Self::ROOT)
+        xml::parse(text.trim_end_matches(Self::BY_ADMIN), Self::ROOT)
+    }
+
+    /// Ends the stored document of a block that only an admin may weaken. Earlier releases skip it, and a client's
+    /// document is written anew without it.
+    #[doc(hidden)]
+    pub const BY_ADMIN: &'static str = "<!-- set by an admin -->";
+
+    /// Whether it blocks at least what `other` does.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self.block_public_acls >= other.block_public_acls
+            && self.ignore_public_acls >= other.ignore_public_acls
+            && self.block_public_policy >= other.block_public_policy
+            && self.restrict_public_buckets >= other.restrict_public_buckets
     }
 
     /// Its XML document.

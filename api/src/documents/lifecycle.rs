@@ -162,6 +162,7 @@ impl Lifecycle {
         }
         let mut ids = HashSet::new();
         for (number, rule) in (1..).zip(&mut lifecycle.rules) {
+            rule.fill_zero_days();
             if rule.id.is_empty() {
                 rule.id = format!("unnamed-{number}");
             }

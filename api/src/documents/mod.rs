@@ -39,7 +39,9 @@ pub use lock::{
 };
 pub(crate) use lock::{legal_hold_status, retention_of};
 pub use permission::{Audience, Permission};
-pub use policy::{ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, ServiceAction, SessionPolicy};
+pub use policy::{
+    ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, PolicyChange, ServiceAction, SessionPolicy,
+};
 pub(crate) use tagging::bucket_tags;
 pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
 
@@ -137,6 +139,16 @@ impl BucketDocuments {
     pub fn is_public(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::is_public) || self.grants.iter().any(AclGrant::is_public)
     }
+}
+
+/// Accepts only the document that turns a bucket's notifications off.
+pub(crate) fn require_no_notifications(text: &str) -> Result<(), Invalid> {
+    #[derive(serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Empty {}
+    xml::parse::<Empty>(text, "NotificationConfiguration").map(drop).or_else(|_| {
+        invalid(ErrorCode::NotImplemented, "Only an empty notification configuration is implemented. An operator can add a webhook under `notifications`.")
+    })
 }
 
 /// Parses an RFC 3339 time into milliseconds since 1970.

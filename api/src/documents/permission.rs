@@ -109,6 +109,8 @@ permissions! {
     GetReplicationConfiguration Users [] - -;
     GetObjectAttributes Anyone [Read] - Read;
     GetObjectVersionAttributes Anyone [Read] - Read;
+    RestoreObject                    Users  [Read]                      -        Read;
+    PutBucketNotification            Users  [Write]                     -        -;
 }
 
 impl Permission {
@@ -136,7 +138,7 @@ impl Permission {
     #[must_use]
     pub fn granted_by(self) -> Self {
         match self {
-            Self::GetObjectAttributes => Self::GetObject,
+            Self::GetObjectAttributes | Self::RestoreObject => Self::GetObject,
             Self::GetObjectVersionAttributes => Self::GetObjectVersion,
             _ => self,
         }

@@ -46,6 +46,9 @@ pub struct RequestContext {
     pub continues_upload: bool,
     /// `x-amz-expected-bucket-owner`.
     pub expected_owner: Option<String>,
+    /// The revision of the setting that a change replaces, as its author saw it.
+    #[doc(hidden)]
+    pub seen: Option<raft_types::Digest>,
     /// `x-amz-bypass-governance-retention`.
     pub bypasses_governance: bool,
     /// Tags, ACL and Object Lock of a new object.

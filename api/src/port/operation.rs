@@ -85,5 +85,8 @@ operations! {
         PutBucketTagging, PutObjectLockConfiguration, PutPublicAccessBlock,
         DeleteBucketEncryption, DeleteBucketOwnershipControls, DeletePublicAccessBlock,
     }
-    added {}
+    added {
+        RestoreObject like GetObjectAttributes,
+        PutBucketNotificationConfiguration like GetBucketNotificationConfiguration,
+    }
 }

@@ -47,6 +47,16 @@ pub(super) fn add_headers(
     );
 }
 
+/// STS reads no cookie, so a page of any origin may call it.
+pub(super) fn allow_sts(parts: &Parts, response: &mut HeaderMap) {
+    let method = parts.headers.get(ACCESS_CONTROL_REQUEST_METHOD);
+    if parts.headers.contains_key(ORIGIN) && method.is_none_or(|method| method == "POST") {
+        response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+        let requested = parts.headers.get(ACCESS_CONTROL_REQUEST_HEADERS).cloned();
+        response.extend(requested.map(|names| (http::header::ACCESS_CONTROL_ALLOW_HEADERS, names)));
+    }
+}
+
 /// The response to a preflight request, after [`add_headers`].
 pub(super) fn preflight<R>(parts: &Parts, response: &HeaderMap) -> Result<Reply<R>, S3Error> {
     if response.contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) {

@@ -55,6 +55,13 @@ impl S3Error {
         }
     }
 
+    /// Appends a sentence to the message.
+    #[must_use]
+    pub(crate) fn with_hint(mut self, hint: &str) -> Self {
+        self.message = Some(format!("{}. {hint}", self.message().trim_end_matches('.')).into());
+        self
+    }
+
     /// 400 `InvalidArgument` for the parameter or header `name`.
     #[must_use]
     pub(crate) fn invalid_argument(name: &str, value: &str, message: impl Into<Cow<'static, str>>) -> Self {

@@ -26,6 +26,7 @@ use super::config::{S3Config, S3Options};
 use super::cors;
 use super::error::{Framing, S3Error};
 use super::incoming::{Payload, Tracked};
+use super::misdirected;
 use super::observe::{RequestObserver, RequestRecord, Watch};
 use super::ops::{COPY_SOURCE, Call, DocumentMemory, FORM_MEMORY, dispatch, post_object};
 use super::reply::{Content, Reply, ReplyBody};
@@ -168,7 +169,8 @@ impl<G: ObjectGateway> S3Service<G> {
         let answering =
             AssertUnwindSafe(self.inner.answer(&parts, body, &mut watch, &mut extra)).catch_unwind();
         let outcome = match answering.await {
-            Ok(outcome) => outcome,
+            Ok(outcome) => outcome
+                .map_err(|error| misdirected::explain(&parts, error, self.inner.config.domain.is_some())),
             Err(_) => Err(S3Error::new(ErrorCode::InternalError).close()),
         };
         let mut response = finish(&parts, outcome, watch, &self.inner.config.host_id);
@@ -210,6 +212,7 @@ impl<G: ObjectGateway> Inner<G> {
         let host = host(parts)?;
         let target = Target::parse(parts.uri.path(), host, self.config.domain.as_deref())?;
         if let Some(tokens) = self.sts.get().filter(|_| sts::is_request(parts, &target)) {
+            cors::allow_sts(parts, extra);
             return Box::pin(sts::answer(self, &**tokens, parts, body, watch)).await;
         }
         let record = watch.record();
@@ -233,6 +236,10 @@ impl<G: ObjectGateway> Inner<G> {
             Box::pin(self.add_cors_headers(parts, &info, bucket, extra)).await;
         }
         match (operation, target.bucket()) {
+            (Operation::Preflight, None) if self.sts.get().is_some() => {
+                cors::allow_sts(parts, extra);
+                return cors::preflight(parts, extra);
+            }
             (Operation::Preflight, _) => return cors::preflight(parts, extra),
             (Operation::PostObject, Some(bucket)) => {
                 return Box::pin(post_object(self, parts, body, (info, bucket), record)).await;
@@ -293,6 +300,9 @@ impl<G: ObjectGateway> Inner<G> {
         let caller = caller.with_context(request_context(operation, &headers, connection(parts), client)?);
         if !parts.method.is_safe() {
             refuse_blocked_key(caller.context(), &documents)?;
+        }
+        if self.config.domain.is_none() && misdirected::looks_host_style(operation, parts, &query) {
+            Box::pin(self.refuse_bucket_in_host(parts, &info, &caller)).await?;
         }
         let call = Call {
             service: self,

@@ -1,6 +1,6 @@
 """Applications that store their data in S3, each used through several nodes.
 
-usage: applications.py opentofu|aws_provider|restic|delta_lake|duckdb|s3fs_fuse|browser
+usage: applications.py TEST, one of the functions listed at the end of this file
 
 ENDPOINTS lists the URLs of three nodes, and the AWS_* variables hold the keys. The bucket `one` exists and is empty.
 The working directory has a folder `in` with some files.
@@ -18,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from importlib import resources
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import botocore.session
 from botocore.config import Config
@@ -129,11 +130,11 @@ def aws_provider():
     assert S3.list_buckets()["Buckets"] == before
 
 
-def restic():
+def restic(*options):
     os.environ["RESTIC_PASSWORD"] = "test"
 
     def on_node(node, *arguments):
-        return run("restic", "--no-cache", "--repo", f"s3:{ENDPOINTS[node]}/one", *arguments).stdout
+        return run("restic", "--no-cache", "--repo", f"s3:{ENDPOINTS[node]}/one", *options, *arguments).stdout
 
     on_node(0, "init")
     on_node(0, "backup", "in")
@@ -150,6 +151,14 @@ def restic():
     on_node(1, "restore", "latest", "--verify", "--target", "restored")
     run("diff", "-r", "in", "restored/in")
     assert not sizes("locks/")
+
+
+def restic_cold_storage():
+    os.environ["RESTIC_FEATURES"] = "s3-restore"
+    restic("-o", "s3.storage-class=GLACIER", "-o", "s3.enable-restore=true", "-o", "s3.restore-timeout=1m")
+    # Packs that hold directory trees stay in STANDARD.
+    packs = S3.list_objects_v2(Bucket="one", Prefix="data/")["Contents"]
+    assert {pack["StorageClass"] for pack in packs} == {"GLACIER", "STANDARD"}, packs
 
 
 def delta_lake():
@@ -218,6 +227,77 @@ def duckdb():
             query = f"SELECT id, part, hash FROM {{}} WHERE {condition} ORDER BY id"
             stored, expected = (reader.sql(query.format(name)).fetchall() for name in [f"'s3://one/{path}'", "source"])
             assert stored and stored == expected, (path, condition)
+
+
+def tensorstore():
+    import tensorstore as ts
+
+    writers, columns = 4, 8
+
+    def on_node(node, **options):
+        store = {"driver": "s3", "bucket": "one", "path": "array/", "endpoint": ENDPOINTS[node % 3],
+                 "aws_region": "us-east-1"}
+        return ts.open({"driver": "zarr3", "kvstore": store}, **options).result()
+
+    # Every chunk spans all rows, so the writers overwrite each other unless their PUTs are conditional.
+    on_node(0, create=True, dtype=ts.int32, shape=[writers, columns],
+            chunk_layout=ts.ChunkLayout(chunk_shape=[writers, columns // 2]))
+    arrays = [on_node(writer) for writer in range(writers)]
+    for first in [10, 20, 30]:
+        writes = [array[row].write(first + row) for row, array in enumerate(arrays)]
+        for write in writes:
+            write.result()
+        stored = on_node(1).read().result().tolist()
+        assert stored == [[first + row] * columns for row in range(writers)], stored
+    on_node(2).resize(exclusive_max=[writers, columns // 2]).result()
+    assert list(sizes()) == ["array/c/0/0", "array/zarr.json"], sizes()
+
+
+def libcloud():
+    from libcloud.storage.drivers.minio import MinIOStorageDriver
+
+    def on_node(node):
+        url = urlsplit(ENDPOINTS[node])
+        driver = MinIOStorageDriver(os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"],
+                                    secure=False, host=url.hostname, port=url.port)
+        return driver.get_container("one")
+
+    large = Path("in/large").read_bytes()
+    on_node(0).upload_object("in/small", "a+b ü", extra={"meta_data": {"color": "red"}})
+    assert "-" in on_node(0).upload_object_via_stream(iter([large]), "large").hash, "not a multipart upload"
+    assert on_node(1).get_object("a+b ü").meta_data["color"] == "red"
+    stored = on_node(1).get_object("large")
+    assert b"".join(stored.as_stream()) == large
+    assert b"".join(stored.range_as_stream(100, 200)) == large[100:200]
+    listed = on_node(2).list_objects()
+    assert [entry.name for entry in listed] == ["a+b ü", "large"], listed
+    for entry in listed:
+        assert entry.delete()
+    assert not sizes(), sizes()
+
+
+def mountpoint_client():
+    from s3torchconnectorclient._mountpoint_s3_client import MountpointS3Client
+
+    clients = [MountpointS3Client("us-east-1", endpoint=url, force_path_style=True) for url in ENDPOINTS]
+    large = Path("in/large").read_bytes()
+    for name in ["GLACIER", "STANDARD"]:
+        upload = clients[0].put_object("one", name, storage_class=name)
+        upload.write(large)
+        upload.close()
+        assert clients[1].head_object("one", name).size == len(large)
+        assert b"".join(clients[1].get_object("one", name)) == large
+    cold, warm = (entry for page in clients[2].list_objects("one", max_keys=1) for entry in page.object_info)
+    assert cold.storage_class == "GLACIER" and warm.restore_status is None
+    # Mountpoint refuses to read an archived object unless it is reported as restored.
+    # The Python binding turns every expiry into 0.
+    for status in [cold.restore_status, clients[2].head_object("one", cold.key).restore_status]:
+        assert status and not status.in_progress and status.expiry is not None, status
+    clients[0].copy_object("one", cold.key, "one", "copy")
+    assert read("copy") == large
+    for key in sizes():
+        clients[1].delete_object("one", key)
+    assert not sizes(), sizes()
 
 
 @contextlib.contextmanager
@@ -340,5 +420,6 @@ def browser():
 
 
 if __name__ == "__main__":
-    tests = [opentofu, aws_provider, restic, delta_lake, duckdb, s3fs_fuse, browser]
+    tests = [opentofu, aws_provider, restic, restic_cold_storage, delta_lake, duckdb, tensorstore, libcloud,
+             mountpoint_client, s3fs_fuse, browser]
     {test.__name__: test for test in tests}[sys.argv[1]]()

@@ -211,6 +211,12 @@ async fn restic_backs_up_prunes_and_restores() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restic_restores_from_cold_storage() {
+    let test = "restic_restores_from_cold_storage";
+    run_application(test, "restic_cold_storage", &data_python(), &["restic"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn delta_lake_loses_no_commit_of_racing_writers() {
     let test = "delta_lake_loses_no_commit_of_racing_writers";
     run_application(test, "delta_lake", &data_python(), &[]).await;
@@ -220,6 +226,24 @@ async fn delta_lake_loses_no_commit_of_racing_writers() {
 async fn duckdb_writes_and_queries_parquet() {
     let test = "duckdb_writes_and_queries_parquet";
     run_application(test, "duckdb", &data_python(), &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tensorstore_loses_no_write_to_a_shared_chunk() {
+    let test = "tensorstore_loses_no_write_to_a_shared_chunk";
+    run_application(test, "tensorstore", &data_python(), &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn libcloud_uploads_lists_and_deletes() {
+    let test = "libcloud_uploads_lists_and_deletes";
+    run_application(test, "libcloud", &data_python(), &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mountpoint_client_reads_archived_objects() {
+    let test = "mountpoint_client_reads_archived_objects";
+    run_application(test, "mountpoint_client", &data_python(), &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

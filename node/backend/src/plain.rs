@@ -37,6 +37,11 @@ pub trait PlainStore: Debug + Send + Sync {
     /// An object's metadata.
     fn head<'a>(&'a self, key: &'a str) -> Reply<'a, Head>;
 
+    /// Like [`head`](Self::head), but fails for an archived object, whose bytes cannot be read.
+    fn head_readable<'a>(&'a self, key: &'a str) -> Reply<'a, Head> {
+        self.head(key)
+    }
+
     /// The length of the first part of an object that was uploaded in parts, if the store tells it.
     fn part_size<'a>(&'a self, _key: &'a str) -> Reply<'a, Option<u64>> {
         Box::pin(async { Ok(None) })

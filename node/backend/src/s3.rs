@@ -20,6 +20,7 @@ mod list;
 mod options;
 mod plain;
 mod probe;
+mod provider_class;
 mod read;
 mod remove;
 mod resolver;
@@ -42,6 +43,7 @@ use tokio::task::JoinSet;
 pub use access_key::{AccessKey, KeySource};
 pub use account::Account;
 pub use options::{Addressing, Checksums, Endpoint, InvalidEndpoint, Payload, S3Options, SdkHeaders};
+pub use provider_class::ProviderClass;
 
 use crate::body::Body;
 use crate::capabilities::{Capabilities, CreateSupport, EvidenceSupport, ListOrder, VersionSupport};

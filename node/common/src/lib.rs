@@ -30,3 +30,11 @@ pub use node_backend::https;
 pub use replication::{MinSpread, ReplicationSettings, Shortage};
 #[doc(hidden)]
 pub use url::url_origin;
+
+/// The value that removes a gauge's series until it is set again, because the recorder cannot delete one.
+#[doc(hidden)]
+pub const ENDED_GAUGE: f64 = f64::NAN;
+
+/// The owner of buckets that belong to no user.
+#[doc(hidden)]
+pub const OPERATOR: &str = "operator";

@@ -124,6 +124,7 @@ pub const NOTIFICATIONS_DROPPED: &str = "s3o_notification_dropped_total";
 pub const NOTIFICATION_QUEUE: &str = "s3o_notification_queue_depth";
 pub const NOTIFICATION_DURATION: &str = "s3o_notification_duration_seconds";
 pub const RATE_LIMIT_REJECTIONS: &str = "s3o_rate_limit_rejections_total";
+pub const TENANT_REJECTIONS: &str = "holdfast_tenant_rejections_total";
 pub const ADMISSION_REJECTIONS: &str = "s3o_admission_rejections_total";
 pub const LOAD_SHED: &str = "s3o_load_shed_total";
 pub const REBALANCE_MOVED: &str = "s3o_rebalance_objects_moved_total";
@@ -569,6 +570,11 @@ pub const CATALOGUE: &[Metric] = &[
         RATE_LIMIT_REJECTIONS,
         &[],
         "Requests rejected by the per-client rate limit.",
+    ),
+    counter(
+        TENANT_REJECTIONS,
+        &[],
+        "Requests rejected by the quota of a bucket, or by the quota or request rate of a user or role.",
     ),
     counter(
         ADMISSION_REJECTIONS,

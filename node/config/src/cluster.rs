@@ -26,7 +26,7 @@ use super::{
 
 /// Owner of the buckets that the configuration names. No user may bear this name, since it would own
 /// all of them.
-pub const OPERATOR: &str = "operator";
+pub const OPERATOR: &str = node_common::OPERATOR;
 
 /// The node of a replaced disk. The successor may have the same node name and path, and must not be mistaken for it.
 #[doc(hidden)]
@@ -103,6 +103,11 @@ pub struct ClusterSettings {
     pub min_spread: node_common::MinSpread,
     /// The backend with an extra copy of every object.
     pub offsite: Option<BackendName>,
+    /// The storage class of new replicas at each provider that has one.
+    pub provider_classes: BTreeMap<BackendName, String>,
+    /// The warnings of `config check` about these keys. Empty for the settings of a node's own file.
+    #[doc(hidden)]
+    pub warnings: Vec<String>,
     pub(super) has_oidc_keys: bool,
     pub(super) has_declaration_keys: bool,
     pub(super) has_level_6_keys: bool,

@@ -187,7 +187,8 @@ pub(super) fn read_adjusted(
     adjust(&mut root, &mut check.problems);
     warnings.extend(check.warnings);
     let mut problems = check.problems;
-    let (settings, found) = build::settings(&root);
+    let (mut settings, found) = build::settings(&root);
+    settings.warnings.extend(warnings.iter().map(ToString::to_string));
     problems.extend(found);
     problems.extend(too_long(settings.document().len()));
     match Problems::of(problems) {

@@ -23,6 +23,16 @@ pub fn split_scope(scope: &str) -> (&str, &str) {
 }
 
 impl KeyScope {
+    /// A rule for new scopes, which stored ones may break.
+    pub fn check_literal(scope: &str) -> Result<(), String> {
+        if scope.contains("${") {
+            return Err(format!(
+                "the scope {scope:?} would be taken literally; for a folder per user, use the variable in a bucket policy"
+            ));
+        }
+        Ok(())
+    }
+
     /// Fails with the rule that an action or a scope breaks.
     pub fn parse(names: &[String], scopes: Vec<String>) -> Result<Self, String> {
         let is_known = |name: &String| Action::ALL.iter().any(|action| action.name() == name);

@@ -325,3 +325,4 @@ impl Loader {
         }
     }
 }
+pub use text::{MAX_TOKEN_FILE_BYTES, decode_text, read_text};

@@ -40,6 +40,8 @@ pub struct IssuerSettings {
     pub scopes: Vec<String>,
     /// The URL of the key set, unless it is discovered.
     pub jwks_url: Option<String>,
+    /// The URL at which the nodes reach it, unless that is `url`.
+    pub internal_url: Option<String>,
     /// A PEM file of the CAs that its certificate is verified with.
     pub ca_file: Option<PathBuf>,
     /// Whether its tokens and sessions are rejected.
@@ -118,6 +120,19 @@ impl OidcSettings {
             .collect()
     }
 
+    /// The claims that the issuer's enabled roles test and a token lacks.
+    #[doc(hidden)]
+    pub fn missing_claims(&self, issuer: &str, claims: &Json) -> std::collections::BTreeSet<&str> {
+        let conditions = self
+            .enabled_roles()
+            .filter(|role| role.issuer == issuer)
+            .flat_map(|role| &role.conditions);
+        conditions
+            .filter(|condition| condition.find(claims).is_none())
+            .map(|condition| condition.claim.as_str())
+            .collect()
+    }
+
     /// A canonical text of the settings that decide which tokens can assume `role`; `None` if it or its issuer is
     /// disabled. The cluster stores a digest of it, so a change of the format ends all sessions.
     #[doc(hidden)]
@@ -128,7 +143,8 @@ impl OidcSettings {
             .iter()
             .map(|condition| (&condition.claim, &condition.values))
             .collect();
-        let source = json!([issuer.url, issuer.jwks_url, issuer.audiences, issuer.client_id]);
+        let keys = issuer.jwks_url.as_ref().or(issuer.internal_url.as_ref());
+        let source = json!([issuer.url, keys, issuer.audiences, issuer.client_id]);
         Some(json!([role.name, issuer.name, source, conditions]).to_string())
     }
 }
@@ -138,20 +154,31 @@ impl RoleSettings {
     pub fn matches(&self, claims: &Json) -> bool {
         !self.conditions.is_empty() && self.conditions.iter().all(|condition| condition.matches(claims))
     }
+
+    /// Whether a claim that the token has fails a condition.
+    #[doc(hidden)]
+    pub fn is_ruled_out(&self, claims: &Json) -> bool {
+        self.conditions
+            .iter()
+            .any(|condition| condition.find(claims).is_some() && !condition.matches(claims))
+    }
 }
 
 impl ClaimCondition {
     /// Whether the claim, or an item of it if it is a list, has an accepted value.
     pub fn matches(&self, claims: &Json) -> bool {
-        let claim = if self.claim.starts_with('/') {
-            claims.pointer(&self.claim)
-        } else {
-            claims.get(&self.claim)
-        };
-        match claim {
+        match self.find(claims) {
             Some(Json::Array(items)) => items.iter().any(|item| self.accepts(item)),
             Some(value) => self.accepts(value),
             None => false,
+        }
+    }
+
+    fn find<'a>(&self, claims: &'a Json) -> Option<&'a Json> {
+        if self.claim.starts_with('/') {
+            claims.pointer(&self.claim)
+        } else {
+            claims.get(&self.claim)
         }
     }
 

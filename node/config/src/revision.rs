@@ -22,13 +22,15 @@ pub struct SettingsFile {
     pub document: String,
     /// The node keys that it sets, which are not applied.
     pub node_keys: Vec<String>,
+    /// Includes those about its text, which the cluster never sees.
+    pub warnings: Vec<String>,
 }
 
 impl SettingsFile {
     pub fn read(path: &Path) -> Result<Self, Problems> {
         let mut text = String::new();
         let mut node_keys = Vec::new();
-        read_adjusted(Layer::file(path), &process_environment, |root, _| {
+        let (_, settings) = read_adjusted(Layer::file(path), &process_environment, |root, _| {
             text = String::from_utf8_lossy(&document(root).0).into_owned();
             list_node_keys(root, &mut node_keys);
             // Only the cluster knows the redacted secrets, and whether it stores credentials.
@@ -38,6 +40,7 @@ impl SettingsFile {
         })?;
         Ok(Self {
             document: text,
+            warnings: settings.warnings,
             node_keys,
         })
     }

@@ -1,5 +1,6 @@
 //! Decodes configuration files and finds characters that look like YAML syntax but are not.
 
+use std::io::{self, Read};
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
@@ -10,6 +11,27 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     // NUL characters indicate UTF-32, UTF-16 without a byte order mark, or a binary file.
     text.filter(|text| !text.contains('\0'))
         .ok_or_else(|| "the encoding is not recognized; save the file as UTF-8".to_owned())
+}
+
+#[doc(hidden)]
+pub const MAX_TOKEN_FILE_BYTES: u64 = 64 << 10;
+
+/// Reads a file that a person supplies, of at most `limit` bytes, without its byte order mark and carriage returns.
+#[doc(hidden)]
+pub fn read_text(path: impl AsRef<std::path::Path>, limit: u64) -> io::Result<String> {
+    decode_text(std::fs::File::open(path)?, limit)
+}
+
+/// Like [`read_text`], for an open file.
+#[doc(hidden)]
+pub fn decode_text(file: impl Read, limit: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    file.take(limit + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > limit {
+        return Err(io::Error::other(format!("it has more than {limit} bytes")));
+    }
+    let text = decode(&bytes).map_err(io::Error::other)?;
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
 }
 
 fn utf8(bytes: &[u8]) -> Result<String, String> {

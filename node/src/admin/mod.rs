@@ -60,7 +60,7 @@ mod transfers;
 mod upgrade;
 mod usage;
 mod users;
-mod warnings;
+pub(crate) mod warnings;
 
 use std::time::Duration;
 

@@ -4,6 +4,7 @@ use api::port::admin::{Admin, AdminRole, Error};
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use node_common::audit;
+use raft_types::MillisUtc;
 use tonic::Status;
 use tonic::service::Routes;
 
@@ -14,7 +15,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
-        "ListRuns", "GetSignOn", "ListClasses",
+        "ListRuns", "GetSignOn", "ListPeople", "ListClasses",
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
@@ -44,6 +45,23 @@ pub(super) fn needed(call: &str) -> AdminRole {
 
 pub(super) fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
     require(admin, needed(call), call).map_err(|error| Status::permission_denied(error.to_string()))
+}
+
+/// The admin that an access key stands for. [`Admin`] is only a name, so that has the key's expiry.
+pub(super) fn of_key(user: &str, role: AdminRole, expires: Option<MillisUtc>) -> Admin {
+    match expires.and_then(|time| jiff::Timestamp::from_millisecond(time.0.cast_signed()).ok()) {
+        Some(time) => Admin::with_role(format!("{user}{UNTIL}{time}"), role),
+        None => Admin::with_role(user, role),
+    }
+}
+
+const UNTIL: &str = " with a key until ";
+
+/// The expiry that [`of_key`] was given.
+pub(super) fn expiry(admin: &Admin) -> Option<MillisUtc> {
+    let name = admin.to_string();
+    let time: jiff::Timestamp = name.rsplit_once(UNTIL)?.1.split(' ').next()?.parse().ok()?;
+    Some(MillisUtc(time.as_millisecond().unsigned_abs()))
 }
 
 /// For calls whose arguments need more than their row in the table.

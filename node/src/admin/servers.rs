@@ -8,6 +8,7 @@ use api::admin::proto::accounts_server::AccountsServer;
 use api::admin::proto::buckets_server::BucketsServer;
 use api::admin::proto::classes_server::ClassesServer;
 use api::admin::proto::cluster_server::ClusterServer;
+use api::admin::proto::directory_server::DirectoryServer;
 use api::admin::proto::disks_server::DisksServer;
 use api::admin::proto::explain_server::ExplainServer;
 use api::admin::proto::keys_server::KeysServer;
@@ -44,6 +45,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(ClassesServer::new(administrator.clone()))
         .add_service(ClusterServer::new(administrator.clone()))
+        .add_service(DirectoryServer::new(administrator.clone()))
         .add_service(DisksServer::new(administrator.clone()))
         .add_service(ExplainServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))

@@ -153,3 +153,26 @@ pub(super) fn fault(fault: Fault) -> Error {
 pub(super) fn no_outcome(error: &ExecuteError) -> Error {
     Error::Unavailable(format!("{}; check whether the change took effect", chain(error)))
 }
+
+/// The revision of the setting that a console form was filled in from. It travels as an extension of the request,
+/// because the released messages have no field for it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Seen(pub(super) Option<raft_types::Digest>);
+
+impl Seen {
+    pub(super) const STALE: &str =
+        "This was changed after you opened the page, so nothing was saved. Reload the page and try again.";
+
+    pub(super) fn of<T>(request: &tonic::Request<T>) -> Self {
+        request.extensions().get().copied().unwrap_or_default()
+    }
+
+    pub(super) fn check(self, current: impl AsRef<[u8]>) -> Result<(), Error> {
+        match self.0 {
+            Some(seen) if seen != queries::revision_of(current) => {
+                Err(Error::Changed(Self::STALE.to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+}

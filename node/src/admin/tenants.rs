@@ -1,30 +1,60 @@
-//! The `Tenants` service of `api/proto/tenants.proto`.
+//! The services of `api/proto/tenants.proto`.
 
 use api::admin::authenticated_admin;
+use api::admin::proto::directory_server::Directory;
 use api::admin::proto::tenants_server::Tenants;
 use api::admin::proto::{BlockedBucket, BucketOwner, ReleasedName};
+use api::admin::proto::{ListPeopleRequest, People, Person};
 use api::documents::{PublicAccessBlock, acl_document};
 use api::port::admin::Error;
 use node_common::audit;
+use raft::View;
 use raft_machine::queries;
+use raft_types::commands::Edit;
 use raft_types::commands::SetBucketOwner;
+use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
 use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
+use super::service::Seen;
 use super::service::{AdminService, fault, no_outcome, require};
 use crate::config::OPERATOR;
 use crate::identity_access::names::{self, NameError};
+use crate::identity_access::people;
 use crate::lifecycle::chain;
 use crate::objects::ReadGranted;
+
+#[tonic::async_trait]
+impl Directory for Administrator {
+    async fn list_people(&self, _: Request<ListPeopleRequest>) -> Result<Response<People>, Status> {
+        let mut list = People::default();
+        for (name, record) in self
+            .service()?
+            .query(|tables| queries::people(tables).map_err(fault))
+            .await?
+        {
+            let mut person = Person::default();
+            person.user = name.to_string();
+            person.display_name = record.display_name;
+            person.email = record.email;
+            person.roles = record.roles;
+            list.people.push(person);
+        }
+        list.people
+            .sort_by(|one, other| one.display_name.cmp(&other.display_name));
+        Ok(Response::new(list))
+    }
+}
 
 #[tonic::async_trait]
 impl Tenants for Administrator {
     async fn set_bucket_owner(&self, request: Request<BucketOwner>) -> Result<Response<BucketOwner>, Status> {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
+        let shown = Seen::of(&request);
         let request = request.into_inner();
         let (owner, exists) = service.tenant(&request.owner).await?;
         if !exists && request.owner != OPERATOR {
@@ -33,10 +63,11 @@ impl Tenants for Administrator {
             ))
             .into());
         }
-        let (id, bucket) = service.tenants_bucket(&request.bucket).await?;
-        service.pass_acl_on(id, &bucket, &owner).await?;
+        let (seen, id, bucket) = service.tenants_bucket(&request.bucket).await?;
+        shown.check(bucket.owner.as_str())?;
+        service.pass_acl_on(&seen, id, &bucket, &owner).await?;
         service
-            .change_bucket(Command::SetBucketOwner(SetBucketOwner::new(id, owner.clone())))
+            .edit_bucket(&seen, Edit::Owner(SetBucketOwner::new(id, owner.clone())))
             .await?;
         audit!(WARN, "admin.bucket_owner", %admin, bucket = %bucket.name, previous_owner = %bucket.owner, %owner, "admin changed the owner of a bucket");
         Ok(Response::new(request))
@@ -48,15 +79,25 @@ impl Tenants for Administrator {
     ) -> Result<Response<BlockedBucket>, Status> {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
-        let (id, bucket) = service.tenants_bucket(&request.get_ref().bucket).await?;
+        let (_, id, bucket) = service.tenants_bucket(&request.get_ref().bucket).await?;
+        let text = if request.get_ref().lift {
+            String::new()
+        } else {
+            PublicAccessBlock::ALL.document() + PublicAccessBlock::BY_ADMIN
+        };
+        // Unconditional, so that a tenant's concurrent change cannot keep it from taking effect.
+        let command = ConfigureBucket {
+            bucket: BucketTarget::Existing(id),
+            documents: vec![BucketDocument {
+                kind: DocumentKind::PublicAccessBlock,
+                text,
+            }],
+            lock: None,
+        };
         service
-            .put_document(
-                id,
-                DocumentKind::PublicAccessBlock,
-                PublicAccessBlock::ALL.document(),
-            )
+            .change_bucket(Command::ConfigureBucket(Box::new(command)))
             .await?;
-        audit!(INFO, "admin.bucket_configure", %admin, bucket = %bucket.name, owner = %bucket.owner, action = "s3:PutBucketPublicAccessBlock", "admin changed the configuration of a bucket");
+        audit!(INFO, "admin.bucket_configure", %admin, bucket = %bucket.name, owner = %bucket.owner, action = "s3:PutBucketPublicAccessBlock", lifted = request.get_ref().lift, "admin changed the configuration of a bucket");
         Ok(Response::new(request.into_inner()))
     }
 
@@ -93,18 +134,21 @@ impl AdminService {
             let granted = agreement
                 .read(tables)
                 .map_err(|error| Error::Internal(error.to_string()))?;
+            let resolved = people::resolve(tables, &*granted.policy, name.as_str()).map_err(fault)?;
+            let name = PrincipalName::new(resolved).unwrap_or(name);
             let exists = granted.policy.has_user(name.as_str());
             Ok((name, exists))
         })
         .await
     }
 
-    async fn tenants_bucket(&self, name: &str) -> Result<(BucketId, BucketRecord), Error> {
+    async fn tenants_bucket(&self, name: &str) -> Result<(View, BucketId, BucketRecord), Error> {
         let name = BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         self.query(move |tables| {
             require(tables, Feature::BucketConfiguration)?;
             let found = queries::bucket_by_name(tables, &name).map_err(fault)?;
-            found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))
+            let (id, record) = found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
+            Ok((tables.clone(), id, record))
         })
         .await
     }
@@ -112,13 +156,12 @@ impl AdminService {
     /// A stored ACL names the owner like any other grantee.
     async fn pass_acl_on(
         &self,
+        seen: &View,
         id: BucketId,
         bucket: &BucketRecord,
         owner: &PrincipalName,
     ) -> Result<(), Error> {
-        let mut grants = names::access_documents(&self.metadata.local(), id, bucket)
-            .map_err(fault)?
-            .grants;
+        let mut grants = names::access_documents(seen, id, bucket).map_err(fault)?.grants;
         if grants.is_empty() {
             return Ok(());
         }
@@ -126,13 +169,11 @@ impl AdminService {
         for grant in grants.iter_mut().filter(|grant| grant.grantee == previous) {
             grant.grantee = Grantee::Owner;
         }
-        self.put_document(id, DocumentKind::Acl, acl_document(owner.as_str(), &grants))
-            .await
-    }
-
-    async fn put_document(&self, id: BucketId, kind: DocumentKind, text: String) -> Result<(), Error> {
-        self.configure_bucket(id, Some(BucketDocument { kind, text }), None)
-            .await
+        let document = BucketDocument {
+            kind: DocumentKind::Acl,
+            text: acl_document(owner.as_str(), &grants),
+        };
+        self.configure_bucket(seen, id, Some(document), None).await
     }
 }
 

@@ -15,19 +15,47 @@ tokio::task_local! {
 }
 
 /// Adds warnings to the response of the current call, if there is one.
-pub(super) fn add(warnings: impl IntoIterator<Item = String>) {
+pub(crate) fn add(warnings: impl IntoIterator<Item = String>) {
     let _ = WARNINGS.try_with(|all| all.borrow_mut().extend(warnings));
 }
 
 /// Runs a call, and attaches its warnings. The HTTP API calls gRPC in turn, so they also go to the enclosing call.
 pub(super) async fn attach_to(call: impl Future<Output = Response>) -> Response {
-    let collecting = async { (call.await, WARNINGS.with(RefCell::take)) };
-    let (mut response, warnings) = WARNINGS.scope(RefCell::default(), collecting).await;
-    for value in warnings.iter().take(LIMIT).flat_map(HeaderValue::try_from) {
+    let (mut response, warnings) = collect(call).await;
+    for value in warnings
+        .iter()
+        .take(LIMIT)
+        .flat_map(|warning| HeaderValue::try_from(format!("{warning:.600}")))
+    {
         response.headers_mut().append(HEADER, value);
     }
     add(warnings);
     response
+}
+
+/// Runs a call, and returns its warnings with its result.
+pub(super) async fn collect<T>(call: impl Future<Output = T>) -> (T, Vec<String>) {
+    WARNINGS
+        .scope(RefCell::default(), async {
+            (call.await, WARNINGS.with(RefCell::take))
+        })
+        .await
+}
+
+/// Prints the warnings of a response for the user of a command, and returns its message.
+pub(crate) fn print<T>(response: tonic::Response<T>) -> T {
+    print_new(response.metadata(), &[]);
+    response.into_inner()
+}
+
+/// Leaves out those that are `printed` already.
+pub(crate) fn print_new(metadata: &tonic::metadata::MetadataMap, printed: &[String]) {
+    for value in metadata.get_all(HEADER) {
+        let warning = String::from_utf8_lossy(value.as_encoded_bytes());
+        if !printed.iter().any(|known| known.starts_with(&*warning)) {
+            eprintln!("holdfast: warning: {}", crate::human::printable(&warning));
+        }
+    }
 }
 
 #[cfg(test)]

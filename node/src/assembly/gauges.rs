@@ -91,6 +91,17 @@ fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId,
         gauge(names::QUOTA_BYTES_USED).set((counters.stored_bytes + counters.original_bytes) as f64);
         gauge(names::BACKEND_GARBAGE).set(counters.garbage as f64);
         gauge(names::QUOTA_ORPHAN_BYTES).set(counters.garbage_bytes as f64);
+        if backends
+            .policy()
+            .backends
+            .iter()
+            .all(|listed| listed.name != row.name)
+        {
+            for metric in [names::BACKEND_USABLE, names::DISK_USABLE, names::GARBAGE_STUCK] {
+                gauge(metric).set(node_common::ENDED_GAUGE);
+            }
+            metrics::gauge!(names::BREAKER_STATE, "name" => name.clone()).set(node_common::ENDED_GAUGE);
+        }
         let occupancy = queries::occupancy(&view, id)?;
         let limit = backends.quotas().limit(&row.name).unwrap_or(0);
         gauge(names::QUOTA_BYTES_RESERVED).set(occupancy.reserved as f64);

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use node_backend::disk::{DiskServer, RemoteDisk};
+use node_backend::s3::ProviderClass;
 use parking_lot::Mutex;
 use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
@@ -20,6 +21,7 @@ use crate::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
 #[derive(Clone, Debug)]
 pub(crate) struct BackendAccess {
     pub(crate) secrets: BackendSecrets,
+    classes: Arc<Mutex<BTreeMap<BackendName, ProviderClass>>>,
     pub(crate) own: NodeName,
     pub(crate) disks: Arc<DiskServer>,
     /// Accepts the leader's streams for replica copies, once the jobs have started.
@@ -56,6 +58,7 @@ impl BackendAccess {
         let saved = saved.filter_map(|(name, address)| Some((name.parse().ok()?, address.clone())));
         Ok(Self {
             secrets: local.backend_secrets.clone(),
+            classes: Arc::default(),
             own: local.name.clone(),
             disks,
             work_queue: Arc::default(),
@@ -94,6 +97,10 @@ impl BackendAccess {
                 .entry(name.clone())
                 .or_insert_with(|| address.clone());
         }
+    }
+
+    pub(crate) fn class_of(&self, backend: &BackendName) -> ProviderClass {
+        self.classes.lock().entry(backend.clone()).or_default().clone()
     }
 
     pub(crate) fn members(&self) -> Vec<NodeName> {

@@ -55,6 +55,11 @@ impl AttachParts {
     /// Applies the settings that govern how this node uses its backends.
     pub(crate) fn adopt(&self, settings: &ClusterSettings) {
         self.access.secrets.update(&settings.credentials);
+        for backend in &settings.backends {
+            self.access
+                .class_of(&backend.name)
+                .set(settings.provider_classes.get(&backend.name).cloned());
+        }
         self.backends.pace().configure(settings.background);
         let directories = settings.backends.iter().filter_map(|backend| {
             Some((

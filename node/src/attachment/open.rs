@@ -218,7 +218,7 @@ async fn open_bucket(
         name: name.clone(),
         source,
     })?;
-    let bucket = bucket.with_meter(meter);
+    let bucket = bucket.with_meter(meter).with_class(access.class_of(name));
     // Inside the timeout, so that two bodies that each wait for the other's connection fail instead of hanging.
     let adapter = match access.secrets.max_connections(name) {
         Some(concurrent) => decorated(

@@ -1,7 +1,7 @@
 //! `holdfast serve DIR`: builds the configuration of a single node from a directory and the environment.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
@@ -159,13 +159,9 @@ fn key_variable(name: &str) -> Result<KeyVariable, Error> {
 
 fn read_key_file(path: &Path) -> io::Result<Secret> {
     let mounted = Path::new(DOCKER_SECRETS).join(path);
-    let file = File::open(if mounted.is_file() {
-        mounted.as_path()
-    } else {
-        path
-    })?;
-    let text = io::read_to_string(file.take(MAX_KEY_FILE_BYTES + 1))?;
-    if text.len() as u64 > MAX_KEY_FILE_BYTES || text.trim().lines().count() != 1 {
+    let path = if mounted.is_file() { &mounted } else { path };
+    let text = crate::config::read_text(path, MAX_KEY_FILE_BYTES)?;
+    if text.trim().lines().count() != 1 {
         return Err(io::Error::other("it must hold one line of at most 4 KiB"));
     }
     Ok(Secret::new(text.trim().to_owned()))
@@ -197,13 +193,28 @@ fn set_up(dir: &Path) -> io::Result<PathBuf> {
     Ok(root)
 }
 
+/// What file systems and NAS devices put on a new volume.
+const OF_THE_VOLUME: [&str; 9] = [
+    "lost+found",
+    ".snapshot",
+    ".snapshots",
+    ".zfs",
+    "#recycle",
+    "#snapshot",
+    "@eaDir",
+    "@Recently-Snapshot",
+    "@Recycle",
+];
+
 fn require_empty(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
-        if entry?.file_name() != "lost+found" {
-            return Err(io::Error::other(
-                "it holds files that `serve DIR` did not create. Choose an empty directory, or use --config for a node \
-                 that has a configuration. Copy the data of another program through S3",
-            ));
+        let name = entry?.file_name();
+        if !OF_THE_VOLUME.iter().any(|known| name == *known) {
+            return Err(io::Error::other(format!(
+                "it holds files that `serve DIR` did not create, such as {:?}. Choose an empty directory, or use --config for \
+         a node that has a configuration. Copy the data of another program through S3",
+                name.to_string_lossy()
+            )));
         }
     }
     Ok(())

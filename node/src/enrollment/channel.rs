@@ -75,6 +75,7 @@ impl FromStr for Token {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim().trim_start_matches('\u{feff}');
         if text.starts_with("hfjoin-") {
             return Err(
                 "this token is for `cluster.join` in a config file; use `holdfast admin nodes invite`",

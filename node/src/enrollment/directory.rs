@@ -45,7 +45,21 @@ pub(crate) async fn inspect(path: &Path) -> Result<Directory, String> {
     let inspect = async {
         let written = try_write(path).await.map_err(|error| advice(path, &error))?;
         let mut is_in_data_dir = false;
-        for folder in path.ancestors() {
+        let real = tokio::fs::canonicalize(path)
+            .await
+            .map_err(|error| advice(path, &error))?;
+        for folder in real.ancestors() {
+            if folder != real
+                && tokio::fs::try_exists(folder.join(".holdfast/identity"))
+                    .await
+                    .unwrap_or(false)
+            {
+                return Err(format!(
+                    "{} overlaps with the backend in {}; use a separate directory",
+                    path.display(),
+                    folder.display()
+                ));
+            }
             is_in_data_dir |= tokio::fs::try_exists(folder.join("raftlog/CURRENT"))
                 .await
                 .unwrap_or(false);

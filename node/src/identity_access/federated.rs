@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use api::port::{Caller, SessionParent, UnixMillis};
 use api::port::{Credential, SecretKey, Session};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
@@ -31,8 +32,39 @@ pub(crate) fn oidc_settings(policy: &dyn AccessPolicy) -> Option<&OidcSettings> 
     issuer.downcast_ref::<Grants>().map(|grants| &grants.oidc)
 }
 
+/// The caller of a session with those of `roles` that are enabled, for explaining a decision.
+pub(crate) fn simulated_session(
+    policy: &dyn AccessPolicy,
+    user: &str,
+    mut roles: Vec<String>,
+) -> Option<Caller> {
+    let settings = oidc_settings(policy)?;
+    roles.retain(|role| settings.role(role).is_some());
+    let issuer = settings.role(roles.first()?)?.issuer.clone();
+    let no_secret = || SecretKey::new(String::new());
+    let credential = Credential {
+        access_key: Session::role_grant_id("").into(),
+        user: user.into(),
+        secret: no_secret(),
+    };
+    let parent = SessionParent::Roles {
+        issuer,
+        subject: String::new(),
+        roles,
+    };
+    let session = Session::new(
+        credential,
+        no_secret(),
+        parent,
+        String::new(),
+        UnixMillis(u64::MAX),
+        None,
+    );
+    Some(Caller::of_session(Arc::new(session)))
+}
+
 /// Derived from the URL, because an issuer's name can be given to another provider.
-fn namespace(issuer_url: &str) -> String {
+pub(crate) fn namespace(issuer_url: &str) -> String {
     format!("oidc:{}:", hex::encode(&Sha256::digest(issuer_url)[..6]))
 }
 
@@ -62,7 +94,7 @@ impl Grants {
         self.oidc = oidc.clone();
     }
 
-    /// A subject's roles are not stored, so this is the largest quota under which it could have created a bucket.
+    /// For a subject whose roles are not recorded: the largest quota under which it could have created a bucket.
     pub(super) fn subject_quota(&self, name: &str) -> Option<u64> {
         if !name.starts_with("oidc:") {
             return None;

@@ -40,6 +40,12 @@ fn is_past(time: Option<MillisUtc>) -> bool {
     time.is_some_and(|time| time <= SystemClock.now())
 }
 
+/// When a permanent access key stops working.
+pub(crate) fn key_expiry(policy: &dyn crate::objects::AccessPolicy, access_key: &str) -> Option<MillisUtc> {
+    let grants: &dyn std::any::Any = policy.sessions()?;
+    grants.downcast_ref::<Grants>()?.limits(access_key)?.expires
+}
+
 /// `active`, or why the key is rejected.
 pub(crate) fn key_status(user: &UserRecord, key: &AccessKeyRecord) -> &'static str {
     if is_past(key.expires) {
@@ -173,6 +179,7 @@ impl KeyLimits {
         let Some(rate) = &self.rate else { return Ok(()) };
         rate.check().map_err(|denied| {
             metrics::counter!(node_common::names::RATE_LIMIT_REJECTIONS).increment(1);
+            metrics::counter!(node_common::names::TENANT_REJECTIONS).increment(1);
             Error::SlowDown {
                 retry_after: denied.wait_time_from(rate.clock().now()),
             }

@@ -5,6 +5,7 @@ mod bucket_tests;
 mod federated;
 mod managed;
 pub(crate) mod names;
+pub(crate) mod people;
 mod sessions;
 mod token;
 
@@ -17,9 +18,9 @@ use raft_types::records::{Action, AdminRole};
 
 use crate::config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings, OidcSettings};
 use crate::objects::{AccessPolicy, CreateBuckets, SessionIssuer};
-pub(crate) use federated::oidc_settings;
+pub(crate) use federated::{namespace, oidc_settings, simulated_session};
 use managed::KeyLimits;
-pub(crate) use managed::{end_disabled_sessions, key_status};
+pub(crate) use managed::{end_disabled_sessions, key_expiry, key_status};
 use sessions::SessionCache;
 
 /// Stands for the console's admin login, which may use every bucket. No access key contains a slash, and it has no

@@ -88,6 +88,9 @@ pub(crate) async fn check_settings(
     {
         check_declared_bucket(&view, &bucket.name, &before, &after)?;
     }
+    for scope in scopes(new).filter(|scope| !scopes(old).any(|kept| kept == *scope)) {
+        crate::config::KeyScope::check_literal(scope).map_err(NameError::Taken)?;
+    }
     let added = users_only_in(new, old);
     if let Some(name) = added.keys().find(|name| before.has_user(name)) {
         return Err(NameError::Taken(format!(
@@ -95,6 +98,15 @@ pub(crate) async fn check_settings(
         )));
     }
     check_users(metadata, added).await
+}
+
+fn scopes(settings: &ClusterSettings) -> impl Iterator<Item = &String> {
+    let of_roles = settings.oidc.roles.iter().map(|role| &role.scope);
+    settings
+        .key_scopes
+        .values()
+        .chain(of_roles)
+        .flat_map(|scope| &scope.scopes)
 }
 
 /// Refuses a bucket that a migration creates, if it would inherit grants.

@@ -101,8 +101,7 @@ impl Vault {
     async fn headers(&self) -> Result<HeaderMap, AssembleError> {
         let token = Zeroizing::new(match &self.config.token {
             TokenSource::Text(token) => token.expose().to_owned(),
-            TokenSource::File(path) => tokio::fs::read_to_string(path)
-                .await
+            TokenSource::File(path) => crate::config::read_text(path, crate::config::MAX_TOKEN_FILE_BYTES)
                 .map_err(|error| format!("cannot read token_file {}: {error}", path.display()))?,
         });
         let mut token =

@@ -60,12 +60,28 @@ pub(super) async fn send(
     head: Builder,
     body: Bytes,
 ) -> Result<(StatusCode, Value), OidcError> {
+    let url = &internal(issuer, url);
     let cause = match tokio::time::timeout(TIMEOUT, Box::pin(round_trip(issuer, url, head, body))).await {
         Ok(Ok(response)) => return Ok(response),
         Ok(Err(error)) => chain(&*error),
         Err(_) => format!("no response within {TIMEOUT:?}"),
     };
     Err(unavailable(issuer, &format!("{url}: {cause}")))
+}
+
+/// Moves a URL under the issuer's, or on the same host, to `internal_url`.
+fn internal(issuer: &IssuerSettings, url: &str) -> String {
+    let moved = |from: &str, to: &str| {
+        let rest = url
+            .strip_prefix(from.trim_end_matches('/'))
+            .filter(|rest| rest.starts_with('/'))?;
+        Some(format!("{}{rest}", to.trim_end_matches('/')))
+    };
+    let origin = |url: &str| Vec::from_iter(url.split('/').take(3)).join("/");
+    let internal = issuer.internal_url.as_deref();
+    let moved =
+        internal.and_then(|to| moved(&issuer.url, to).or_else(|| moved(&origin(&issuer.url), &origin(to))));
+    moved.unwrap_or_else(|| url.to_owned())
 }
 
 async fn round_trip(

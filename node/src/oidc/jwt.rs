@@ -1,5 +1,6 @@
 //! Checks a JWT against an issuer's key set. Keys and URLs in the token's own header are never used.
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, KeyAlgorithm, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
@@ -14,6 +15,7 @@ pub(super) const MAX_KEYS: usize = 100;
 const MAX_CANDIDATES: usize = 4;
 /// The limit of OpenID Connect.
 const MAX_SUBJECT: usize = 255;
+const MIN_MODULUS_BYTES: usize = 256;
 const CLOCK_SKEW_SECONDS: u64 = 60;
 /// Asymmetric only: anyone could sign with a published HMAC key.
 const ALGORITHMS: &[Algorithm] = &[
@@ -80,7 +82,18 @@ impl<'a> Token<'a> {
 impl Key {
     /// `None` for an encryption key or one of an unknown type.
     fn parse(entry: &Value) -> Option<Self> {
-        let jwk: Jwk = serde_json::from_value(entry.clone()).ok()?;
+        let mut entry = entry.clone();
+        // Some issuers publish an RSA modulus with padding or a leading zero byte (RFC 7518, 6.3.1.1).
+        if let Some(Value::String(modulus)) = entry.get_mut("n") {
+            let bytes = BASE64_URL_SAFE_NO_PAD
+                .decode(modulus.trim_end_matches('='))
+                .ok()?;
+            *modulus = BASE64_URL_SAFE_NO_PAD.encode(bytes.strip_prefix(&[0]).unwrap_or(&bytes));
+            if bytes.len() < MIN_MODULUS_BYTES {
+                return None;
+            }
+        }
+        let jwk: Jwk = serde_json::from_value(entry).ok()?;
         let public = DecodingKey::from_jwk(&jwk).ok()?;
         let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
         signs.then_some(Self {
@@ -107,8 +120,15 @@ impl KeySet {
         }
     }
 
+    /// Without a key ID, only the signature tells.
     pub(super) fn has_key_for(&self, token: &Token<'_>) -> bool {
-        self.0.iter().any(|key| key.fits(token))
+        let (message, signature) = token.text.rsplit_once('.').unwrap_or_default();
+        let has_signed = |key: &Key| {
+            jsonwebtoken::crypto::verify(signature, message.as_bytes(), &key.public, token.algorithm)
+                .unwrap_or(false)
+        };
+        let mut candidates = self.0.iter().filter(|key| key.fits(token)).take(MAX_CANDIDATES);
+        candidates.any(|key| token.key_id.is_some() || has_signed(key))
     }
 
     pub(super) fn verify(
@@ -131,7 +151,8 @@ impl KeySet {
             }
         }
         Err(invalid(
-            "has no signature of a current key of its issuer; get a new token",
+            "has no signature of a current key of its issuer; get a new token, and check that the issuer publishes that key for \
+             signing with this algorithm, and with at least 2048 bits if it is RSA",
         ))
     }
 }

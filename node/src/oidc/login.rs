@@ -84,8 +84,8 @@ impl Providers {
         }
         let client_id = client_id(issuer)?;
         let provider = self.provider(issuer);
-        let token = exchange(&provider, login, code).await?;
-        let identity = provider.verify(&token, &[client_id.to_owned()]).await?;
+        let (token, access_token) = exchange(&provider, login, code).await?;
+        let mut identity = provider.verify(&token, &[client_id.to_owned()]).await?;
         if identity.claims["nonce"].as_str() != Some(login.nonce.as_str()) {
             return Err(invalid("belongs to another login; log in again"));
         }
@@ -98,12 +98,47 @@ impl Providers {
                 "was issued to another client; check the issuer's client_id",
             ));
         }
+        // A failure is logged, and the ID token may have every claim that the roles need.
+        if let Ok(Value::Object(more)) = user_info(&provider, &access_token).await
+            && more.get("sub") == identity.claims.get("sub")
+            && let Some(claims) = identity.claims.as_object_mut()
+        {
+            let has_other_email = claims
+                .get("email")
+                .is_some_and(|email| Some(email) != more.get("email"));
+            for (name, value) in more
+                .into_iter()
+                .filter(|(name, _)| name != "email_verified" || !has_other_email)
+            {
+                claims.entry(name).or_insert(value);
+            }
+        }
         Ok(identity)
     }
 }
 
-/// Returns the unverified ID token.
-async fn exchange(provider: &Arc<Provider>, login: &Login, code: &str) -> Result<String, OidcError> {
+/// Null if the issuer has no UserInfo endpoint. Some issuers send groups only there.
+async fn user_info(provider: &Arc<Provider>, access_token: &str) -> Result<Value, OidcError> {
+    if access_token.is_empty() || provider.discovery().await?["userinfo_endpoint"].is_null() {
+        return Ok(Value::Null);
+    }
+    let url = provider.endpoint("userinfo_endpoint").await?;
+    let head = Request::builder().header(AUTHORIZATION, format!("Bearer {access_token}"));
+    match client::send(&provider.issuer, &url, head, Default::default()).await? {
+        (status, claims) if status.is_success() => Ok(claims),
+        (status, _) => Err(unavailable(
+            &provider.issuer,
+            &format!("{url} responded with {status}"),
+        )),
+    }
+}
+
+/// Returns the unverified ID token, and the access token.
+async fn exchange(
+    provider: &Arc<Provider>,
+    login: &Login,
+    code: &str,
+) -> Result<(String, String), OidcError> {
     let _permit = provider.exchanges.try_acquire().map_err(|_| busy())?;
     let issuer = &provider.issuer;
     let client_id = client_id(issuer)?;
@@ -129,7 +164,10 @@ async fn exchange(provider: &Arc<Provider>, login: &Login, code: &str) -> Result
     let (status, response) = client::send(issuer, &url, head, encode_form(&fields).into()).await?;
     let error = response["error"].as_str().unwrap_or("no error code");
     match response["id_token"].as_str() {
-        Some(token) if status.is_success() => Ok(token.to_owned()),
+        Some(token) if status.is_success() => Ok((
+            token.to_owned(),
+            response["access_token"].as_str().unwrap_or_default().to_owned(),
+        )),
         _ if error == "invalid_grant" => Err(OidcError::Invalid(
             "The identity provider rejected the login as expired or already used. Log in again.".to_owned(),
         )),

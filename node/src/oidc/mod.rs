@@ -74,6 +74,29 @@ impl Providers {
 }
 
 impl Identity {
+    /// A sentence, after a space, for each claim that a role of the issuer tests and this identity lacks.
+    pub(crate) fn missing_claims(&self, settings: &crate::config::OidcSettings, issuer: &str) -> String {
+        let explain = |claim: &str| {
+            let pointer = format!("/{}", claim.replace('.', "/"));
+            if self.claims.pointer(&pointer).is_some() {
+                format!(" A role tests the nested claim {claim}, which must be written {pointer}.")
+            } else if self.claims["_claim_names"].get(claim).is_some()
+                || (claim == "groups" && self.claims["hasgroups"] == true)
+            {
+                format!(
+                    " The issuer has left out the claim {claim} for its size; have it send only the values assigned to this application."
+                )
+            } else {
+                format!(" The token has no claim {claim}; the issuer may need a scope or mapper for it.")
+            }
+        };
+        settings
+            .missing_claims(issuer, &self.claims)
+            .into_iter()
+            .map(explain)
+            .collect()
+    }
+
     /// A name for pages and logs. People can often change it, so it never identifies them.
     pub(crate) fn display_name(&self) -> &str {
         ["preferred_username", "email", "name"]

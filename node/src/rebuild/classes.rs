@@ -171,7 +171,7 @@ impl Classes {
         }
         Ok(self
             .destination(own, &found)
-            .filter(|class| *class > object.placement))
+            .filter(|class| object.placement.moves_to(*class)))
     }
 }
 

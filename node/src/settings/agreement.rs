@@ -192,11 +192,15 @@ impl Agreement {
         super::used_classes::check(&self.metadata.local(), &present, new)
     }
 
-    /// Refuses new users and buckets that would inherit rights.
+    /// Refuses new users and buckets that would inherit rights, and reports the warnings about the change.
     pub(crate) async fn check_names(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         // The first settings, also those after a rebuild, define what the names mean.
         if let Ok((_, present)) = self.present() {
             Box::pin(names::check_settings(&self.metadata, &self.secret, &present, new)).await?;
+            for warning in super::warnings::about(&self.metadata.local(), &present, new)? {
+                tracing::warn!(warning, "warning about the new settings");
+                crate::admin::warnings::add([warning]);
+            }
         }
         Ok(())
     }

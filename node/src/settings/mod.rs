@@ -14,3 +14,4 @@ mod used_classes;
 pub(crate) mod validator;
 
 pub(crate) use storage_policy::storage_policy;
+pub(crate) mod warnings;

@@ -1,4 +1,4 @@
-//! Issues the sessions that STS requests ask for. Nothing is stored, so there is no Raft commit.
+//! Issues the sessions that STS requests ask for. Sessions are not stored.
 
 #[cfg(test)]
 mod tests;
@@ -15,6 +15,7 @@ use raft_types::current::Feature;
 
 use crate::config::{IssuerSettings, OidcSettings};
 use crate::identity_access::oidc_settings;
+use crate::identity_access::people;
 use crate::objects::{AccessPolicy, Gateway, SessionRequest, WebIdentity};
 use crate::oidc::{Identity, OidcError, Providers, claimed_issuer};
 
@@ -46,10 +47,20 @@ impl Sts {
 
     async fn issue_for_key(&self, caller: &Caller, request: AssumeRequest<'_>) -> Issued {
         let policy = self.policy().await?;
+        let mut roles = oidc_settings(&*policy)
+            .into_iter()
+            .flat_map(|settings| &settings.roles);
+        if let Some(role) = roles.find(|role| Some(role.name.as_str()) == request.role) {
+            return Err(StsError::Session(SessionError::Denied(format!(
+                "The role {} needs an identity token; call AssumeRoleWithWebIdentity. For a session with this key's rights, \
+         name no configured role, and narrow it with Policy.",
+                role.name
+            ))));
+        }
         let session = policy
             .assume_key(caller, &session_request(request))
             .map_err(StsError::Session)?;
-        log_issued(&session, request);
+        log_issued(&session);
         Ok(session)
     }
 
@@ -67,15 +78,16 @@ impl Sts {
             audit!(
                 WARN,
                 "sts.denied",
-                request_id = %request.id,
                 issuer = issuer.name.as_str(),
                 subject = identity.subject.as_str(),
                 role,
                 "an identity token matches no role"
             );
-            let message = "The token's claims match no enabled role, or not the one in RoleArn. \
-                           Compare them with `holdfast admin roles list`.";
-            return Err(StsError::Session(SessionError::Denied(message.to_owned())));
+            let message = format!(
+                "The token's claims match no enabled role, or not the one in RoleArn.{} Compare them with `holdfast admin roles list`.",
+                identity.missing_claims(settings, &issuer.name)
+            );
+            return Err(StsError::Session(SessionError::Denied(message)));
         }
         let parent = WebIdentity {
             issuer_url: &issuer.url,
@@ -85,7 +97,15 @@ impl Sts {
         let session = policy
             .assume_roles(&parent, &session_request(request))
             .map_err(StsError::Session)?;
-        log_issued(&session, request);
+        people::record(
+            &self.gateway.parts.metadata,
+            &*policy,
+            &issuer.name,
+            &identity,
+            &session,
+        )
+        .await;
+        log_issued(&session);
         Ok(session)
     }
 }
@@ -155,7 +175,7 @@ fn refused(error: OidcError) -> StsError {
     }
 }
 
-fn log_issued(session: &Session, request: AssumeRequest<'_>) {
+fn log_issued(session: &Session) {
     let (parent_key, roles) = match &session.parent {
         SessionParent::Key(key) => (Some(&**key), None),
         SessionParent::Roles { roles, .. } => (None, Some(roles.join(","))),
@@ -163,7 +183,6 @@ fn log_issued(session: &Session, request: AssumeRequest<'_>) {
     audit!(
         INFO,
         "sts.issued",
-        request_id = %request.id,
         user = &*session.credential.user,
         session = &*session.credential.access_key,
         session_name = session.name.as_str(),

@@ -135,7 +135,7 @@ fn errors_name_the_variable() {
         ),
         (
             vec![KEY, ("HOLDFAST_SECRET_KEY_FILE", "/dev/zero")],
-            "at most 4 KiB",
+            "more than 4096 bytes",
         ),
         (
             vec![KEY, SECRET, ("HOLDFAST_SECRET_KEY_FILE", "/dev/null")],

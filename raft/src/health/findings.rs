@@ -16,8 +16,8 @@ pub(super) const DIVERGED: &str = "it alone has acknowledged changes that the cl
     rolled back. It stays out of service, and the sweep keeps their replicas; run `holdfast heal --config FILE` on it \
     to list them and get them back";
 
-pub(super) const NEEDS_QUORUM: &str = "this needs a healthy majority of the other nodes, so start them; if they are \
-    lost, stop this node and run `holdfast recover` on a sound one, or `holdfast restore`";
+pub(super) const NEEDS_QUORUM: &str = "this needs a healthy majority of the other nodes, so start any that are stopped; if they \
+    are lost or damaged, stop this node and run `holdfast recover` on a sound one, or `holdfast restore`";
 
 /// A problem of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]

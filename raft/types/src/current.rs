@@ -8,7 +8,7 @@
 pub use crate::commands::command::Command;
 pub use crate::commands::envelope::{Envelope, Numbered, Proposal};
 pub use crate::feature::Feature;
-pub use crate::keys::row::{OutcomeKey, RevisionKey, Row};
+pub use crate::keys::row::{OutcomeKey, PersonKey, RevisionKey, Row};
 pub use crate::keys::table::Table;
 pub use crate::outcome::{DeleteResult, Deletions, Outcome};
 pub use crate::records::document_kind::DocumentKind;

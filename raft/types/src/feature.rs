@@ -91,4 +91,7 @@ features! {
     Compression since 6: "compression",
     /// The settings may require machines and zones of a write, and name an off-site backend.
     Spread since 7: "`replication.min_machines`, `min_zones` and `offsite`",
+    /// A change can name the value that it replaces, people who sign on are recorded, a copy can skip the default
+    /// retention, and the settings have the keys of the summary.
+    Safeguards since 7: "atomic console saves, the list of people, `buckets[].limits_only`, `internal_url` and `provider_class`",
 }

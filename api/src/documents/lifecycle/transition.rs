@@ -24,6 +24,8 @@ pub(super) struct Transition {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub(super) struct NoncurrentTransition {
+    /// MinIO's clients leave out a zero.
+    #[serde(default)]
     pub(super) noncurrent_days: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) newer_noncurrent_versions: Option<u32>,
@@ -125,6 +127,13 @@ impl Rule {
         names.filter_map(StorageClass::from_name)
     }
 
+    /// MinIO's clients leave out a zero.
+    pub(super) fn fill_zero_days(&mut self) {
+        for step in self.transition.iter_mut().filter(|step| step.date.is_none()) {
+            step.days.get_or_insert(0);
+        }
+    }
+
     pub(super) fn has_action(&self) -> bool {
         self.expiration.is_some()
             || self.noncurrent_version_expiration.is_some()
@@ -178,7 +187,10 @@ mod tests {
     #[test]
     fn invalid_transitions_are_refused() {
         for (content, cause) in [
-            (step("", "GLACIER"), "exactly one"),
+            (
+                step("<Days>1</Days><Date>2030-01-01T00:00:00Z</Date>", "GLACIER"),
+                "exactly one",
+            ),
             (step("<Date>2030-01-01T01:00:00Z</Date>", "GLACIER"), "midnight"),
             (step("<Days>1</Days>", "STANDARD"), "other than STANDARD"),
             (step("<Days>1</Days>", "WARM"), "an S3 storage class"),

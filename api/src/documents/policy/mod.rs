@@ -1,8 +1,10 @@
 //! Bucket and session policies, and their evaluation.
 
+mod change;
 mod parse;
 mod review;
 mod session;
+mod subjects;
 
 use std::cmp::Reverse;
 
@@ -13,6 +15,7 @@ use super::condition_key::Scope;
 use super::pattern::Pattern;
 use super::{ConditionKey, Facts, Invalid, Permission, invalid};
 use crate::s3::ErrorCode;
+pub use change::PolicyChange;
 pub use session::{MAX_SESSION_POLICY_BYTES, SessionPolicy};
 
 const ARN: &str = "arn:aws:s3:::";

@@ -17,11 +17,9 @@ const UNIMPLEMENTED_ACTIONS: &[&str] = &[
     "s3:DeleteBucketWebsite",
     "s3:PutAccelerateConfiguration",
     "s3:PutBucketLogging",
-    "s3:PutBucketNotification",
     "s3:PutBucketRequestPayment",
     "s3:PutBucketWebsite",
     "s3:PutReplicationConfiguration",
-    "s3:RestoreObject",
 ];
 /// Actions that policies often name, although no bucket's policy decides them.
 const SERVICE_ACTIONS: &[(&str, ServiceAction)] = &[
@@ -161,6 +159,16 @@ impl Selector {
     }
 }
 
+/// Whether an action, or the end of an ARN, names another AWS service. Only a session policy may do that.
+fn is_foreign(name: &str, kind: Kind<'_>) -> bool {
+    let service = name.split_once(':').map_or("", |(service, _)| service);
+    let is_name = !service.is_empty()
+        && service
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    kind == Kind::Session && is_name && !service.eq_ignore_ascii_case("s3")
+}
+
 fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
     let implemented = Permission::ALL.iter().map(|permission| permission.name());
     let names = implemented
@@ -173,7 +181,7 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
             .iter_mut()
             .filter(|(name, _)| pattern.matches(name, None))
             .peekable();
-        if matching.peek().is_none() {
+        if matching.peek().is_none() && !is_foreign(action, kind) {
             return Err(format!("the action {action} is not supported"));
         }
         matching.for_each(|(_, is_named)| *is_named = true);
@@ -189,7 +197,8 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
     Ok(Actions {
         permissions: permissions.collect(),
         service: service.map(|(_, action)| *action).collect(),
-        has_unimplemented: UNIMPLEMENTED_ACTIONS.iter().copied().any(selects),
+        has_unimplemented: UNIMPLEMENTED_ACTIONS.iter().copied().any(selects)
+            || actions.items.iter().any(|action| is_foreign(action, kind)),
     })
 }
 
@@ -227,11 +236,23 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
     let actions = Selector::parse("Action", (raw.action, raw.not_action), texts)?;
     let actions = selected_actions(&actions, kind)?;
     let mut resources = Selector::parse("Resource", (raw.resource, raw.not_resource), texts)?;
+    resources.items.retain(|resource| {
+        !resource
+            .strip_prefix("arn:aws:")
+            .is_some_and(|rest| is_foreign(rest, kind))
+    });
     for resource in &mut resources.items {
         *resource = path(resource, kind)?.to_owned();
     }
     let mut conditions = Vec::new();
-    for (operator, keys) in raw.condition.into_iter().flat_map(|operators| operators.0) {
+    // Other services have condition keys of their own.
+    let decides = kind != Kind::Session || !actions.permissions.is_empty() || !actions.service.is_empty();
+    for (operator, keys) in raw
+        .condition
+        .filter(|_| decides)
+        .into_iter()
+        .flat_map(|operators| operators.0)
+    {
         for (key, values) in keys.0 {
             conditions.push(Condition::parse(&operator, &key, texts(values)?)?);
         }

@@ -73,7 +73,7 @@ impl Policy {
         })
     }
 
-    fn excess_cost(&self) -> Option<String> {
+    pub(super) fn excess_cost(&self) -> Option<String> {
         let resources = self.statements.iter().flat_map(|statement| &statement.patterns);
         let Cost {
             comparisons,

@@ -240,8 +240,13 @@ impl AuthError {
                 ("SignatureProvided", mismatch.signature_provided.clone()),
                 ("CanonicalRequest", mismatch.canonical_request.clone()),
             ],
+            // s3cmd compares the whole message.
+            Self::VersionTwo => vec![(
+                "Hint",
+                "An operator can allow Signature Version 2 with server.header_v2 and server.presigned_v2."
+                    .to_owned(),
+            )],
             Self::SeveralMechanisms
-            | Self::VersionTwo
             | Self::UnsupportedType
             | Self::EcdsaNotImplemented
             | Self::SessionToken

@@ -70,9 +70,8 @@ impl<'r> CredentialScope<'r> {
         if access_key.is_empty() || access_key.len() > MAX_ACCESS_KEY || !printable(access_key) {
             return Err(ScopeError::Malformed);
         }
-        // MinIO's SDKs sign STS requests with an empty region by default.
-        let lacks_region = region.is_empty() && expected == Service::S3;
-        if lacks_region || region.len() > MAX_REGION || !printable(region) {
+        // Clients of MinIO sign with an empty region.
+        if region.len() > MAX_REGION || !printable(region) {
             return Err(ScopeError::Malformed);
         }
         if terminator != "aws4_request" {
@@ -146,10 +145,7 @@ mod tests {
             refused("/20130524/us-east-1/s3/aws4_request"),
             Some(ScopeError::Malformed)
         );
-        assert_eq!(
-            refused("AKIA/20130524//s3/aws4_request"),
-            Some(ScopeError::Malformed)
-        );
+        assert_eq!(refused("AKIA/20130524//s3/aws4_request"), None);
         assert_eq!(
             refused("AK IA/20130524/eu/s3/aws4_request"),
             Some(ScopeError::Malformed)

@@ -6,6 +6,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_types::commands::{Acl, ObjectChange, TagSet};
 
 use super::parameter::MAX_PAGE;
+use super::restore;
 use super::{Call, configuration, write_version};
 use crate::documents::{self, MAX_OBJECT_TAGS, Permission};
 use crate::port::current::Operation;
@@ -159,14 +160,10 @@ pub(super) fn write_details(
             utf8_percent_encode(&rule, ESCAPED)
         ))
     });
-    // aws-cli refuses to download from these classes unless the object is reported as restored.
-    let is_archived = matches!(storage_class.as_deref(), Some("GLACIER" | "DEEP_ARCHIVE"));
+    let is_archived = restore::is_archived(storage_class.as_deref());
     for (name, value) in [
         ("x-amz-expiration", expiration),
-        (
-            "x-amz-restore",
-            is_archived.then(|| "ongoing-request=\"false\"".to_owned()),
-        ),
+        ("x-amz-restore", is_archived.then(|| restore::RESTORED.to_owned())),
         ("x-amz-storage-class", storage_class),
         (
             "x-amz-tagging-count",

@@ -102,7 +102,12 @@ pub(super) async fn get<G: ObjectGateway>(
         .await?;
     let mut headers = HeaderMap::new();
     let mut reply = Reply::xml(match (source, operation) {
-        (Stored(kind, absent), _) => bucket.documents.text(kind).ok_or(absent)?.to_owned(),
+        (Stored(kind, absent), _) => bucket
+            .documents
+            .text(kind)
+            .ok_or(absent)?
+            .trim_end_matches(PublicAccessBlock::BY_ADMIN)
+            .to_owned(),
         (Constant(root, content), _) => constant(root, content),
         (Absent(code), _) => return Err(code.into()),
         (Computed, Op::GetBucketAcl) => documents::acl_document(&bucket.owner.id, &bucket.documents.grants),
@@ -201,6 +206,10 @@ pub(super) async fn change<G: ObjectGateway>(
             let encrypts = call.service.config.encryption == ServerSideEncryption::Always;
             let stored = EncryptionRule::parse(text)?.to_stored(encrypts)?;
             (May::PutEncryptionConfiguration, put(Kind::Encryption, stored))
+        }
+        Op::PutBucketNotificationConfiguration => {
+            documents::require_no_notifications(text)?;
+            (May::PutBucketNotification, none)
         }
         Op::DeleteBucketEncryption => (May::PutEncryptionConfiguration, delete(Kind::Encryption)),
         Op::DeleteBucketCors => (May::PutBucketCORS, delete(Kind::Cors)),

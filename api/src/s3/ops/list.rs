@@ -1,5 +1,6 @@
 //! ListObjects and ListObjectsV2.
 
+use super::list_metadata;
 use super::parameter::{self, MAX_PAGE};
 use super::{Call, bucket};
 use crate::port::{ListCursor, ListObjects, ObjectGateway};
@@ -58,14 +59,35 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
         after: after.map(ListCursor),
         ..request
     };
-    let (page, classes) = call
-        .service
-        .gateway
-        .list_objects_with_classes(call.view, call.caller, request)
+    let bucket = call.bucket()?;
+    let gateway = &call.service.gateway;
+    let (page, classes) = gateway
+        .list_objects_with_classes(call.view, call.caller.clone(), request)
         .await?;
+    let mut described = None;
+    if list_metadata::is_requested(query) {
+        let objects = page
+            .entries
+            .iter()
+            .map(|entry| (entry.key.clone(), None))
+            .collect();
+        described = Some(
+            Box::pin(list_metadata::describe(
+                gateway,
+                call.id,
+                &call.caller,
+                bucket,
+                objects,
+            ))
+            .await?,
+        );
+    }
     let next = page.next.as_ref().map(|next| tokens.seal(&scope, &next.0));
     let list = ListV2 {
-        echo,
+        echo: ListEcho {
+            described: described.as_ref(),
+            ..echo
+        },
         start_after,
         token,
         next_token: next.as_deref(),
@@ -86,6 +108,7 @@ pub(super) fn parse<'r, G: ObjectGateway>(
         delimiter: query.non_empty("delimiter"),
         max_keys: parameter::limit(query, "max-keys", MAX_PAGE)?,
         encoding: parameter::encoding(query)?,
+        described: None,
     };
     let request = ListObjects {
         bucket: bucket.clone(),

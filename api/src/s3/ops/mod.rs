@@ -9,10 +9,12 @@ mod delete;
 mod document;
 mod form;
 mod list;
+pub(crate) mod list_metadata;
 mod multipart;
 mod parameter;
 mod put;
 mod read;
+pub(crate) mod restore;
 mod slow;
 mod versions;
 
@@ -88,13 +90,16 @@ where
         Op::CopyObject | Op::UploadPartCopy => {
             document::read_empty(call.service, call.parts, payload).await?;
         }
-        _ if call.parts.method == http::Method::PUT => {
+        _ if call.parts.method == http::Method::PUT || operation == Op::RestoreObject => {
             let limit = configuration::size_limit(operation);
             let document =
                 document::read(call.service, call.parts, payload, BodyKind::Document, limit).await?;
             let text = String::from_utf8(document.bytes)
                 .map_err(|_| S3Error::with_message(ErrorCode::MalformedXml, "The document is not UTF-8."))?;
             return match call.target.key() {
+                Some(_) if operation == Op::RestoreObject => {
+                    Box::pin(restore::restore_object(call, &text)).await
+                }
                 Some(_) => Box::pin(attributes::change(operation, call, &text)).await,
                 None => Box::pin(configuration::change(operation, call, &text)).await,
             };

@@ -5,7 +5,9 @@ use http::StatusCode;
 use http_body::Body;
 
 use super::document::{self, MAX_CONFIGURATION};
+use super::list_metadata;
 use super::{Call, list};
+use crate::port::VersionContent;
 use crate::port::{ListCursor, ListVersions, ObjectGateway, VersionId};
 use crate::s3::body::BodyKind;
 use crate::s3::error::S3Error;
@@ -55,10 +57,31 @@ pub(super) async fn list_versions<G: ObjectGateway>(
         keys,
         after_version: version.map(VersionId::new),
     };
-    let page = call
-        .service
-        .gateway
-        .list_versions(call.view, call.caller, request)
+    let bucket = call.bucket()?;
+    let gateway = &call.service.gateway;
+    let page = gateway
+        .list_versions(call.view, call.caller.clone(), request)
         .await?;
+    let mut described = None;
+    if list_metadata::is_requested(call.query) {
+        let objects = Vec::from_iter(page.versions.iter().filter_map(|listed| match &listed.content {
+            VersionContent::Object(entry) => Some((entry.key.clone(), Some(listed.version.clone()))),
+            VersionContent::DeleteMarker(..) => None,
+        }));
+        described = Some(
+            Box::pin(list_metadata::describe(
+                gateway,
+                call.id,
+                &call.caller,
+                bucket,
+                objects,
+            ))
+            .await?,
+        );
+    }
+    let echo = xml::ListEcho {
+        described: described.as_ref(),
+        ..echo
+    };
     Ok(Reply::xml(xml::version_list(&echo, key, version, &page)))
 }

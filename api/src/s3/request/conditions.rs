@@ -99,12 +99,13 @@ fn parse_tags(value: &str, comparison: Comparison) -> Option<ETagMatch> {
             Some(tail) if tail.starts_with('"') => (true, tail),
             _ => (false, rest),
         };
+        let is_quoted = tail.starts_with('"');
         let (tag, tail) = match tail.strip_prefix('"') {
             Some(quoted) => quoted.split_once('"')?,
             None => tail.split_at(tail.find(',').unwrap_or(tail.len())),
         };
         let tag = tag.trim();
-        if tag.is_empty() || tag.contains('"') {
+        if (tag.is_empty() && !is_quoted) || tag.contains('"') {
             return None;
         }
         if !weak || comparison == Comparison::Weak {
@@ -144,7 +145,7 @@ mod tests {
             ("", None),
             ("  ", None),
             ("\"", None),
-            ("\"\"", None),
+            ("\"\"", list(&[""])),
             ("\"a", None),
             ("\"a\"b", None),
             (",", None),

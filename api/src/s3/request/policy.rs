@@ -15,6 +15,8 @@ use crate::s3::error::S3Error;
 /// suffix.
 const FEATURES: &[(&str, &[&str])] = &[
     ("x-amz-if-match-*", &[]),
+    // MinIO unpacks such an archive into objects.
+    ("x-amz-meta-snowball-auto-extract", &["false"]),
     ("x-amz-rename-source*", &[]),
     ("x-amz-server-side-encryption-aws-kms-key-id", &[]),
     ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
@@ -25,6 +27,9 @@ const FEATURES: &[(&str, &[&str])] = &[
 
 /// Makes MinIO delete everything under a key. On a bucket it is harmless: a non-empty bucket is never deleted.
 const FORCE_DELETE: HeaderName = HeaderName::from_static("x-minio-force-delete");
+
+/// Makes MinIO read or list the members of a ZIP file.
+const EXTRACT: HeaderName = HeaderName::from_static("x-minio-extract");
 
 /// Refuses a request whose headers ask for behavior that would not be delivered.
 pub(crate) fn check_amz_headers(
@@ -40,6 +45,9 @@ pub(crate) fn check_amz_headers(
     {
         return Err(S3Error::header_not_implemented(FORCE_DELETE.as_str()));
     }
+    if headers.get(&EXTRACT)? == Some("true") {
+        return Err(S3Error::header_not_implemented(EXTRACT.as_str()));
+    }
     super::encryption::check(headers, method, operation)?;
     let writes = !method.is_safe();
     for header in headers.all_amz() {
@@ -47,8 +55,13 @@ pub(crate) fn check_amz_headers(
         let name = name.as_str();
         let refused = match name {
             _ if value.is_empty() => false,
-            "x-amz-server-side-encryption" => {
-                writes && (value != "AES256" || encryption != ServerSideEncryption::Always)
+            "x-amz-server-side-encryption" if writes && value != "AES256" => {
+                return Err(S3Error::header_not_implemented(name)
+                    .with_hint("SSE-KMS (aws:kms) is not available. Use AES256."));
+            }
+            "x-amz-server-side-encryption" if writes && encryption != ServerSideEncryption::Always => {
+                return Err(S3Error::header_not_implemented(name)
+                    .with_hint("An operator must set encryption.enabled."));
             }
             _ => writes && (is_unknown_checksum(name) || asks_for_feature(name, value)),
         };

@@ -105,6 +105,9 @@ impl<'r> Query<'r> {
                 continue;
             }
             let value = value.map_err(|_| ErrorCode::InvalidUri)?;
+            if is_repeated && super::route::is_unimplemented(&name) {
+                return Err(S3Error::query_not_implemented(&name));
+            }
             if is_repeated {
                 let message = "A query parameter was given more than once.";
                 return Err(S3Error::invalid_argument(&name, &value, message));

@@ -93,6 +93,7 @@ const TABLE: &[Row] = rows! {
     PUT Bucket ["policy"] PutBucketPolicy &[];
     PUT Bucket ["publicAccessBlock"] PutPublicAccessBlock &[];
     PUT Bucket ["tagging"] PutBucketTagging &[];
+    PUT    Bucket  ["notification"] PutBucketNotificationConfiguration &[];
     PUT Bucket [] CreateBucket &[];
     DELETE Bucket ["encryption"] DeleteBucketEncryption &[];
     DELETE Bucket ["ownershipControls"] DeleteBucketOwnershipControls &[];
@@ -120,6 +121,7 @@ const TABLE: &[Row] = rows! {
     PUT Object [] PutObject &[];
     POST Object ["uploads"] CreateMultipartUpload &[];
     POST Object ["uploadId"] CompleteMultipartUpload &[];
+    POST   Object  ["restore"] RestoreObject &["versionId"];
     DELETE Object ["uploadId"] AbortMultipartUpload &[];
     DELETE Object ["tagging"] DeleteObjectTagging &["versionId"];
     DELETE Object [] DeleteObject &["versionId"];
@@ -133,13 +135,13 @@ const FEATURES: &[&str] = &[
     "events",
     "intelligent-tiering",
     "inventory",
+    "lambdaArn",
     "metadataConfiguration",
     "metadataInventoryTable",
     "metadataJournalTable",
     "metadataTable",
     "metrics",
     "renameObject",
-    "restore",
     "select",
     "select-type",
     "session",
@@ -153,6 +155,11 @@ pub(crate) fn names_feature(name: &str) -> bool {
     selectors
         .chain(FEATURES)
         .any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Whether only a missing feature reads a parameter.
+pub(super) fn is_unimplemented(name: &str) -> bool {
+    FEATURES.contains(&name) && TABLE.iter().all(|row| !row.parameters.contains(&name))
 }
 
 /// Whether any operation reads or refuses a parameter.

@@ -92,6 +92,7 @@ pub(super) fn assume_request<'a>(
     Ok(AssumeRequest {
         id,
         name,
+        role: parameters.get("RoleArn").and_then(|arn| arn.rsplit('/').next()),
         lifetime: Duration::from_secs(seconds.into()),
         policy: parameters.get("Policy"),
     })
@@ -125,7 +126,9 @@ pub(super) fn role<'a>(parameters: &'a Query<'_>) -> Result<Option<&'a str>, S3E
 
 /// SDKs send a token file as it is, including a final line break.
 pub(super) fn identity_token<'a>(parameters: &'a Query<'_>) -> Result<&'a str, S3Error> {
-    let token = parameters.non_empty("WebIdentityToken").map(str::trim);
+    let token = parameters
+        .non_empty("WebIdentityToken")
+        .map(|token| token.trim_start_matches('\u{feff}').trim());
     token.ok_or_else(|| invalid("WebIdentityToken is missing. Send the JWT of your identity provider."))
 }
 

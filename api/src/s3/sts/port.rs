@@ -34,6 +34,8 @@ pub struct AssumeRequest<'a> {
     pub id: RequestId,
     /// `RoleSessionName`.
     pub name: &'a str,
+    /// The last segment of `RoleArn`, which is not validated.
+    pub role: Option<&'a str>,
     /// `DurationSeconds`.
     pub lifetime: Duration,
     /// `Policy`, not parsed yet.

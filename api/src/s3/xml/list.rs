@@ -4,7 +4,10 @@ use std::borrow::Cow;
 
 use super::bucket::owner;
 use super::write::XmlWriter;
+use crate::port::VersionId;
 use crate::port::{ListEntry, ListPage, Owner, StorageClasses};
+use crate::s3::ops::list_metadata::Descriptions;
+use crate::s3::ops::restore;
 use crate::s3::percent::encode_for_listing;
 use crate::s3::time::iso8601;
 
@@ -34,6 +37,49 @@ pub(crate) struct ListEcho<'a> {
     pub(crate) delimiter: Option<&'a str>,
     pub(crate) max_keys: u32,
     pub(crate) encoding: KeyEncoding,
+    /// Set if the request asks for metadata.
+    pub(crate) described: Option<&'a Descriptions>,
+}
+
+impl ListEcho<'_> {
+    /// In MinIO's format, where header names become element names.
+    pub(super) fn metadata(&self, xml: &mut XmlWriter, entry: &ListEntry, version: Option<&VersionId>) {
+        let found = self
+            .described
+            .and_then(|all| all.get(&(entry.key.clone(), version.cloned())));
+        let Some(object) = found.filter(|object| object.info.etag == entry.etag) else {
+            return;
+        };
+        let metadata = &object.info.metadata;
+        xml.element("UserMetadata", |xml| {
+            xml.optional("content-type", metadata.content_type.as_deref());
+            xml.optional("content-encoding", metadata.content_encoding.as_deref());
+            xml.optional("content-language", metadata.content_language.as_deref());
+            xml.optional("content-disposition", metadata.content_disposition.as_deref());
+            xml.optional("cache-control", metadata.cache_control.as_deref());
+            for (name, value) in &metadata.user {
+                if name
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+                {
+                    let words = name.split('-').map(|word| {
+                        let (first, rest) = word.split_at(word.len().min(1));
+                        first.to_ascii_uppercase() + rest
+                    });
+                    xml.text(&format!("X-Amz-Meta-{}", Vec::from_iter(words).join("-")), value);
+                }
+            }
+        });
+        let tags = object.details.attributes.tags.iter();
+        let pairs = tags.map(|tag| {
+            format!(
+                "{}={}",
+                encode_for_listing(&tag.name),
+                encode_for_listing(&tag.value)
+            )
+        });
+        xml.text("UserTags", &Vec::from_iter(pairs).join("&"));
+    }
 }
 
 /// What version 1 has of its own.
@@ -124,6 +170,7 @@ fn common(
                 (owners == ShowOwner::Yes).then_some(&page.owner),
                 classes.get(entry.key.as_str()).map(|class| &**class),
             );
+            echo.metadata(xml, entry, None);
         });
     }
     for prefix in &page.common_prefixes {
@@ -150,6 +197,9 @@ pub(super) fn contents(
         owner(xml, "Owner", shown);
     }
     xml.text("StorageClass", class.unwrap_or("STANDARD"));
+    if restore::is_archived(class) {
+        xml.raw(&[restore::RESTORE_STATUS]);
+    }
 }
 
 /// About as many bytes as a page of ordinary keys needs.
@@ -193,6 +243,7 @@ mod tests {
             delimiter: Some("/"),
             max_keys: 2,
             encoding: KeyEncoding::Plain,
+            described: None,
         };
         assert_eq!(
             list_v1(&ListV1 { echo, marker: "a" }, &page(), &Default::default()),
@@ -227,6 +278,7 @@ mod tests {
     #[test]
     fn version_2_has_tokens_a_count_and_owners_when_asked() {
         let echo = ListEcho {
+            described: None,
             bucket: "books",
             prefix: "a ",
             delimiter: None,

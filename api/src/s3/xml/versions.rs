@@ -70,6 +70,7 @@ pub(crate) fn version_list(
                         Some(&page.owner),
                         listed.storage_class.as_deref(),
                     );
+                    echo.metadata(xml, entry, Some(&listed.version));
                     version(xml);
                 }),
                 VersionContent::DeleteMarker(key, modified) => xml.element("DeleteMarker", |xml| {

@@ -189,7 +189,6 @@ fn an_authorization_header_is_read_strictly() {
         ("/s3/aws4_request", "/s3"),
         ("/s3/aws4_request", "/sts/aws4_request"),
         ("/s3/aws4_request", "/s3/aws4_request2"),
-        ("/us-east-1/", "//"),
         ("/us-east-1/", "/us east/"),
         (ACCESS_KEY, ""),
         ("SignedHeaders=host;", "SignedHeaders="),

@@ -4,13 +4,14 @@ import contextlib
 import itertools
 import json
 import secrets
+import subprocess
 from typing import NamedTuple
 
 import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from processes import free_port, serving, succeed
+from processes import LIMIT_SECONDS, free_port, serving, succeed
 
 NUMBERS = itertools.count(100)
 
@@ -98,6 +99,11 @@ class Cluster:
         data_dir = self.folder / f"data/node-{node + 1}"
         output = succeed([self.binary, "admin", f"--data-dir={data_dir}", "--json", *arguments])
         return json.loads(output or "null")
+
+    def try_admin(self, *arguments):
+        """Runs `holdfast admin` and returns the finished process, whatever its exit code."""
+        command = [self.binary, "admin", f"--data-dir={self.folder / 'data/node-1'}", *arguments]
+        return subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
 
     def key(self, user, *options):
         created = self.admin("access-keys", "create", user, *options)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from browser import chromium, expect
 from cluster import Cluster, unique
-from issuers import login_provider
+from issuers import MockIssuer, login_provider
 from processes import program
 from visitor import Visitor
 
@@ -100,4 +100,10 @@ def ui(visit, cluster):
 @pytest.fixture(scope="module")
 def provider(cluster):
     with login_provider(cluster) as started:
+        yield started
+
+
+@pytest.fixture
+def issuer(cluster):
+    with MockIssuer(cluster).running() as started:
         yield started

@@ -1,13 +1,21 @@
-"""Real OIDC issuers on loopback: oidc-provider for people, and Vault for workloads."""
+"""OIDC issuers on loopback: oidc-provider for people, Vault for workloads, and a mock for unusual claims and keys."""
 
+import base64
 import contextlib
 import json
 import secrets
 import sys
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import parse_qsl, urlencode
 from urllib.request import Request, urlopen
 
 from browser import expect
+from cluster import Key, unique
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from cryptography.hazmat.primitives.hashes import SHA256
 from processes import LIMIT_SECONDS, free_port, missing, program, serving
 
 
@@ -98,3 +106,80 @@ class Vault:
         """Withdraws a signing key at once. The next token gets a new one."""
         for kind in ["role", "key"]:
             self.call(f"identity/oidc/{kind}/{algorithm}", method="DELETE")
+
+
+def base64url(data):
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+
+class MockIssuer(ThreadingHTTPServer):
+    """Has one subject, and one signing key without a key ID. A login's ID token has no groups."""
+
+    def __init__(self, cluster):
+        super().__init__(("127.0.0.1", 0), MockHandler)
+        self.cluster = cluster
+        self.name = unique("issuer")
+        self.url = f"http://127.0.0.1:{self.server_port}/{self.name}"
+        self.user_info = {}
+        self.replace_key()
+
+    @contextlib.contextmanager
+    def running(self):
+        self.cluster.admin("issuers", "add", self.name, f"--url={self.url}", "--client-id=holdfast")
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+        with self:
+            yield self
+            self.shutdown()
+        for role in self.cluster.admin("roles", "list"):
+            if role["issuer"] == self.name:
+                self.cluster.admin("roles", "remove", role["name"])
+        self.cluster.admin("issuers", "remove", self.name)
+
+    def replace_key(self):
+        self.key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
+        self.modulus = self.key.public_key().public_numbers().n.to_bytes(256, "big")
+
+    def role(self, *options, claim="sub=subject"):
+        name = unique("role")
+        self.cluster.admin("roles", "add", name, f"--issuer={self.name}", f"--claim={claim}", *options)
+        return name
+
+    def token(self, **claims):
+        now = int(time.time())
+        claims = {"iss": self.url, "sub": "subject", "aud": "holdfast", "iat": now, "exp": now + 3600, **claims}
+        message = ".".join(base64url(json.dumps(part).encode()) for part in [{"alg": "RS256"}, claims])
+        return f"{message}.{base64url(self.key.sign(message.encode(), padding.PKCS1v15(), SHA256()))}"
+
+    def assume(self, **claims):
+        return Key.issued(self.cluster.sts().assume_role_with_web_identity(WebIdentityToken=self.token(**claims)))
+
+
+class MockHandler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        issuer = self.server
+        path, _, query = self.path.partition("?")
+        match path.rpartition("/")[2]:
+            case "authorize":
+                login = dict(parse_qsl(query))
+                # The code carries the nonce to the token request.
+                result = urlencode({"state": login["state"], "code": login["nonce"]})
+                self.send_response(303)
+                self.send_header("Location", f"{login['redirect_uri']}?{result}")
+                self.end_headers()
+            case "keys":
+                self.send_json(keys=[{"kty": "RSA", "e": "AQAB", "n": base64url(issuer.modulus)}])
+            case "userinfo" if self.headers["Authorization"] == "Bearer access":
+                self.send_json(**issuer.user_info)
+            case _:
+                url = issuer.url
+                self.send_json(issuer=url, jwks_uri=f"{url}/keys", authorization_endpoint=f"{url}/authorize",
+                               token_endpoint=f"{url}/token", userinfo_endpoint=f"{url}/userinfo")
+
+    def do_POST(self):
+        form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+        self.send_json(id_token=self.server.token(nonce=form["code"]), access_token="access")
+
+    def send_json(self, **document):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(document).encode())

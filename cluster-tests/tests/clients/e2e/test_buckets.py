@@ -195,7 +195,7 @@ def test_owner_and_quota(ui, s3, bucket):
     expect(ui.page.get_by_role("button", name="Set quota", exact=True)).to_be_visible()
     ui.act("Change owner", "Owner changed", fields={"owner": "operator"})
     assert s3.get_bucket_acl(Bucket=bucket)["Owner"]["ID"] == "operator"
-    ui.act("Set quota", "Quota saved", fields={"quota": "1KiB", "declare": True})
+    ui.act("Set quota", "Quota saved", fields={"quota": "1KiB"})
     assert error_code(s3.put_object, Bucket=bucket, Key="big", Body=bytes(2000)) == "QuotaExceeded"
     ui.act("Set quota", "Quota saved", fields={"quota": "0"})
     s3.put_object(Bucket=bucket, Key="big", Body=bytes(2000))

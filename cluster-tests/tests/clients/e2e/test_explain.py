@@ -1,18 +1,16 @@
 """The access check, in the console and the CLI, agrees with what S3 does."""
 
 import json
-import subprocess
 from datetime import UTC, datetime, timedelta
 
+import botocore
 from browser import expect
 from cluster import error_code, unique
-from processes import LIMIT_SECONDS
 
 
 def explain(cluster, *arguments):
     """The only decision of `holdfast admin explain`."""
-    command = [cluster.binary, "admin", f"--data-dir={cluster.folder / 'data/node-1'}", "--json", "explain", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
+    done = cluster.try_admin("--json", "explain", *arguments)
     assert done.stdout, done.stderr
     [decision] = json.loads(done.stdout)["decisions"]
     assert done.returncode == (0 if decision["allowed"] else 1)
@@ -21,6 +19,12 @@ def explain(cluster, *arguments):
 
 def cause(cluster, *arguments):
     return explain(cluster, *arguments)["cause"]
+
+
+def put_statement(s3, bucket, effect, action, **fields):
+    resources = [f"arn:aws:s3:::{bucket}", f"arn:aws:s3:::{bucket}/*"]
+    statement = {"Effect": effect, "Principal": "*", "Action": action, "Resource": resources, **fields}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": statement}))
 
 
 def submit(ui, action, **fields):
@@ -92,6 +96,56 @@ def test_role_denial_mentions_personal_access(cluster, provider, bucket):
     provider.role(role, options=["--create-buckets"])
     assert "checks only the role" in explain(cluster, "--role", role, "ListBucket", bucket)["reason"]
     assert "checks only the role" not in explain(cluster, "--anonymous", "ListBucket", bucket)["reason"]
+
+
+def test_person(cluster, issuer, s3, bucket):
+    issuer.role(f"--bucket={bucket}")
+    email = f"{unique('ann')}@example.com"
+    ann = cluster.s3(issuer.assume(email=email, email_verified=True))
+    user = ann.list_buckets()["Owner"]["ID"]
+    assert cause(cluster, "--user", email, "ListBucket", bucket) == "member"
+    put_statement(s3, bucket, "Deny", "s3:ListBucket", Principal={"AWS": user})
+    assert error_code(ann.list_objects_v2, Bucket=bucket) == "AccessDenied"
+    for name in [email, user]:
+        assert cause(cluster, "--user", name, "ListBucket", bucket) == "policy_deny"
+
+
+def test_deny_of_every_session_of_a_role(cluster, issuer, s3, bucket):
+    role = issuer.role(f"--bucket={bucket}")
+    put_statement(s3, bucket, "Deny", "s3:ListBucket", Condition={"StringLike": {"aws:username": "oidc:*"}})
+    assert cluster.outcomes(issuer.assume(), bucket) == {"AccessDenied"}
+    assert cause(cluster, "--role", role, "ListBucket", bucket) == "policy_deny"
+
+
+def test_missing_fact_is_named(cluster, s3, bucket):
+    put_statement(s3, bucket, "Deny", "s3:ListBucket", Condition={"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}})
+    listing = ["--access-key", cluster.root.id, "ListBucket", bucket]
+    assert "aws:SourceIp, which this check was not given" in explain(cluster, *listing)["reason"]
+    informed = explain(cluster, *listing, "--source-ip=127.0.0.1")
+    assert informed["cause"] == "policy_deny"
+    assert "not given" not in informed["reason"]
+
+
+def test_block_voids_an_acl(cluster, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", ACL="public-read")
+    cluster.admin("buckets", "block-public-access", bucket)
+    assert cause(cluster, "--anonymous", "GetObject", f"{bucket}/a") == "public_access_block"
+
+
+def test_listing_includes_the_location(cluster, s3, bucket):
+    user = unique("ann")
+    ann = cluster.s3(cluster.user(user))
+    put_statement(s3, bucket, "Allow", "s3:ListBucket", Principal={"AWS": user})
+    ann.get_bucket_location(Bucket=bucket)
+    assert explain(cluster, "--user", user, "GetBucketLocation", bucket)["allowed"]
+
+
+def test_anonymous_tagging(cluster, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a")
+    put_statement(s3, bucket, "Allow", "s3:PutObjectTagging")
+    anyone = cluster.s3(signature=botocore.UNSIGNED)
+    assert error_code(anyone.put_object_tagging, Bucket=bucket, Key="a", Tagging={"TagSet": []}) == "AccessDenied"
+    assert cause(cluster, "--anonymous", "PutObjectTagging", f"{bucket}/a") == "anonymous"
 
 
 def test_quota(cluster, bucket):

@@ -13,6 +13,12 @@ fn new_folder(machine: &Machine, name: &str) -> String {
     machine.path(name).display().to_string()
 }
 
+fn lose_replicas(machine: &Machine, disk: &str) {
+    for replica in backend::attempts(&machine.path(disk)) {
+        fs::write(replica.path, "").unwrap();
+    }
+}
+
 fn replicas(machine: &Machine, disk: &str) -> usize {
     backend::attempts(&machine.path(disk)).len()
 }
@@ -32,6 +38,15 @@ async fn disks_are_added_replaced_and_removed_while_their_node_runs() {
     fill(&s3).await;
     assert!(replicas(&second, "b") > 0);
 
+    std::os::unix::fs::symlink(new_folder(&second, "b/inner"), second.path("link")).unwrap();
+    assert!(
+        refused(&format!(
+            "disks add node-2 {} --same-filesystem",
+            second.path("link").display()
+        ))
+        .contains("overlaps")
+    );
+
     // The disk dies, and an empty one is mounted in its place.
     fs::rename(&path, second.path("dead")).unwrap();
     new_folder(&second, "b");
@@ -45,7 +60,7 @@ async fn disks_are_added_replaced_and_removed_while_their_node_runs() {
     first.admin("disks remove node-2 --now").expect(0);
     first.until_healthy().await;
     assert_eq!(replicas(&second, "c"), replicas(&first, "var/objects"));
-    fs::rename(first.path("var/objects"), first.path("unmounted")).unwrap();
+    lose_replicas(&first, "var/objects");
     read_all(&s3).await;
 }
 
@@ -73,14 +88,23 @@ async fn a_write_can_require_two_zones() {
     assert!(require("min_zones", 3).words.contains("must not exceed"));
     require("min_zones", 2).expect(0);
     require("min_machines", 2).expect(0);
+    // Without a domain, it is in the zone of its node.
+    let disk = json!({"name": "extra", "type": "node", "node": "node-1", "path": new_folder(&first, "c")});
+    let added = first.change_settings(|settings| settings["backends"].as_array_mut().unwrap().push(disk));
+    assert!(added.expect(0).words.contains("file system"));
+    first.until_healthy().await;
     let s3 = first.client(&key);
     s3.put("/bucket", "").await.expect(200);
     fill(&s3).await;
     let stored = |machine: &Machine| replicas(machine, "a") + replicas(machine, "b");
-    assert_eq!(stored(&third), stored(&first) + stored(&second));
+    assert_eq!(
+        stored(&third),
+        stored(&first) + stored(&second) + replicas(&first, "c")
+    );
 
     third.process = None;
     s3.put("/bucket/new", "body").await.expect(503);
+    first.until_status("zones that min_zones requires").await;
     read_all(&s3).await;
     require("min_zones", 1).expect(0);
     s3.put("/bucket/new", "body").await.expect(200);
@@ -117,7 +141,7 @@ async fn the_offsite_copy_stays_complete_when_a_disk_is_added() {
     first.admin("rebalance").expect(0);
     first.until_status("the off-site copy is complete").await;
     for disk in ["var/objects", "b"] {
-        fs::rename(first.path(disk), first.path(&format!("{disk}-lost"))).unwrap();
+        lose_replicas(&first, disk);
     }
     read_all(&s3).await;
 }

@@ -3,6 +3,9 @@
 //! Endpoint resolution and request signing still use the SDK.
 
 use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 use std::time::SystemTime;
 
 use aws_credential_types::Credentials;
@@ -21,6 +24,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
+use super::ProviderClass;
 use super::S3Backend;
 use super::access_key::KeySource;
 use super::chunked::{self, ChunkSigner, Chunked};
@@ -33,6 +37,9 @@ use crate::key::BackendKey;
 
 /// Maximum size of an error response body to read. S3 errors have a few hundred bytes.
 const MAX_REFUSAL: usize = 64 << 10;
+/// Providers accept at least five minutes.
+const HARMLESS_SKEW_SECONDS: u64 = 240;
+
 /// Some firewalls reject requests without a `User-Agent`.
 pub(super) const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
@@ -69,6 +76,9 @@ pub(super) struct Signer {
     region: String,
     payload: Payload,
     keys: KeySource,
+    /// Seconds by which the provider's clock was ahead at its last refusal, if that can have caused it.
+    skew: Arc<AtomicI64>,
+    pub(super) class: ProviderClass,
 }
 
 impl Signer {
@@ -93,6 +103,8 @@ impl Signer {
             service: told("signingName").unwrap_or("s3").to_owned(),
             region: told("signingRegion").unwrap_or(&options.region).to_owned(),
             payload: options.payload,
+            skew: Arc::default(),
+            class: ProviderClass::default(),
             keys,
         })
     }
@@ -194,6 +206,34 @@ impl Signer {
         })
     }
 
+    fn provider_time(&self) -> SystemTime {
+        let skew = self.skew.load(Ordering::Relaxed);
+        let offset = Duration::from_secs(skew.unsigned_abs());
+        if skew < 0 {
+            SystemTime::now() - offset
+        } else {
+            SystemTime::now() + offset
+        }
+    }
+
+    fn note_refusal(&self, headers: &HeaderMap) {
+        let Some(Ok(date)) = header(headers, "date").map(httpdate::parse_http_date) else {
+            return;
+        };
+        let skew = match date.duration_since(SystemTime::now()) {
+            Ok(ahead) => ahead.as_secs().cast_signed(),
+            Err(behind) => -behind.duration().as_secs().cast_signed(),
+        };
+        self.skew.store(
+            if skew.unsigned_abs() > HARMLESS_SKEW_SECONDS {
+                skew
+            } else {
+                0
+            },
+            Ordering::Relaxed,
+        );
+    }
+
     fn sign_head(
         &self,
         credentials: &Credentials,
@@ -203,12 +243,14 @@ impl Signer {
         body: SignableBody<'_>,
     ) -> Result<SignedHead, BoxError> {
         let identity = credentials.clone().into();
-        let time = SystemTime::now();
+        let time = self.provider_time();
         let url = format!("{}/{target}", self.bucket);
+        let class = (method == Method::PUT).then(|| self.class.of(&url)).flatten();
         let headers = || {
             headers
                 .iter()
                 .filter_map(|(name, value)| Some((*name, (*value)?)))
+                .chain(class.as_deref().map(|class| ("x-amz-storage-class", class)))
         };
         let params = SigningParams::builder()
             .identity(&identity)
@@ -251,6 +293,9 @@ impl S3Backend {
             return Ok(response);
         }
         let (head, body) = response.into_parts();
+        if head.status == 403 {
+            self.signer.note_refusal(&head.headers);
+        }
         let refusal = Refusal::read(&head, &self.words(operation, body).await?);
         Err(self.refused(operation, refusal))
     }

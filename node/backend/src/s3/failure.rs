@@ -90,6 +90,9 @@ impl Refusal {
             (_, "SignatureDoesNotMatch") => "check `secret_access_key`",
             (_, "InvalidAccessKeyId") => "check `access_key_id`, and that the key belongs to this `endpoint`",
             (_, "ExpiredToken" | "InvalidToken" | "InvalidTokenId") => "renew `session_token` and reload",
+            (_, "InvalidObjectState") => {
+                "the provider has archived it: restore it there, and remove the lifecycle rule that archives it"
+            }
             (_, "RequestTimeTooSkewed") => "synchronize this machine's clock",
             (401 | 403, _) => {
                 "check `access_key_id`, `secret_access_key`, the key's permissions and the account's usage caps"

@@ -127,6 +127,19 @@ impl PlainStore for S3Backend {
         })
     }
 
+    fn head_readable<'a>(&'a self, key: &'a str) -> Reply<'a, Head> {
+        Box::pin(async move {
+            let response = self.fetch_headers(key, &[]).await?;
+            let head = self.parse_head(&response)?.head;
+            if headers::may_be_archived(&response)
+                && let Some(first_byte) = ByteRange::new(0, head.size.min(1))
+            {
+                self.read_range(key, None, &head.tag, first_byte).await?;
+            }
+            Ok(head)
+        })
+    }
+
     fn part_size<'a>(&'a self, key: &'a str) -> Reply<'a, Option<u64>> {
         self.version_part_size(key, None)
     }

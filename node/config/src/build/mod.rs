@@ -18,6 +18,7 @@ mod pass_through;
 mod peers;
 mod remotes;
 mod s3;
+mod safeguards;
 mod spread;
 mod storage;
 
@@ -118,6 +119,7 @@ pub(super) fn settings(tree: &Section) -> (ClusterSettings, Vec<Problem>) {
     let mut settings = cluster(tree, &root, &anywhere, &mut findings);
     let connected = root.backends.iter().filter(|backend| s3::has_connection(backend));
     settings.credentials = s3::secrets(connected, &mut findings);
+    settings.warnings = findings.warnings.iter().map(ToString::to_string).collect();
     (settings, findings.problems)
 }
 
@@ -160,12 +162,15 @@ fn cluster(
     let features_v2 = [
         classes::needs_feature(root).then_some(FeatureV2::StorageClasses),
         spread::needs_feature(root).then_some(FeatureV2::Spread),
+        safeguards::needs_feature(root).then_some(FeatureV2::Safeguards),
         compression::needs_feature(tree, root).then_some(FeatureV2::Compression),
     ];
     let replaced = storage::replaced(root, findings);
     let mut settings = ClusterSettings {
         min_spread: Default::default(),
         offsite: None,
+        provider_classes: Default::default(),
+        warnings: Vec::new(),
         has_level_6_keys: root.disk_reserve.is_given()
             || root.background.is_given()
             || root.integrity.scrubber_period.is_given()
@@ -210,6 +215,7 @@ fn cluster(
         document: document(tree),
     };
     spread::complete(root, &mut settings, findings);
+    safeguards::complete(root, &mut settings, findings);
     settings
 }
 

@@ -92,6 +92,7 @@ fn issuer(keys: &IssuerKeys, findings: &mut Diagnostics) -> IssuerSettings {
         redirect_url: keys.redirect_url.value(),
         scopes,
         jwks_url: keys.jwks_url.value(),
+        internal_url: keys.internal_url.value(),
         ca_file: keys.ca_file.value(),
         disabled: *keys.disabled,
     }
@@ -101,6 +102,7 @@ fn check_urls(keys: &IssuerKeys, findings: &mut Diagnostics) {
     let urls = [
         (keys.url.path(), keys.url.checked().map(String::as_str)),
         (keys.jwks_url.path(), keys.jwks_url.as_deref()),
+        (keys.internal_url.path(), keys.internal_url.as_deref()),
         (keys.redirect_url.path(), keys.redirect_url.as_deref()),
     ];
     for (path, url) in urls {
@@ -220,6 +222,11 @@ fn condition(keys: &ConditionKeys, findings: &mut Diagnostics) -> ClaimCondition
     for value in keys.values.iter() {
         if value.strip_suffix('*').unwrap_or(value).contains('*') {
             findings.problem(path, "can have `*` only at the end of a value");
+        } else if value.contains(',') && !value.contains('=') {
+            findings.warning(
+                path,
+                format!("{value:?} is one value with a comma; to accept several values, list each"),
+            );
         } else if value == "*" {
             findings.warning(path, "`*` accepts every token of the issuer that has this claim");
         }

@@ -1,6 +1,6 @@
 //! `replication.min_machines`, `min_zones` and `offsite`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::BackendName;
 
@@ -21,6 +21,15 @@ pub(super) fn complete(root: &RootKeys, settings: &mut ClusterSettings, findings
             Err(why) => findings.problem(section.offsite.path(), why),
         }
     }
+    inherit_zones(&mut settings.backends);
+    if section.min_machines.is_given()
+        && let Some(node) = node_in_two_zones(&settings.backends)
+    {
+        findings.problem(
+            section.min_machines.path(),
+            format!("needs each machine in one zone; give the disks of {node} the same `domain`"),
+        );
+    }
     settings.min_spread.machines = section.min_machines.unwrap_or(1);
     settings.min_spread.zones = section.min_zones.unwrap_or(1);
     for key in [&section.min_machines, &section.min_zones] {
@@ -31,6 +40,30 @@ pub(super) fn complete(root: &RootKeys, settings: &mut ClusterSettings, findings
     if let Some(why) = settings.unmet_spread(|_| true) {
         findings.problem(section.path(), format!("would reject writes: {why}"));
     }
+}
+
+/// A disk without a `domain` is in the zone of its node's other disks.
+fn inherit_zones(backends: &mut [BackendSettings]) {
+    let zones: BTreeMap<_, _> = backends
+        .iter()
+        .filter_map(|disk| disk.node().cloned().zip(disk.domain.clone()))
+        .collect();
+    for disk in backends.iter_mut().filter(|disk| disk.domain.is_none()) {
+        disk.domain = disk.node().and_then(|node| zones.get(node)).cloned();
+    }
+}
+
+fn node_in_two_zones(backends: &[BackendSettings]) -> Option<&raft_types::NodeName> {
+    let differs = |disk: &&BackendSettings| {
+        backends
+            .iter()
+            .any(|other| other.node() == disk.node() && other.domain != disk.domain)
+    };
+    backends
+        .iter()
+        .filter(differs)
+        .filter_map(BackendSettings::node)
+        .find(|node| node.as_str() != crate::NO_NODE)
 }
 
 fn offsite(name: &str, settings: &ClusterSettings) -> Result<BackendName, String> {

@@ -13,6 +13,9 @@ section! {
     struct BucketKeys {
         /// Bucket name; must follow the S3 naming rules.
         name: Option<String> = key(Form::Text).required();
+        /// Whether the entry only sets limits and placement for a bucket of this name. It then changes no rights, does not
+        /// create the bucket, and lets its owner delete it.
+        limits_only: Option<bool> = key(Form::Flag);
         /// Credentials with access to the objects in this bucket and to nothing else.
         credentials: List<CredentialKeys> = key(Form::Sections(CredentialKeys::KEYS));
         /// Maximum number of multipart uploads in progress; 0 means no limit. Further ones get 503 SlowDown.

@@ -20,6 +20,8 @@ section! {
         erasure: Option<String> = key(Form::Text);
         /// Smaller objects and parts stay replicated, and survive as many failures. Defaults to 4 MiB.
         erasure_min_size: Option<u64> = key(Form::Size(4 << 10, 1 << 30));
+        /// The provider's storage class, such as `STANDARD_IA`, for all new replicas on this class's S3 backends.
+        provider_class: Option<String> = key(Form::Text);
     }
 }
 

@@ -38,6 +38,8 @@ section! {
         scopes: Option<Vec<String>> = key(Form::Texts);
         /// The URL of its key set. Defaults to the one in its discovery document.
         jwks_url: Option<String> = key(Form::Text);
+        /// The URL at which the nodes reach it, if that is not `url`. Browsers are still sent to `url`.
+        internal_url: Option<String> = key(Form::Text);
         /// A PEM file with the CA of its certificate. Must exist on every node.
         ca_file: Option<PathBuf> = key(Form::Path);
         /// Reject its tokens, and end the sessions of its roles.

@@ -94,7 +94,7 @@ section! {
         /// Minimum TLS version.
         pub min_version: TlsVersion =
             key(Form::Choice(TlsVersion::WORDS)).default("1.2").local().goes_with(BESIDE_FILES);
-        /// Offer HTTP/2. Off by default because S3 clients gain nothing from it. Each HTTP/2 connection can use 1
+        /// Offer HTTP/2. Off by default because S3 clients gain nothing from it. Each HTTP/2 connection can use 32
         /// MiB in addition to `server.body_memory`.
         pub protocols: HttpProtocols =
             key(Form::Flag).named("http2").default("false").local().goes_with(BESIDE_FILES);

@@ -249,7 +249,8 @@ fn the_settings_that_a_cluster_keeps_read_back_as_they_were() {
         let given = load(yaml).unwrap_or_else(|problems| panic!("{problems}"));
         let given = given.config.cluster;
         let kept = std::str::from_utf8(given.document()).unwrap();
-        let read = ClusterSettings::read(kept).unwrap_or_else(|problems| panic!("{problems}\n{kept}"));
+        let mut read = ClusterSettings::read(kept).unwrap_or_else(|problems| panic!("{problems}\n{kept}"));
+        read.warnings.clear();
         assert_eq!(format!("{read:?}"), format!("{given:?}"), "{kept}");
         let print = |settings: &ClusterSettings| settings.fingerprint(|text| Sha256::digest(text).into());
         assert_eq!(print(&read), print(&given), "{kept}");

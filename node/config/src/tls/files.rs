@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -69,9 +69,10 @@ impl fmt::Display for TlsFile {
 pub fn read_chain(file: TlsFile, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |why: String| TlsError::new(file, path, why);
     let opened = File::open(path).map_err(|error| wrong(error.to_string()))?;
-    let chain: Vec<_> = CertificateDer::pem_reader_iter(bounded(opened))
-        .collect::<Result<_, _>>()
-        .map_err(|error| wrong(pem_problem(&error)))?;
+    let chain: Vec<_> =
+        CertificateDer::pem_slice_iter(pem_text(opened).map_err(wrong)?.trim_start().as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(|error| wrong(pem_problem(&error)))?;
     if chain.is_empty() {
         return Err(wrong("contains no PEM certificate".to_owned()));
     }
@@ -91,14 +92,22 @@ pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
             "accessible to other users (mode {mode:04o}); chmod it to 0600 or 0640"
         )));
     }
-    PrivateKeyDer::from_pem_reader(bounded(file)).map_err(|error| match error {
-        pem::Error::NoItemsFound => wrong("contains no PEM private key".to_owned()),
-        other => wrong(pem_problem(&other)),
+    PrivateKeyDer::from_pem_slice(pem_text(file).map_err(wrong)?.trim_start().as_bytes()).map_err(|error| {
+        match error {
+            pem::Error::NoItemsFound => wrong("contains no PEM private key".to_owned()),
+            other => wrong(pem_problem(&other)),
+        }
     })
 }
 
-fn bounded(file: File) -> io::Take<File> {
+fn pem_text(file: File) -> Result<String, String> {
+    let mut bytes = Vec::new();
     file.take(MAX_PEM_BYTES)
+        .read_to_end(&mut bytes)
+        .map_err(|error| error.to_string())?;
+    // Comments around the PEM blocks may be in any encoding.
+    Ok(crate::decode_text(&bytes[..], MAX_PEM_BYTES)
+        .unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// The library's words hold lines of the file, which may be those of a key.

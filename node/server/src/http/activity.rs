@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::phase::after;
-use super::stream_stalls::{StreamGuard, StreamStalls};
 
 /// Timeouts that apply while no request is in flight.
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +48,6 @@ pub(super) struct Activity {
     multiplexing: Multiplexing,
     /// The last request was answered without being read to its end.
     unread: AtomicBool,
-    /// Stall tracking for HTTP/2 streams. `None` for HTTP/1.1, where the socket detects stalls.
-    stream_stalls: Option<Arc<StreamStalls>>,
 }
 
 /// A connection with no request in flight.
@@ -80,10 +77,6 @@ impl Activity {
             timeouts,
             multiplexing,
             unread: AtomicBool::new(false),
-            stream_stalls: match multiplexing {
-                Multiplexing::None => None,
-                Multiplexing::Streams => Some(Arc::default()),
-            },
         })
     }
 
@@ -112,13 +105,14 @@ impl Activity {
         };
         InFlight {
             activity: Arc::clone(self),
-            stream_guard: self.stream_stalls.as_ref().map(StreamStalls::begin),
         }
     }
 
-    /// When the oldest response chunk started waiting for the client to read it.
-    pub(super) fn stalled_since(&self) -> Option<Instant> {
-        self.stream_stalls.as_ref()?.oldest()
+    /// A blocked write has gone on. The end of a response can still be buffered when its request has ended.
+    pub(super) fn drained(&self) {
+        if let ConnectionState::Idle(since) = &mut *self.state.lock() {
+            *since = Instant::now();
+        }
     }
 
     /// The request is answered, and its client may still be sending its body.
@@ -172,23 +166,6 @@ impl Activity {
 #[derive(Debug)]
 pub(super) struct InFlight {
     activity: Arc<Activity>,
-    stream_guard: Option<StreamGuard>,
-}
-
-impl InFlight {
-    /// Records that a response chunk was passed to the connection.
-    pub(super) fn chunk_sent(&self) {
-        if let Some(stream_guard) = &self.stream_guard {
-            stream_guard.chunk_sent();
-        }
-    }
-
-    /// Records that the connection polled for the next response chunk.
-    pub(super) fn chunk_polled(&self) {
-        if let Some(stream_guard) = &self.stream_guard {
-            stream_guard.chunk_polled();
-        }
-    }
 }
 
 impl Drop for InFlight {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use api::port::TlsVersion;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -24,6 +24,7 @@ use super::phase::{EVICTION_WAIT, FIRST_REQUEST_GRACE, Phase, after};
 use super::request::{Peer, Shared, answer};
 use super::server::ServerOptions;
 use super::stalls::MonitoredSocket;
+use super::stream_stalls::StreamExecutor;
 use super::tls::ReloadableTls;
 use super::{BoxError, S3Surface};
 
@@ -35,7 +36,11 @@ const READ_BUFFER_BYTES: usize = 128 << 10;
 const HTTP2_STREAMS: u32 = 128;
 
 /// Bytes that an HTTP/2 client may have in flight on one stream.
-const HTTP2_WINDOW: u32 = 1 << 20;
+const HTTP2_WINDOW: u32 = 256 << 10;
+
+/// Unsent bytes that the kernel takes. With its default of megabytes, a socket whose client reads slowly does not become
+/// writable within the write timeout.
+const UNSENT_BYTES: u32 = 128 << 10;
 
 /// Interval and timeout of HTTP/2 keep-alive pings.
 const HTTP2_PING: Duration = Duration::from_secs(30);
@@ -55,6 +60,9 @@ pub(super) async fn serve<S: S3Surface>(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "connection setup failed");
         return;
+    }
+    if let Err(error) = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES) {
+        tracing::debug!(%error, "cannot limit the unsent bytes");
     }
     let Ok(mut peer) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
         return;
@@ -147,15 +155,9 @@ async fn http1<S, IO>(
         .max_header_size(options.max_header_bytes)
         .max_buf_size(READ_BUFFER_BYTES.max(options.max_header_bytes))
         .serve_connection(TokioIo::new(socket), service);
-    drive(
-        connection,
-        &activity,
-        phases,
-        options.write_timeout,
-        |connection| {
-            connection.graceful_shutdown();
-        },
-    )
+    drive(connection, &activity, phases, |connection| {
+        connection.graceful_shutdown();
+    })
     .await;
 }
 
@@ -176,23 +178,21 @@ async fn http2<S, IO>(
         service_fn(move |request| answer(Arc::clone(&shared), Arc::clone(&activity), peer, request))
     };
     let headers = u32::try_from(options.max_header_bytes).unwrap_or(u32::MAX);
-    let connection = http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(HTTP2_STREAMS)
-        .initial_stream_window_size(HTTP2_WINDOW)
-        .keep_alive_interval(HTTP2_PING)
-        .keep_alive_timeout(HTTP2_PING)
-        .max_header_list_size(headers)
-        .serve_connection(TokioIo::new(socket), service);
-    drive(
-        connection,
-        &activity,
-        phases,
-        options.write_timeout,
-        |connection| {
-            connection.graceful_shutdown();
-        },
-    )
+    let connection = http2::Builder::new(StreamExecutor {
+        write_timeout: options.write_timeout,
+    })
+    .timer(TokioTimer::new())
+    .max_concurrent_streams(HTTP2_STREAMS)
+    .initial_stream_window_size(HTTP2_WINDOW)
+    // Uploads that wait for a backend must not use up the window of the others.
+    .initial_connection_window_size(HTTP2_STREAMS * HTTP2_WINDOW)
+    .keep_alive_interval(HTTP2_PING)
+    .keep_alive_timeout(HTTP2_PING)
+    .max_header_list_size(headers)
+    .serve_connection(TokioIo::new(socket), service);
+    drive(connection, &activity, phases, |connection| {
+        connection.graceful_shutdown();
+    })
     .await;
 }
 
@@ -202,8 +202,6 @@ enum Event<E> {
     Phase,
     TimedOut(TimeoutKind),
     ShutdownTimeout,
-    /// The client has stopped reading a response.
-    Stalled,
 }
 
 /// Waits until `due`. The timer is reset only if it would fire too late. If it fires early, the deadline is checked
@@ -226,7 +224,7 @@ async fn drive<C, E>(
     connection: C,
     activity: &Activity,
     mut phases: watch::Receiver<Phase>,
-    write_timeout: Duration,
+
     shut_down: impl Fn(Pin<&mut C>),
 ) where
     C: Future<Output = Result<(), E>>,
@@ -249,17 +247,16 @@ async fn drive<C, E>(
                     return Poll::Ready(Event::Phase);
                 }
                 // A request that arrived during graceful shutdown is served first.
-                let (due, event) = match (activity.client_wait(), close_by, activity.stalled_since()) {
-                    (Some(_), Some(close_by), _) if activity.is_new() => (close_by, Event::ShutdownTimeout),
-                    (Some(client_wait), Some(close_by), _) => (
+                let (due, event) = match (activity.client_wait(), close_by) {
+                    (Some(_), Some(close_by)) if activity.is_new() => (close_by, Event::ShutdownTimeout),
+                    (Some(client_wait), Some(close_by)) => (
                         close_by.max(after(client_wait.since, SHUTDOWN_TIMEOUT)),
                         Event::ShutdownTimeout,
                     ),
-                    (Some(client_wait), None, _) => {
+                    (Some(client_wait), None) => {
                         (client_wait.until, Event::TimedOut(client_wait.timeout_kind))
                     }
-                    (None, _, Some(since)) => (after(since, write_timeout), Event::Stalled),
-                    (None, _, None) => return Poll::Pending,
+                    (None, _) => return Poll::Pending,
                 };
                 ready!(poll_until(timer.as_mut(), Instant::from_std(due), context));
                 Poll::Ready(event)
@@ -274,10 +271,7 @@ async fn drive<C, E>(
                 return;
             }
             Event::ShutdownTimeout => return,
-            Event::Stalled => {
-                tracing::debug!("client read none of a response within server.write_timeout");
-                return;
-            }
+
             Event::TimedOut(timeout_kind) => Some(timeout_kind),
             Event::Phase => match *phases.borrow_and_update() {
                 Phase::Closed => return,

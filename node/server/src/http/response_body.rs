@@ -13,6 +13,7 @@ use raft_trace::Span;
 use super::BoxError;
 use super::activity::InFlight;
 use super::request::RequestGuard;
+use super::stream_stalls;
 use crate::lifecycle::ConsoleBody;
 use crate::telemetry::step_of_request;
 
@@ -83,7 +84,7 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.project();
-        this.in_flight.chunk_polled();
+        stream_stalls::chunk_polled();
         let frame = match this.content.project() {
             ContentProjection::Own { body } => Pin::new(body)
                 .poll_frame(context)
@@ -96,7 +97,7 @@ where
             }),
         };
         if let Poll::Ready(Some(Ok(_))) = &frame {
-            this.in_flight.chunk_sent();
+            stream_stalls::chunk_sent();
         }
         frame
     }

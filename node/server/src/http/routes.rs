@@ -228,6 +228,11 @@ impl Routes {
         let console = self.0.console.as_ref().filter(|_| self.has_console())?;
         let limits = &self.0.limits;
         let rest = request.uri().path().strip_prefix(&console.path)?;
+        // An S3 client needs an S3 error for the reserved name.
+        let authorization = request.headers().get(http::header::AUTHORIZATION);
+        if rest.len() <= 1 && authorization.is_some_and(|value| value.as_bytes().starts_with(b"AWS")) {
+            return None;
+        }
         ((rest.is_empty() || rest.starts_with('/')) && !self.0.names_a_bucket(request)).then(|| {
             ConsoleClient {
                 address: limits.client(peer, request.headers()),

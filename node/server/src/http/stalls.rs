@@ -53,6 +53,9 @@ impl<S> MonitoredSocket<S> {
         let limit = self.limit;
         if let Poll::Ready(result) = result {
             let waited = self.waiting.take().map(|since| since.elapsed());
+            if waited.is_some() {
+                self.activity.drained();
+            }
             let taken = result.as_ref().map_or(0, bytes) as u64;
             if self.pace.is_too_slow(waited.unwrap_or_default(), taken, limit) {
                 return Poll::Ready(Err(too_slow(

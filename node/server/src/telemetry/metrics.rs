@@ -50,7 +50,12 @@ impl Metrics {
     #[must_use]
     pub fn render(&self) -> String {
         process::observe();
-        self.0.render()
+        let ended = format!(" {}\n", node_common::ENDED_GAUGE);
+        self.0
+            .render()
+            .split_inclusive('\n')
+            .filter(|line| !line.ends_with(&ended))
+            .collect()
     }
 
     /// Folds recorded values into their histograms; due every [`UPKEEP`].

@@ -5,8 +5,6 @@ use std::collections::HashSet;
 use api::documents::Policy;
 use serde_json::{Value, json};
 
-/// Starts the `Sid` of an imported user's statements. The user's name follows.
-const IMPORTED: &str = "imported-user:";
 /// As for PutBucketPolicy, so that an admin can fetch the policy, edit it and put it back.
 const MAX_BYTES: usize = 20 << 10;
 
@@ -57,7 +55,7 @@ impl BucketPolicy {
 
     /// Replaces the statements of an imported user. Returns whether they differ.
     pub(in crate::admin) fn set_user(&mut self, user: &str, mut statements: Vec<Value>) -> bool {
-        let sid = Value::from(format!("{IMPORTED}{user}"));
+        let sid = Value::from(format!("{}{user}", Policy::IMPORTED));
         for statement in &mut statements {
             statement["Sid"] = sid.clone();
         }
@@ -72,7 +70,7 @@ impl BucketPolicy {
         let is_imported = |statement: &Value| {
             statement["Sid"]
                 .as_str()
-                .is_some_and(|sid| sid.starts_with(IMPORTED))
+                .is_some_and(|sid| sid.starts_with(Policy::IMPORTED))
         };
         self.0
             .iter()

@@ -3,7 +3,9 @@
 use api::admin::proto::{CopiedBucket, CopyBucketRequest};
 use api::documents::BucketDocuments;
 use api::port::admin::Error;
+use raft::View;
 use raft_machine::{ReadTables, queries};
+use raft_types::commands::Edit;
 use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, SetVersioning};
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
@@ -14,6 +16,7 @@ use super::source::SourceBucket;
 use crate::admin::service::{AdminService, fault, no_outcome};
 use crate::admin::tenants::name_refused;
 use crate::config::{EncryptionMode, OPERATOR};
+use crate::human::locks_of_copies;
 use crate::identity_access::names;
 
 const DIFFERS: &str = "the bucket has another one here, which is kept";
@@ -82,10 +85,10 @@ impl AdminService {
                         .map_err(name_refused)?;
                 }
                 target.documents.block.block_public_policy |= settings.blocks_public_access;
-                Ok((target, settings.encryption.mode))
+                Ok((target, settings.encryption.mode, tables.clone()))
             })
         };
-        let (target, encryption) = found.await?;
+        let (target, encryption, seen) = found.await?;
         let loses_encryption = source.is_encrypted && encryption == EncryptionMode::Off;
         let review = self.policy_review().await?;
         let mut plan = Plan::new(request, &target, source, &review)?;
@@ -110,10 +113,10 @@ impl AdminService {
                 .await?;
         }
         if plan.lock.is_some() {
-            self.configure_bucket(bucket, None, plan.lock).await?;
+            self.configure_bucket(&seen, bucket, None, plan.lock).await?;
         }
         for document in plan.documents {
-            self.configure_bucket(bucket, Some(document), None).await?;
+            self.configure_bucket(&seen, bucket, Some(document), None).await?;
         }
         Ok(plan.report)
     }
@@ -129,9 +132,10 @@ impl AdminService {
         }
     }
 
-    /// The document must be valid.
+    /// The document must be valid. Fails if the setting has changed since `seen`.
     pub(in crate::admin) async fn configure_bucket(
         &self,
+        seen: &View,
         bucket: BucketId,
         document: Option<BucketDocument>,
         lock: Option<BucketLock>,
@@ -141,9 +145,16 @@ impl AdminService {
             documents: Vec::from_iter(document),
             lock,
         };
-        self.change_bucket(Command::ConfigureBucket(Box::new(command)))
-            .await
-            .map(drop)
+        self.edit_bucket(seen, Edit::Bucket(Box::new(command))).await
+    }
+
+    pub(in crate::admin) async fn edit_bucket(&self, seen: &View, edit: Edit) -> Result<(), Error> {
+        let revision = queries::replaced_revision(seen, &edit).map_err(fault)?;
+        let command = queries::if_unchanged(&self.metadata.local(), revision, edit).map_err(fault)?;
+        let command = command.ok_or_else(|| {
+            Error::Changed("the bucket was changed meanwhile; run the command again".to_owned())
+        })?;
+        self.change_bucket(command).await.map(drop)
     }
 
     pub(in crate::admin) async fn change_bucket(&self, command: Command) -> Result<Outcome, Error> {
@@ -234,6 +245,7 @@ impl Plan {
             }
             plan.lock = plan.unless_set("object-lock", target.lock, lock);
         }
+        plan.report.locks = locks_of_copies(target.lock.or(source.lock), source.lock).unwrap_or_default();
         plan.list_surplus(&target.documents, &source.documents);
         for (name, document) in source.documents {
             if document.kind == DocumentKind::Policy {

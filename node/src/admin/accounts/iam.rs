@@ -194,6 +194,8 @@ pub(super) fn selected(pattern: &str) -> Actions {
         };
         actions.extend([permission.name(), of_versions.name()]);
     }
+    // MinIO takes this name for both actions.
+    actions.extend((pattern == Permission::GetObjectVersion.name()).then_some(Permission::GetObject.name()));
     actions.extend(matches(pattern, CREATE_BUCKET).then_some(CREATE_BUCKET));
     actions
 }

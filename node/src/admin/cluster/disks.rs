@@ -121,7 +121,12 @@ impl AdminService {
             .map(|name| disk_named(&settings, name))
             .transpose()?;
         let node = match old {
-            Some((name, ..)) if settings.replaced.contains_key(name) => {
+            Some((name, ..))
+                if settings.replaced.contains_key(name)
+                    || self
+                        .backend_row(name)?
+                        .is_some_and(|(_, row)| row.is_to_be_removed()) =>
+            {
                 return Err(failed(format!(
                     "{name} is already being replaced; follow that with `holdfast admin disks remove {name}`"
                 )));
@@ -140,7 +145,7 @@ impl AdminService {
         let directory = self.try_directory(&node, &path).await?;
         let directory = directory.ok_or_else(|| {
             failed(format!(
-                "{node} cannot be asked to try the path; it must be running this release"
+                "{node} cannot try the path, because it is unreachable or runs an earlier release"
             ))
         })?;
         if directory.label.is_some() {

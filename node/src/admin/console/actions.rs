@@ -1,14 +1,10 @@
 //! The forms that pages post, other than those on objects.
 
-use api::admin::proto::keys_server::Keys;
-use api::admin::proto::logging_server::Logging;
-use api::admin::proto::placement_server::Placement;
-use api::admin::proto::users_server::Users;
 use api::admin::proto::{
     BucketNames, CordonRequest, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, LogLevel,
     NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
 };
-use api::port::admin::{AdminGateway, BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
+use api::port::admin::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
 use http::StatusCode;
 use maud::{Markup, html};
 use raft_types::records::Action;
@@ -16,7 +12,9 @@ use serde_json::json;
 
 use super::context::{ConsoleContext, Params, Problem};
 use super::html::{copyable, facts, url};
+use super::html::{notice, prose};
 use super::{Reply, credentials, objects, reply};
+use crate::admin::console::calls;
 use crate::config::{parse_duration, parse_size};
 use crate::human::{bytes, parse_expiry};
 use crate::jobs::JobId;
@@ -44,6 +42,16 @@ impl Done {
             details: Some(details),
             ..Self::default()
         }
+    }
+
+    pub(super) fn with_warnings(mut self, warnings: &[String]) -> Self {
+        if !warnings.is_empty() {
+            self.details = Some(html! {
+                @if let Some(details) = &self.details { (details) } @else { h2 { (self.message) } }
+                @for warning in warnings { (notice("warn", "Warning", prose(warning))) }
+            });
+        }
+        self
     }
 
     pub(super) fn then(self, location: String) -> Self {
@@ -74,22 +82,17 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
     let is_on = form.has("on");
     let message = match action {
         "probe" => {
-            let (node, admin) = context.authorize("ProbeBackend")?;
             return Ok(Done::details(show_probe(
                 &name,
-                &node.probe_backend(admin, name.clone()).await?,
+                &context.call::<calls::ProbeBackend>(name.clone()).await?,
             )));
         }
         "cordon" => {
             context
-                .call(
-                    "Cordon",
-                    Placement::cordon,
-                    CordonRequest {
-                        backend: name,
-                        cordoned: is_on,
-                    },
-                )
+                .call::<calls::Cordon>(CordonRequest {
+                    backend: name,
+                    cordoned: is_on,
+                })
                 .await?;
             if is_on {
                 "The backend takes no new replicas."
@@ -98,20 +101,17 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
             }
         }
         "drain" => {
-            let (node, admin) = context.authorize("ChangeBackend")?;
             let action = if is_on {
                 BackendAction::Drain
             } else {
                 BackendAction::Cancel
             };
-            node.change_backend(
-                admin,
-                ChangeBackend {
+            context
+                .call::<calls::ChangeBackend>(ChangeBackend {
                     backend: name,
                     action,
-                },
-            )
-            .await?;
+                })
+                .await?;
             if is_on {
                 "Drain started."
             } else {
@@ -132,62 +132,46 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
             .map(|()| "Job resumed.")?,
         "rotate-bucket-key" => {
             context
-                .call(
-                    "RotateBucketKey",
-                    Keys::rotate_bucket_key,
-                    RotateBucketKeyRequest { bucket: name },
-                )
+                .call::<calls::RotateBucketKey>(RotateBucketKeyRequest { bucket: name })
                 .await?;
             control(context, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
             "The bucket has a new key. Its data keys are being rewrapped."
         }
         "log-level" => {
             context
-                .call(
-                    "SetLogLevel",
-                    Logging::set_log_level,
-                    LogLevel {
-                        level: form.text("level"),
-                    },
-                )
+                .call::<calls::SetLogLevel>(LogLevel {
+                    level: form.text("level"),
+                })
                 .await?;
             "Log level changed."
         }
         "create-user" => {
-            context
-                .call("CreateUser", Users::create_user, user_change(form)?)
-                .await?;
+            context.call::<calls::CreateUser>(user_change(form)?).await?;
             return Ok(Done::message("User created.").then(url("user", &[("name", &name)])));
         }
         "edit-user" => context
-            .call("UpdateUser", Users::update_user, user_change(form)?)
+            .call::<calls::UpdateUser>(user_change(form)?)
             .await
             .map(|_| "User saved.")?,
         "enable-user" => {
             context
-                .call(
-                    "UpdateUser",
-                    Users::update_user,
-                    UserChange {
-                        name,
-                        disabled: Some(!is_on),
-                        ..UserChange::default()
-                    },
-                )
+                .call::<calls::UpdateUser>(UserChange {
+                    name,
+                    disabled: Some(!is_on),
+                    ..UserChange::default()
+                })
                 .await?;
             if is_on { "User enabled." } else { "User disabled." }
         }
         "delete-user" => {
             context
-                .call("DeleteUser", Users::delete_user, DeleteUserRequest { name })
+                .call::<calls::DeleteUser>(DeleteUserRequest { name })
                 .await?;
             return Ok(Done::message("User deleted.").then("users".to_owned()));
         }
         "create-key" => {
             return Ok(show_secret(
-                &context
-                    .call("CreateAccessKey", Users::create_access_key, new_key(form)?)
-                    .await?,
+                &context.call::<calls::CreateAccessKey>(new_key(form)?).await?,
             ));
         }
         "create-own-key" => return Box::pin(credentials::create_key(context)).await,
@@ -200,21 +184,15 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 .as_millis() as u64;
             let request = RotateAccessKeyRequest { id: name, grace_ms };
             return Ok(show_secret(
-                &context
-                    .call("RotateAccessKey", Users::rotate_access_key, request)
-                    .await?,
+                &context.call::<calls::RotateAccessKey>(request).await?,
             ));
         }
         "enable-key" => {
             context
-                .call(
-                    "UpdateAccessKey",
-                    Users::update_access_key,
-                    UpdateAccessKeyRequest {
-                        id: name,
-                        disabled: !is_on,
-                    },
-                )
+                .call::<calls::UpdateAccessKey>(UpdateAccessKeyRequest {
+                    id: name,
+                    disabled: !is_on,
+                })
                 .await?;
             if is_on {
                 "Access key enabled."
@@ -224,11 +202,7 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         }
         "delete-key" => {
             context
-                .call(
-                    "DeleteAccessKey",
-                    Users::delete_access_key,
-                    DeleteAccessKeyRequest { id: name },
-                )
+                .call::<calls::DeleteAccessKey>(DeleteAccessKeyRequest { id: name })
                 .await?;
             "Access key deleted."
         }
@@ -238,8 +212,9 @@ pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
 }
 
 async fn control(context: &ConsoleContext<'_>, job: String, action: JobAction) -> Result<(), Problem> {
-    let (node, admin) = context.authorize("ControlJob")?;
-    Ok(node.control_job(admin, ControlJob { job, action }).await?)
+    context
+        .call::<calls::ControlJob>(ControlJob { job, action })
+        .await
 }
 
 fn user_change(form: &Params) -> Result<UserChange, Problem> {

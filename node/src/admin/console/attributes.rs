@@ -30,7 +30,7 @@ pub(super) async fn save_tags(context: &ConsoleContext<'_>) -> Result<Done, Prob
     let change = ObjectChange::Tags(TagSet { tags });
     context
         .store
-        .change_object(context.params.object()?, change, false)
+        .change_object(context.params.object()?, change, context.params.seen(), false)
         .await?;
     Ok(Done::message("Tags saved."))
 }
@@ -106,7 +106,7 @@ pub(super) async fn save_retention(context: &ConsoleContext<'_>) -> Result<Done,
     let overrides = form.has("bypass");
     match context
         .store
-        .change_object(form.object()?, change, overrides)
+        .change_object(form.object()?, change, form.seen(), overrides)
         .await
     {
         Ok(()) => Ok(Done::message(message)),
@@ -121,7 +121,7 @@ pub(super) async fn save_legal_hold(context: &ConsoleContext<'_>) -> Result<Done
     let change = ObjectChange::LegalHold(is_on);
     context
         .store
-        .change_object(context.params.object()?, change, false)
+        .change_object(context.params.object()?, change, context.params.seen(), false)
         .await?;
     Ok(Done::message(if is_on {
         "Legal hold placed."

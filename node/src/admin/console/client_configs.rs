@@ -21,23 +21,19 @@ pub(super) struct ClientKey<'a> {
 
 impl Endpoint {
     /// The console's own origin or, if the console has its own listener, the S3 port of the same host.
-    pub(super) async fn of(context: &ConsoleContext<'_>) -> Result<Self, Problem> {
+    pub(super) fn of(context: &ConsoleContext<'_>) -> Result<Self, Problem> {
         let console = context.console;
-        let service = console.administrator.service()?;
+
         let host = context.host.as_ref().ok_or_else(no_host)?;
         let url = if console.config().listen_addr.is_some() {
-            let config = service.config.lock();
+            let config = console.services.config()?.lock();
             let server = &config.node.server;
             let scheme = if server.tls.is_some() { "https" } else { "http" };
             format!("{scheme}://{}:{}", host.host(), server.listen_addr.port)
         } else {
             console.origin(context.client, host)
         };
-        let agreement = service.agreement.clone();
-        let settings = service
-            .query(move |tables| Ok(agreement.settings_in(tables)))
-            .await?;
-        let (_, settings) = settings.map_err(Problem::internal)?;
+        let (_, settings) = console.services.settings()?;
         let region = settings.region.unwrap_or_else(|| "us-east-1".to_owned());
         Ok(Self { url, region })
     }

@@ -18,7 +18,7 @@ use super::session::Claims;
 use super::store::{ObjectRef, Store};
 use super::{Console, wording};
 use crate::admin::http_api::http_status;
-use crate::admin::{Administrator, roles};
+use crate::admin::service::Seen;
 use crate::identity_access::CONSOLE_ADMIN;
 use crate::lifecycle::ConsoleClient;
 use crate::objects::AccessPolicy;
@@ -52,41 +52,19 @@ impl ConsoleContext<'_> {
         }
     }
 
-    /// Whether the user's role includes an admin call.
-    pub(super) fn may(&self, call: &str) -> bool {
-        self.admin
-            .as_ref()
-            .and_then(Admin::granted_role)
-            .is_some_and(|role| role >= roles::needed(call))
+    /// This node's state, which is at least as new as the request's read barrier.
+    pub(super) fn tables(&self) -> raft::View {
+        self.console.stores.parts().metadata.local()
     }
 
-    /// The admin services and the caller, if its role includes `call`.
-    pub(super) fn authorize(&self, call: &str) -> Result<(&Administrator, Admin), Problem> {
-        let missing = || {
-            Problem::new(
-                StatusCode::FORBIDDEN,
-                "This needs an admin role, which your login does not have.",
-            )
-        };
-        let admin = self.admin.clone().ok_or_else(missing)?;
-        roles::authorize(&admin, call)?;
-        Ok((&self.console.administrator, admin))
-    }
-
-    /// Authorizes a call of a topic service and makes it.
-    pub(super) async fn call<'a, T, R, F>(
-        &'a self,
-        call: &str,
-        method: impl FnOnce(&'a Administrator, tonic::Request<T>) -> F,
-        message: T,
-    ) -> Result<R, Problem>
-    where
-        F: Future<Output = Result<tonic::Response<R>, Status>>,
-    {
-        let (node, admin) = self.authorize(call)?;
-        let mut request = tonic::Request::new(message);
-        request.extensions_mut().insert(admin);
-        Ok(method(node, request).await?.into_inner())
+    /// The verified email of a person, or else the user name with the person's own name.
+    pub(super) fn label_of(&self, user: &str) -> String {
+        let find = || raft_machine::queries::person(&self.tables(), &user.parse().ok()?).ok()?;
+        match find() {
+            Some(person) if !person.email.is_empty() => person.email,
+            Some(person) => format!("{} ({user})", person.display_name),
+            None => user.to_owned(),
+        }
     }
 
     /// Whether the limits of the user's key allow an action. Used to hide controls; the gateway decides.
@@ -159,6 +137,12 @@ impl Params {
         parsed.map_err(|error| Problem::invalid(format!("Invalid {name}: {}", error.to_string())))
     }
 
+    /// The field `seen` works like `If-Match`. A malformed one matches nothing.
+    pub(super) fn seen(&self) -> Seen {
+        let parse = |text| raft_types::Digest(hex::FromHex::from_hex(text).unwrap_or_default());
+        Seen(self.optional("seen").map(parse))
+    }
+
     pub(super) fn bucket(&self) -> Result<BucketName, Problem> {
         BucketName::new(self.get("bucket")).map_err(Problem::invalid)
     }
@@ -178,6 +162,11 @@ impl Params {
     pub(super) fn version(&self) -> Option<VersionId> {
         self.optional("version").as_deref().map(VersionId::new)
     }
+}
+
+/// The value of the field `seen` for a form that shows this content.
+pub(super) fn digest(content: impl AsRef<[u8]>) -> String {
+    raft_machine::queries::revision_of(content).to_string()
 }
 
 /// A failure, worded for the user.
@@ -221,6 +210,7 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
             Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, wording::DENIED),
+            Error::OperationAborted => Self::new(StatusCode::CONFLICT, Seen::STALE),
             Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),
             Error::NoSuchKey { .. } | Error::NoSuchVersion => {
                 Self::new(StatusCode::NOT_FOUND, "This object does not exist.")

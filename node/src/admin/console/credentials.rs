@@ -43,7 +43,7 @@ impl KeyChanges {
 /// A key that cannot manage keys is refused first, so that it does not use up its user's changes.
 async fn admit_key_change(context: &ConsoleContext<'_>) -> Result<(), Problem> {
     context.store.admit()?;
-    let service = context.console.administrator.service()?;
+    let service = &context.console.services;
     if !service.account(&context.caller).await?.manages_keys {
         return Err(Problem::new(
             StatusCode::FORBIDDEN,
@@ -56,8 +56,8 @@ async fn admit_key_change(context: &ConsoleContext<'_>) -> Result<(), Problem> {
 pub(super) async fn create_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     admit_key_change(context).await?;
     let request = new_key(&context.params)?;
-    let endpoint = Endpoint::of(context).await?;
-    let service = context.console.administrator.service()?;
+    let endpoint = Endpoint::of(context)?;
+    let service = &context.console.services;
     let created = Box::pin(service.create_own_key(&context.caller, request)).await?;
     let key = ClientKey {
         id: &created.access_key_id,
@@ -70,7 +70,7 @@ pub(super) async fn create_key(context: &ConsoleContext<'_>) -> Result<Done, Pro
 
 pub(super) async fn delete_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     admit_key_change(context).await?;
-    let service = context.console.administrator.service()?;
+    let service = &context.console.services;
     Box::pin(service.delete_own_key(&context.caller, context.params.get("name"))).await?;
     Ok(Done::message("Access key deleted."))
 }
@@ -84,7 +84,7 @@ pub(super) async fn temporary(context: &ConsoleContext<'_>) -> Result<Done, Prob
             "The console issues temporary credentials only after single sign-on. With an access key, call AssumeRole.",
         ));
     };
-    let endpoint = Endpoint::of(context).await?;
+    let endpoint = Endpoint::of(context)?;
     let policy = context.console.state(false).await?.1;
     let request = SessionRequest {
         name: &parent.name,

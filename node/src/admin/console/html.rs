@@ -72,7 +72,7 @@ pub(super) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &
         header.side {
             (brand())
             nav aria-label="Sections" {
-                @for item in SECTIONS.iter().filter(|item| item.call.is_none_or(|call| context.may(call))) {
+                @for item in SECTIONS.iter().filter(|item| item.is_shown.is_none_or(|is_shown| is_shown(context))) {
                     a href={ "./" (item.path) } aria-current=[(item.path == section).then_some("page")] {
                         svg viewBox="0 0 24 24" aria-hidden="true" { path d=(item.icon) {} }
                         (item.title)

@@ -1,27 +1,30 @@
 //! Invites a machine into the cluster, and revokes invitations.
 
 use api::admin::proto::InviteMachineRequest;
-use api::admin::proto::cluster_server::Cluster;
-use api::port::admin::{AdminGateway, NodeStatus};
+use api::port::admin::NodeStatus;
 use maud::{Markup, html};
 use raft::{Clock, SystemClock};
-use raft_machine::queries;
 
 use super::actions::Done;
 use super::context::{ConsoleContext, Problem};
 use super::html::{card, copyable, destructive, dialog, prose, select, table, url};
-use crate::admin::service::{AdminService, fault};
+use crate::admin::console::calls;
 use crate::config::parse_duration;
 use crate::human::{moment, span};
 
 const LIFETIMES: [(&str, &str); 3] = [("1h", "1 hour"), ("24h", "1 day"), ("168h", "7 days")];
 
 /// The button and its form, or what this node lacks to invite.
-pub(super) fn form(context: &ConsoleContext<'_>, service: &AdminService, nodes: &[NodeStatus]) -> Markup {
-    if !context.may("InviteMachine") {
+pub(super) fn form(context: &ConsoleContext<'_>, nodes: &[NodeStatus]) -> Markup {
+    if !context.may::<calls::InviteMachine>() {
         return html! {};
     }
-    if !can_invite(service) {
+    if !context
+        .console
+        .services
+        .config()
+        .is_ok_and(|config| can_invite(&config.lock()))
+    {
         return html! { small { (prose("To invite nodes here, set the cluster up with `holdfast init`.")) } };
     }
     let mut places = vec![("", "No node: add a machine")];
@@ -36,8 +39,7 @@ pub(super) fn form(context: &ConsoleContext<'_>, service: &AdminService, nodes: 
     dialog("Invite a node", "invite-node", fields)
 }
 
-fn can_invite(service: &AdminService) -> bool {
-    let config = service.config.lock();
+fn can_invite(config: &crate::config::Config) -> bool {
     let has_ca_key = config
         .node
         .cluster
@@ -47,10 +49,13 @@ fn can_invite(service: &AdminService) -> bool {
 }
 
 /// The open invitations in this node's state, which needs no leader.
-pub(super) fn list(context: &ConsoleContext<'_>, service: &AdminService) -> Result<Markup, Problem> {
-    let mut tokens = queries::tokens(&service.metadata.local()).map_err(fault)?;
+pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+    if !context.may::<calls::ListTokens>() {
+        return Ok(html! {});
+    }
+    let mut tokens = context.call::<calls::ListTokens>(()).await?;
     tokens.retain(|(_, token)| token.uses > 0 && token.expires > SystemClock.now());
-    if tokens.is_empty() || !context.may("ListTokens") {
+    if tokens.is_empty() {
         return Ok(html! {});
     }
     let rows = html! {
@@ -60,7 +65,7 @@ pub(super) fn list(context: &ConsoleContext<'_>, service: &AdminService) -> Resu
                 th scope="row" { code { (id) } }
                 td { (token.name.as_ref().map_or("Any", |node| node.as_str())) }
                 td { (moment(token.expires.0)) }
-                td { @if context.may("RevokeToken") { div.controls {
+                td { @if context.may::<calls::RevokeToken>() { div.controls {
                     (destructive("Revoke", &url("revoke-invitation", &[("id", &id)]), "No machine can join with it any more."))
                 } } }
             }
@@ -79,9 +84,7 @@ pub(super) async fn invite(context: &ConsoleContext<'_>) -> Result<Done, Problem
     let mut request = InviteMachineRequest::default();
     request.replace = context.params.optional("replace");
     request.lifetime_ms = lifetime_ms;
-    let invitation = context
-        .call("InviteMachine", Cluster::invite_machine, request)
-        .await?;
+    let invitation = context.call::<calls::InviteMachine>(request).await?;
     Ok(Done::details(html! {
         h2 { "Join the new machine" }
         p { "Install Holdfast there, and run both commands as root within " (span(lifetime_ms)) "." }
@@ -92,7 +95,8 @@ pub(super) async fn invite(context: &ConsoleContext<'_>) -> Result<Done, Problem
 }
 
 pub(super) async fn revoke(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
-    let (node, admin) = context.authorize("RevokeToken")?;
-    node.revoke_token(admin, context.params.text("id")).await?;
+    context
+        .call::<calls::RevokeToken>(context.params.text("id"))
+        .await?;
     Ok(Done::message("Invitation revoked."))
 }

@@ -7,6 +7,7 @@ mod actions;
 mod archive;
 mod attributes;
 mod bucket_settings;
+mod calls;
 mod charts;
 mod client_configs;
 mod context;
@@ -63,18 +64,19 @@ const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-const ASSETS: [(&str, &str, &str); 6] = [
+const ASSETS: [(&str, &str, &str); 7] = [
     ("console.css", "text/css", include_str!("assets/console.css")),
     ("console.js", "text/javascript", include_str!("assets/console.js")),
     ("forms.js", "text/javascript", include_str!("assets/forms.js")),
     ("listing.js", "text/javascript", include_str!("assets/listing.js")),
+    ("sorting.js", "text/javascript", include_str!("assets/sorting.js")),
     ("upload.js", "text/javascript", include_str!("assets/upload.js")),
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];
 
 #[derive(Debug)]
 pub(crate) struct Console {
-    administrator: Administrator,
+    services: calls::Services,
     stores: StoreFactory,
     config: RwLock<Arc<ConsoleConfig>>,
     /// Locked during a login, so that parallel guesses are counted and bcrypt takes one core at most.
@@ -87,7 +89,7 @@ pub(crate) struct Console {
 impl Console {
     pub(crate) fn new(administrator: Administrator, s3: S3Service<Gateway>, config: ConsoleConfig) -> Self {
         Self {
-            administrator,
+            services: calls::Services::new(administrator),
             stores: StoreFactory::new(s3),
             config: RwLock::new(Arc::new(config)),
             logins: Throttle::new(session::MAX_FAILURES, session::FAILURE_WINDOW).into(),
@@ -193,7 +195,8 @@ impl Console {
             "logout" if method == Method::POST => context.log_out().await,
             _ if method == Method::POST => {
                 context.params.extend(Params::of_form(request).await?);
-                Ok(Box::pin(actions::run(&context, page)).await?.into())
+                let (done, warnings) = super::warnings::collect(Box::pin(actions::run(&context, page))).await;
+                Ok(done?.with_warnings(&warnings).into())
             }
             _ => Err(Problem::new(
                 StatusCode::METHOD_NOT_ALLOWED,

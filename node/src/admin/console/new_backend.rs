@@ -1,6 +1,6 @@
 //! Adds a backend to managed settings, through the same call and checks as `holdfast admin settings edit`.
 
-use api::port::admin::{AdminGateway, ApplyMode, ApplySettings};
+use api::port::admin::{ApplyMode, ApplySettings};
 use maud::{Markup, html};
 use raft_machine::queries;
 use serde_json::{Value, json};
@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::actions::Done;
 use super::context::{ConsoleContext, Params, Problem};
 use super::html::{checkbox, dialog, input, prose, radios, select, when};
+use crate::admin::console::calls;
 use crate::admin::service::fault;
 use crate::config::parse_size;
 
@@ -40,14 +41,21 @@ const PROVIDERS: [(&str, &str); 11] = [
 
 /// The button and its form, or how to add a backend without managed settings.
 pub(super) fn form(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
-    if !context.may("ApplySettings") {
+    if !context.may::<calls::ApplySettings>() {
         return Ok(html! {});
     }
-    let service = context.authorize("ApplySettings")?.0.service()?;
-    if !service.config.lock().cluster.file.is_managed() {
+    if !context
+        .console
+        .services
+        .config()?
+        .lock()
+        .cluster
+        .file
+        .is_managed()
+    {
         return Ok(html! { small { (prose(UNMANAGED)) } });
     }
-    let nodes = queries::nodes(&service.metadata.local()).map_err(fault)?;
+    let nodes = queries::nodes(&context.tables()).map_err(fault)?;
     let names: Vec<_> = nodes
         .iter()
         .map(|(_, node)| (node.name.as_str(), node.name.as_str()))
@@ -78,26 +86,39 @@ pub(super) fn form(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
 }
 
 pub(super) async fn add(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
-    let (node, admin) = context.authorize("ApplySettings")?;
+    context.require::<calls::ApplySettings>()?;
     // The cluster would drop the credentials, and the files would no longer match its settings.
-    if !node.service()?.config.lock().cluster.file.is_managed() {
+    if !context
+        .console
+        .services
+        .config()?
+        .lock()
+        .cluster
+        .file
+        .is_managed()
+    {
         return Err(Problem::invalid(UNMANAGED));
     }
     let backend = entry(&context.params)?;
     let name = context.params.get("name").trim();
-    if node.backends().await?.iter().any(|known| known.name == name) {
+    if context
+        .call::<calls::ListBackends>(())
+        .await?
+        .iter()
+        .any(|known| known.name == name)
+    {
         return Err(Problem::invalid(
             "Invalid name: a backend has or had this name. Choose another.",
         ));
     }
-    let shown = node.settings().await?;
+    let shown = context.call::<calls::GetSettings>(()).await?;
     let request = ApplySettings {
         yaml: with_backend(&shown.yaml, backend)?,
         seen: shown.revision,
         mode: ApplyMode::Replace,
         wait_ms: WAIT_MS,
     };
-    Box::pin(node.apply_settings(admin, request)).await?;
+    context.call::<calls::ApplySettings>(request).await?;
     Ok(Done::message(
         "Backend added. It becomes active once every node can reach it.",
     ))

@@ -30,9 +30,11 @@ use super::cookies::SESSION;
 use super::login::Destination;
 use super::share::{self, BucketIdentity};
 use super::{Console, Reply, redirect};
+use crate::admin::roles;
 use crate::admin::service::{fault, no_leader, no_outcome, require};
 use crate::config::{OPERATOR, Secret};
 use crate::identity_access::CONSOLE_ADMIN;
+use crate::identity_access::key_expiry;
 use crate::lifecycle::ConsoleClient;
 use crate::objects::{AccessPolicy, policy_for};
 
@@ -102,7 +104,7 @@ impl Claims {
 
 impl Console {
     pub(super) fn secret(&self) -> Result<&ClusterSecret, Problem> {
-        Ok(&self.administrator.service()?.agreement.secret)
+        Ok(self.services.secret()?)
     }
 
     /// The state and the permissions after a read barrier or, if that is allowed and fails, as this node knows them.
@@ -202,7 +204,7 @@ impl Console {
             )),
             key => policy
                 .role(key)
-                .map(|role| Admin::with_role(&credential.user, role)),
+                .map(|role| roles::of_key(&credential.user, role, key_expiry(&*policy, key))),
         };
         claims.describe(&mut sender);
         let mut context = RequestContext::of(Connection {
@@ -257,9 +259,10 @@ impl Console {
         let credential = policy
             .credential(access_key)
             .filter(|known| known.secret.is(&SecretKey::new(secret.to_owned())))?;
-        Some(Admin::with_role(
+        Some(roles::of_key(
             &credential.user,
             policy.role(access_key)?.min(most),
+            key_expiry(&*policy, access_key),
         ))
     }
 
@@ -393,6 +396,9 @@ impl ConsoleContext<'_> {
         lifetime: Duration,
     ) -> Result<(String, Duration), Problem> {
         let mut claims = self.claims.share(query, lifetime)?;
+        if let Some(end) = key_expiry(&*self.policy, &self.claims.login) {
+            claims.expires_ms = claims.expires_ms.min(end.0);
+        }
         claims.bucket = Some(bucket);
         let token = self.console.token(&claims, self.caller.credential())?;
         let lifetime_ms = claims

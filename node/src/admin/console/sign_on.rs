@@ -25,6 +25,7 @@ use super::session::LIFETIME;
 use super::{Console, Reply, redirect};
 use crate::config::{IssuerSettings, Secret};
 use crate::identity_access::oidc_settings;
+use crate::identity_access::people;
 use crate::lifecycle::ConsoleClient;
 use crate::objects::{AccessPolicy, SessionRequest, WebIdentity};
 use crate::oidc::{Identity, Login, OidcError};
@@ -120,7 +121,7 @@ impl Console {
             host.map(|host| format!("{}{}/callback", self.origin(client, &host), self.config().path));
         let redirect_uri = issuer.redirect_url.clone().or(derived).ok_or_else(no_host)?;
         let login = Login::new(redirect_uri)?;
-        let providers = &self.administrator.service()?.oidc;
+        let providers = self.services.providers()?;
         let location = Box::pin(providers.authorization_url(issuer, &login)).await?;
         let pending = PendingLogin {
             issuer: issuer.name.clone(),
@@ -185,12 +186,22 @@ impl Console {
                 "The identity provider was changed during your login. Log in again.",
             ));
         }
-        let providers = &self.administrator.service()?.oidc;
+        let providers = self.services.providers()?;
         let identity = Box::pin(providers.finish_login(issuer, &pending.login, code)).await;
         if matches!(identity, Err(OidcError::Invalid(_))) {
             self.sign_ons.fail(client.address);
         }
-        assume_matching_roles(&*policy, issuer, &identity?)
+        let identity = identity?;
+        let session = assume_matching_roles(&*policy, issuer, &identity)?;
+        Box::pin(people::record(
+            &self.stores.parts().metadata,
+            &*policy,
+            &issuer.name,
+            &identity,
+            &session,
+        ))
+        .await;
+        Ok(session)
     }
 }
 
@@ -214,8 +225,11 @@ fn assume_matching_roles(
         .collect();
     if roles.is_empty() {
         return Err(refused(format!(
-            "Your identity provider knows you as {:.128}, but no role matches your account. Ask an administrator for access.",
-            identity.display_name()
+            "Your identity provider knows you as {:.128}, but no role matches your account.{} Ask an administrator for access.",
+            identity.display_name(),
+            oidc_settings(policy)
+                .map(|settings| identity.missing_claims(settings, &issuer.name))
+                .unwrap_or_default()
         )));
     }
     let person = WebIdentity {

@@ -3,8 +3,13 @@
 use api::admin::proto::{ExplainAccessRequest, User, UserAccessKey};
 use api::port::Caller;
 use api::port::admin::Error;
+use raft::View;
+use raft_machine::queries;
 
+use crate::admin::service::fault;
 use crate::human::list_or;
+use crate::identity_access::{namespace, oidc_settings};
+use crate::identity_access::{people, simulated_session};
 use crate::objects::{AccessPolicy, Explanation};
 
 /// A caller for which a request is decided.
@@ -17,12 +22,16 @@ pub(super) struct Candidate {
 }
 
 pub(super) fn find(
+    tables: &View,
     policy: &dyn AccessPolicy,
     users: &[User],
     request: &ExplainAccessRequest,
 ) -> Result<Vec<Candidate>, Error> {
     match (&request.user, &request.access_key, &request.role) {
-        (Some(name), None, None) => of_user(policy, users, name),
+        (Some(name), None, None) => match of_person(tables, policy, name)? {
+            Some(person) => Ok(vec![person]),
+            None => of_user(policy, users, name),
+        },
         (None, Some(id), None) => {
             let key = users.iter().flat_map(|user| &user.keys).find(|key| key.id == *id);
             let key = key.ok_or_else(|| {
@@ -44,12 +53,43 @@ pub(super) fn find(
     }
 }
 
+/// A subject that is not recorded is given every role of its issuer.
+fn of_person(tables: &View, policy: &dyn AccessPolicy, name: &str) -> Result<Option<Candidate>, Error> {
+    let user = people::resolve(tables, policy, name).map_err(fault)?;
+    let (Some(settings), Ok(name)) = (oidc_settings(policy), user.parse()) else {
+        return Ok(None);
+    };
+    let Some(issuer) = settings
+        .issuers
+        .iter()
+        .find(|issuer| user.starts_with(&namespace(&issuer.url)))
+    else {
+        return Ok(None);
+    };
+    let (roles, source) = match queries::person(tables, &name).map_err(fault)? {
+        Some(person) => (person.roles, "of the last sign-on"),
+        None => {
+            let roles = settings.enabled_roles().filter(|role| role.issuer == issuer.name);
+            (
+                roles.map(|role| role.name.clone()).collect(),
+                "of its issuer, because its own are not recorded",
+            )
+        }
+    };
+    Ok(Some(Candidate {
+        label: format!("{user} with the roles {source} ({})", roles.join(", ")),
+        caller: simulated_session(policy, &user, roles)
+            .ok_or_else(|| Explanation::denied("role_unusable", "None of these roles is enabled.")),
+        limits: "`holdfast admin roles list` shows the roles' actions and scopes.".to_owned(),
+    }))
+}
+
 fn of_user(policy: &dyn AccessPolicy, users: &[User], name: &str) -> Result<Vec<Candidate>, Error> {
     // A configured user has one entry for each of its keys.
     let entries: Vec<_> = users.iter().filter(|user| user.name == name).collect();
     if entries.is_empty() {
         return Err(Error::NotFound(format!(
-            "there is no user {name}; for a person who signs on, name a role"
+            "there is no user {name}; for a person who signs on, see `holdfast admin users people`, or name a role"
         )));
     }
     let keys = entries.iter().flat_map(|user| &user.keys);

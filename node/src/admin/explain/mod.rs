@@ -5,6 +5,7 @@ mod request;
 
 use api::admin::proto::explain_server::Explain;
 use api::admin::proto::{AccessDecision, AccessExplanation, ExplainAccessRequest};
+use api::port::ObjectGateway;
 use api::port::admin::Error;
 use tonic::{Request, Response, Status};
 
@@ -40,8 +41,18 @@ impl AdminService {
             .await
             .map_err(failed)?;
         let policy = self.gateway.parts.access.as_of(&view).await.map_err(failed)?;
+        let documents = self
+            .gateway
+            .bucket_documents(&view, &simulated.bucket)
+            .await
+            .map_err(failed)?;
+        let assumptions = documents
+            .policy
+            .as_ref()
+            .zip(simulated.permission)
+            .and_then(|(policy, permission)| request::assumptions(request, policy, permission));
         let mut response = AccessExplanation::default();
-        for candidate in callers::find(&*policy, &users, request)? {
+        for candidate in callers::find(view.tables(), &*policy, &users, request)? {
             let mut explanation = match candidate.caller {
                 Ok(caller) => {
                     let caller = caller.with_context(context.clone());
@@ -58,6 +69,7 @@ impl AdminService {
             if request.role.is_some() && explanation.cause == "no_grant" {
                 explanation.reason.push_str(PERSONAL_ACCESS);
             }
+            explanation.reason.extend(assumptions.as_deref());
             response.allowed |= explanation.is_allowed;
             response.decisions.push(decision(candidate.label, explanation));
         }

@@ -1,10 +1,12 @@
 //! Validates the description of the request that is to be explained.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use api::admin::proto::ExplainAccessRequest;
 use api::documents::Permission;
+use api::documents::{ConditionKey, Policy};
 use api::port::admin::Error;
 use api::port::{AuthType, BucketName, Connection, RequestContext, TlsVersion, VersionId};
 
@@ -95,4 +97,35 @@ pub(super) fn context(request: &ExplainAccessRequest) -> Result<RequestContext, 
         context.client.signature_age = Some(Duration::ZERO);
     }
     Ok(context)
+}
+
+/// A sentence on the facts that the policy tests and the request does not give.
+pub(super) fn assumptions(
+    request: &ExplainAccessRequest,
+    policy: &Policy,
+    permission: Permission,
+) -> Option<String> {
+    use ConditionKey as Key;
+    let is_missing = |key: &Key| match key {
+        Key::SourceIp => request.source_ip.is_none(),
+        Key::UserId | Key::UserName => request.role.is_some(),
+        Key::CurrentTime
+        | Key::EpochTime
+        | Key::SecureTransport
+        | Key::Prefix
+        | Key::ExistingTag
+        | Key::VersionId
+        | Key::CreatesObject => false,
+        _ => true,
+    };
+    let missing = policy.tested_keys(permission).filter(is_missing);
+    let names = Vec::from_iter(BTreeSet::from_iter(
+        missing.map(|key| key.name().trim_end_matches('/')),
+    ));
+    (!names.is_empty()).then(|| {
+        format!(
+            " The policy also tests {}, which this check was not given, so a real request can differ.",
+            names.join(", ")
+        )
+    })
 }

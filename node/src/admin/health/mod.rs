@@ -160,6 +160,7 @@ impl<'a> Findings<'a> {
             .min()
             .and_then(survivable);
         self.zones(&spreads);
+        self.required_spread(&holders);
         self.offsite(census, &goals);
         self.report_replicas(census.placements.values().sum(), goals.has_classes());
         Ok(())

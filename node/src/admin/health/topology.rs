@@ -40,6 +40,23 @@ impl Findings<'_> {
         }
     }
 
+    pub(super) fn required_spread(&mut self, holders: &super::Holders) {
+        let Ok(mut settings) = self.service.current_settings() else {
+            return;
+        };
+        let offsite = settings.offsite.take();
+        let is_open = |name: &raft_types::BackendName| {
+            let mut rows = self.facts.backends.iter();
+            offsite.as_ref() != Some(name)
+                && rows.any(|(id, row)| row.name == *name && !row.cordoned && holders.is_reachable(*id))
+        };
+        if let Some(why) = settings.unmet_spread(is_open) {
+            self.problems.push(format!(
+                "writes are refused, because {why}; restore the backends, or lower that setting"
+            ));
+        }
+    }
+
     /// A node is in the zone of its first disk.
     pub(super) fn zones(&mut self, spreads: &[Spread]) {
         let backends = self

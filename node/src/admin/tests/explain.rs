@@ -45,7 +45,7 @@ async fn start() -> (World, Administrator) {
         text: POLICY.to_owned(),
     };
     service
-        .configure_bucket(bucket, Some(policy), None)
+        .configure_bucket(&world.metadata.local(), bucket, Some(policy), None)
         .await
         .unwrap();
     let admin = Administrator::default();

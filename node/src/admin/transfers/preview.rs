@@ -25,6 +25,18 @@ impl Plan {
             .map_err(store_failed)
     }
 
+    /// What the run would lock, in words.
+    pub(super) async fn locks(&self, service: &AdminService) -> Result<Option<String>, Error> {
+        if self.spec.is_export || self.bucket.lock.is_none() {
+            return Ok(None);
+        }
+        let store = service.transfer_store(&self.spec).await?;
+        let source = housekeeping(crate::objects::lock_of_store(&*store))
+            .await
+            .map_err(store_failed)?;
+        Ok(crate::human::locks_of_copies(self.bucket.lock, source))
+    }
+
     /// Fails for a wrong name or access key, which would otherwise make the job wait. Returns warnings.
     pub(super) async fn try_store(&self, service: &AdminService) -> Result<Vec<String>, Error> {
         let rules = ExpiryScan::new(

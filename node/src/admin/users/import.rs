@@ -49,6 +49,7 @@ impl AdminService {
         let mut review = self.policy_review().await?;
         review.users.insert(request.name.clone());
         let owned = request.clone();
+        let seen = self.metadata.local();
         let Plan {
             mut report,
             create_buckets,
@@ -91,7 +92,7 @@ impl AdminService {
             };
             self.put_user(&name, reserve).await?;
             for (bucket, policy) in policies {
-                self.configure_bucket(bucket, Some(policy), None).await?;
+                self.configure_bucket(&seen, bucket, Some(policy), None).await?;
             }
             let create = |row: &mut Option<UserRecord>| match row
                 .replace(user.clone())

@@ -19,14 +19,17 @@ use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::PrincipalName;
+use raft_types::commands::PutPerson;
 use raft_types::commands::PutUser;
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
 use tonic::{Request, Response, Status};
 
 use super::gateway::Administrator;
+use super::service::Seen;
 use super::service::{AdminService, fault, no_outcome, require};
 use super::tenants::name_refused;
+use super::warnings;
 use crate::identity_access::{end_disabled_sessions, names};
 use list::{describe, describe_key};
 pub(super) use own::Account;
@@ -89,9 +92,20 @@ impl Users for Administrator {
     async fn update_user(&self, request: Request<UserChange>) -> Result<Response<User>, Status> {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
+        let seen = Seen::of(&request);
         let change = request.into_inner();
         let name = service.managed_user(&change.name).await?;
-        let update = |user: &mut UserRecord| validate::apply(&change, user).map(|()| describe(&name, user));
+        let update = |user: &mut UserRecord| {
+            seen.check(editable_state(&describe(&name, user)))?;
+            let (role, was_disabled) = (user.role, user.disabled);
+            validate::apply(&change, user)?;
+            if user.role > role || was_disabled && !user.disabled {
+                user.keys
+                    .iter()
+                    .try_for_each(|key| validate::within_login(&admin, user, key))?;
+            }
+            Ok(describe(&name, user))
+        };
         let user = service.edit_user(&name, update).await?;
         audit!(INFO, "admin.user_update", %admin, user = %name, disabled = user.disabled, role = user.role, buckets = ?user.buckets, "admin changed a user");
         Ok(Response::new(user))
@@ -100,7 +114,11 @@ impl Users for Administrator {
     async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Result<Response<User>, Status> {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
-        let name = service.managed_user(&request.get_ref().name).await?;
+        let person = service.recorded_person(&request.get_ref().name).await?;
+        let name = match &person {
+            Some(name) => name.clone(),
+            None => service.managed_user(&request.get_ref().name).await?,
+        };
 
         let buckets = service.query(|tables| queries::buckets_after(tables, None, usize::MAX).map_err(fault));
         if let Some((_, bucket)) = buckets.await?.iter().find(|(_, bucket)| bucket.owner == name) {
@@ -110,9 +128,20 @@ impl Users for Administrator {
             );
             return Err(Error::Refused(why).into());
         }
-        let user = service
-            .put_user(&name, |row| row.take().ok_or_else(|| no_user(name.as_str())))
-            .await?;
+        let user = if person.is_some() {
+            let forget = Command::PutPerson(Box::new(PutPerson::new(name.clone(), None)));
+            service
+                .metadata
+                .execute(forget)
+                .await
+                .map_err(|error| no_outcome(&error))?;
+            warnings::add(["this removes the person only from the list; to end their access, remove them at the issuer and run `holdfast admin roles revoke`".to_owned()]);
+            UserRecord::default()
+        } else {
+            service
+                .put_user(&name, |row| row.take().ok_or_else(|| no_user(name.as_str())))
+                .await?
+        };
         audit!(INFO, "admin.user_delete", %admin, user = %name, "admin deleted a user");
         Ok(Response::new(describe(&name, &user)))
     }
@@ -127,7 +156,10 @@ impl Users for Administrator {
         let name = service.managed_user(&request.user).await?;
         let limits = validate::key(request)?;
         let key = service
-            .edit_user(&name, |user| service.add_key(user, limits.clone()))
+            .edit_user(&name, |user| {
+                validate::within_login(&admin, user, &limits)?;
+                service.add_key(user, limits.clone())
+            })
             .await?;
         audit!(INFO, "admin.access_key_create", %admin, user = %name, access_key = key.access_key_id, "admin created an access key");
         Ok(Response::new(key))
@@ -140,6 +172,9 @@ impl Users for Administrator {
         let admin = authenticated_admin(&request)?;
         let UpdateAccessKeyRequest { id, disabled } = request.into_inner();
         let key = self.service()?.edit_key(&id, |name, user, index| {
+            if user.keys[index].disabled && !disabled {
+                validate::within_login(&admin, user, &user.keys[index])?;
+            }
             user.keys[index].disabled = disabled;
             Ok(describe_key(name, user, &user.keys[index]))
         });
@@ -168,13 +203,20 @@ impl Users for Administrator {
                     "the key is disabled; enable it first, or create a new key".to_owned(),
                 ));
             }
+            validate::within_login(&admin, user, &old)?;
             user.keys[index].expires = Some(old.expires.map_or(end, |expires| expires.min(end)));
             if grace_ms == 0 {
                 user.keys.remove(index);
             }
-            service.add_key(user, old)
+            Ok((old.expires, service.add_key(user, old)?))
         });
-        let key = key.await?;
+        let (expires, key) = key.await?;
+        warnings::add(expires.map(|time| {
+            format!(
+                "the new key expires at {}, as the old one would have; for a lasting key, create one",
+                crate::human::moment(time.0)
+            )
+        }));
         audit!(INFO, "admin.access_key_rotate", %admin, access_key = id, new_access_key = key.access_key_id, grace_ms, "admin rotated an access key");
         Ok(Response::new(key))
     }
@@ -212,6 +254,14 @@ impl AdminService {
                 .map_err(|error| Error::Internal(error.to_string()))
         });
         Ok(list::configured(&settings.await?.1))
+    }
+
+    async fn recorded_person(&self, text: &str) -> Result<Option<PrincipalName>, Error> {
+        let Ok(name) = PrincipalName::new(text) else {
+            return Ok(None);
+        };
+        self.query(move |tables| Ok(queries::person(tables, &name).map_err(fault)?.map(|_| name)))
+            .await
     }
 
     /// Checks that a managed user of this name exists.
@@ -365,12 +415,25 @@ impl AdminService {
     }
 }
 
+/// What the form for a user shows, as a text whose revision a save names.
+pub(super) fn editable_state(user: &User) -> String {
+    serde_json::json!([
+        user.created_ms,
+        user.role,
+        user.buckets,
+        user.create_buckets,
+        user.request_rate,
+        user.quota_bytes
+    ])
+    .to_string()
+}
+
 fn no_user(name: &str) -> Error {
     Error::NotFound(format!("there is no user {name:?}"))
 }
 
 fn file_managed(kind: &str, name: &str) -> Error {
     Error::Refused(format!(
-        "{kind} {name} is defined in the configuration file; change it there and reload"
+        "{kind} {name} is defined in the settings; change it with `holdfast admin settings edit`, or in the configuration file if that has it"
     ))
 }

@@ -1,6 +1,7 @@
 //! Checks the requests of the `Users` service and turns them into records.
 
 use api::admin::proto::{CreateAccessKeyRequest, UserChange};
+use api::port::admin::Admin;
 use api::port::admin::Error;
 use raft::{Clock, SystemClock};
 use raft_types::records::{AccessKeyRecord, AdminRole, UserRecord};
@@ -81,6 +82,10 @@ pub(super) fn key(request: CreateAccessKeyRequest) -> Result<AccessKeyRecord, Er
         description,
         ..
     } = request;
+    scopes
+        .iter()
+        .try_for_each(|scope| KeyScope::check_literal(scope))
+        .map_err(Error::Invalid)?;
     let KeyScope { actions, scopes } = KeyScope::parse(&actions, scopes).map_err(Error::Invalid)?;
     ensure(
         description.len() <= MAX_DESCRIPTION,
@@ -97,4 +102,18 @@ pub(super) fn key(request: CreateAccessKeyRequest) -> Result<AccessKeyRecord, Er
         description,
         ..AccessKeyRecord::default()
     })
+}
+
+/// Refuses a key with an admin role that would outlast the key of the admin who asks for it.
+pub(super) fn within_login(admin: &Admin, user: &UserRecord, key: &AccessKeyRecord) -> Result<(), Error> {
+    let has_role = user.role.is_some() && key.actions.is_empty() && key.scopes.is_empty();
+    match crate::admin::roles::expiry(admin) {
+        Some(end) if has_role && key.expires.is_none_or(|expires| expires > end) => {
+            Err(Error::Refused(format!(
+                "your access key expires at {}, and a key with an admin role cannot outlast it; set an earlier expiry, or ask another admin",
+                crate::human::moment(end.0)
+            )))
+        }
+        _ => Ok(()),
+    }
 }

@@ -55,6 +55,9 @@ pub(super) async fn migrate(
     }
     let mut omissions = Vec::new();
     for bucket in &migration.buckets {
+        if runs.dry_run && !bucket.locks.is_empty() {
+            eprintln!("holdfast: {}: {}", bucket.name, bucket.locks);
+        }
         omissions.extend(left_out::lines(&bucket.name, &bucket.left_out));
     }
     omissions.extend(

@@ -152,7 +152,7 @@ impl Leaving {
         point_out_locks(node, &losses).await?;
         let mut change = RedundancyChange::default();
         change.without = Some(self.name.clone());
-        super::classes::print_effect(node, change).await?;
+        super::classes::print_effect(node, change, &mut Vec::new()).await?;
         Ok(losses)
     }
 

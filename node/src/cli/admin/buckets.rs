@@ -32,10 +32,13 @@ pub(super) enum BucketsCommand {
         /// Name of the user, or `operator` for none.
         owner: String,
     },
-    /// Turn on all four flags of a bucket's public access block.
+    /// Turn on all four flags of a bucket's public access block, which its owner then cannot turn off.
     BlockPublicAccess {
         /// Name of the bucket.
         bucket: String,
+        /// Delete the block instead. The bucket's public policy and ACLs then work again.
+        #[arg(long)]
+        lift: bool,
     },
 }
 
@@ -55,14 +58,20 @@ impl BucketsCommand {
                     format!("bucket {} belongs to {}", done.bucket, done.owner)
                 })
             }
-            Self::BlockPublicAccess { bucket } => {
+            Self::BlockPublicAccess { bucket, lift } => {
                 let mut request = BlockedBucket::default();
+                request.lift = lift;
                 request.bucket = bucket;
                 let done = TenantsClient::new(node.channel())
                     .block_public_access(request)
                     .await?;
                 form.write(done.get_ref(), |done| {
-                    format!("public access to bucket {} is blocked; unless you disable its owner, the owner can undo this and share links work", done.bucket)
+                    let state = if done.lift {
+                        "is not blocked"
+                    } else {
+                        "is blocked; share links work until you disable their user"
+                    };
+                    format!("public access to bucket {} {state}", done.bucket)
                 })
             }
             Self::Expiring { bucket, in_days } => {

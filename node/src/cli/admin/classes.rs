@@ -11,6 +11,7 @@ use api::admin::proto::{
 };
 use api::documents::{DAY_MILLIS, Lifecycle, LifecycleFields, RuleEdit};
 use clap::{Args, Subcommand};
+use serde_json::Value;
 use tonic::Code;
 
 use super::show::UNKNOWN;
@@ -18,6 +19,8 @@ use super::table::{bytes, csv, table, text};
 use super::{AdminError, OutputFormat, consent};
 use crate::config::parse_size;
 use crate::human::printable;
+
+const MAX_RULES_BYTES: u64 = 2 << 20;
 
 #[derive(Subcommand)]
 pub(super) enum ClassCommand {
@@ -79,7 +82,7 @@ pub(super) struct PreviewArgs {
     /// Limit that rule to keys with this prefix.
     #[arg(long, value_name = "PREFIX", requires = "to")]
     prefix: Option<String>,
-    /// Instead of the bucket's rules, try the lifecycle configuration in this XML file.
+    /// Instead of the bucket's rules, try the lifecycle configuration in this XML or JSON file.
     #[arg(long, value_name = "FILE", conflicts_with = "to")]
     rules: Option<PathBuf>,
     /// Evaluate the rules this many days from now.
@@ -135,7 +138,8 @@ impl PreviewArgs {
         if let Some(path) = self.rules {
             let unreadable =
                 |error: std::io::Error| AdminError::Other(format!("cannot read {}: {error}", path.display()));
-            request.lifecycle = Some(std::fs::read_to_string(&path).map_err(unreadable)?);
+            let text = crate::config::read_text(&path, MAX_RULES_BYTES).map_err(unreadable)?;
+            request.lifecycle = Some(lifecycle_xml(text.trim()).map_err(AdminError::other)?);
         } else if let Some(class) = self.to {
             let rule = LifecycleFields {
                 id: "preview".to_owned(),
@@ -172,13 +176,19 @@ pub(super) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
 }
 
 /// Prints the effect of a change on redundancy and space. Returns whether it lowers redundancy.
-pub(super) async fn print_effect(node: &AdminClient, change: RedundancyChange) -> Result<bool, AdminError> {
+pub(super) async fn print_effect(
+    node: &AdminClient,
+    change: RedundancyChange,
+    printed: &mut Vec<String>,
+) -> Result<bool, AdminError> {
     let effect = match SafetyClient::new(node.channel()).preview_redundancy(change).await {
         Err(status) if is_unknown_call(&status) => return Ok(false),
         response => response?.into_inner(),
     };
+
     if let Some(moves) = &effect.moves {
         eprintln!("{}", printable(&show_preview(moves)));
+        printed.extend_from_slice(&moves.warnings);
     }
     Ok(effect.lowers)
 }
@@ -186,6 +196,32 @@ pub(super) async fn print_effect(node: &AdminClient, change: RedundancyChange) -
 /// A node checks the role first, and requires `admin` for a call that it does not know.
 pub(super) fn is_unknown_call(status: &tonic::Status) -> bool {
     matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
+}
+
+/// Converts the JSON that the AWS CLI takes. XML is returned as it is.
+fn lifecycle_xml(text: &str) -> Result<String, String> {
+    if !text.starts_with('{') {
+        return Ok(text.to_owned());
+    }
+    let rules =
+        serde_json::from_str(text).map_err(|error| format!("the rules are not valid JSON: {error}"))?;
+    Ok(element("LifecycleConfiguration", &rules))
+}
+
+fn element(name: &str, value: &Value) -> String {
+    let content = match value {
+        // `Rules` is a list of `Rule`.
+        Value::Array(items) => {
+            return items
+                .iter()
+                .map(|item| element(name.trim_end_matches('s'), item))
+                .collect();
+        }
+        Value::Object(fields) => fields.iter().map(|(name, field)| element(name, field)).collect(),
+        Value::String(text) => text.replace('&', "&amp;").replace('<', "&lt;"),
+        scalar => scalar.to_string(),
+    };
+    format!("<{name}>{content}</{name}>")
 }
 
 fn show_totals(list: &ClassList) -> String {

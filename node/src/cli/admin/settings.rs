@@ -15,6 +15,9 @@ use super::show::changes;
 use super::{AdminError, OutputFormat};
 use crate::config::{Problems, SettingsFile};
 
+/// More than a configuration file can have.
+const MAX_FILE_BYTES: u64 = 64 << 20;
+
 #[derive(Subcommand)]
 pub(super) enum SettingsCommand {
     /// Show the cluster settings that differ from the defaults. Secrets are never shown.
@@ -48,6 +51,7 @@ pub(super) struct Apply {
     request: ApplySettings,
     seen: Option<u64>,
     node_keys: Vec<String>,
+    warnings: Vec<String>,
     yes: bool,
 }
 
@@ -70,6 +74,7 @@ impl ApplyArgs {
             },
             seen,
             node_keys: settings.node_keys,
+            warnings: settings.warnings,
             yes: self.yes,
         })
     }
@@ -77,11 +82,10 @@ impl ApplyArgs {
 
 /// The revision that a file from `settings show` was made from, so that it does not undo later changes.
 fn shown_revision(file: &Path) -> Option<u64> {
-    let text = file.is_file().then(|| std::fs::read_to_string(file).ok())??;
-    let (revision, rest) = text
-        .trim_start_matches('\u{feff}')
-        .strip_prefix("# revision ")?
-        .split_once(',')?;
+    let text = file
+        .is_file()
+        .then(|| crate::config::read_text(file, MAX_FILE_BYTES).ok())??;
+    let (revision, rest) = text.trim_start().strip_prefix("# revision ")?.split_once(',')?;
     revision
         .parse()
         .ok()
@@ -94,8 +98,12 @@ impl Apply {
             mut request,
             seen,
             node_keys,
+            mut warnings,
             yes,
         } = self;
+        for warning in &warnings {
+            eprintln!("holdfast: warning: {}", crate::human::printable(warning));
+        }
         if !node_keys.is_empty() {
             eprintln!("holdfast: node keys are not applied: {}", node_keys.join(", "));
         }
@@ -106,7 +114,7 @@ impl Apply {
         let mode = request.mode;
         let mut change = RedundancyChange::default();
         change.yaml = Some(request.yaml.clone());
-        let lowers = super::classes::print_effect(node, change).await?;
+        let lowers = super::classes::print_effect(node, change, &mut warnings).await?;
         // Scripts have used this command without a confirmation.
         let is_interactive = std::io::stdin().is_terminal()
             && std::io::stderr().is_terminal()
@@ -114,7 +122,8 @@ impl Apply {
         if lowers && mode == ApplyMode::Replace && is_interactive && !yes {
             super::consent::obtain("lower the redundancy").await?;
         }
-        let applied = node.apply_settings(request).await?;
+        let (applied, metadata) = node.apply_settings_verbosely(request).await?;
+        crate::admin::warnings::print_new(&metadata, &warnings);
         form.write(&applied, changes)?;
         eprintln!("holdfast: {}", summary(mode, &applied));
         Ok(())

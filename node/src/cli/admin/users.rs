@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::admin::AdminClient;
+use api::admin::proto::directory_client::DirectoryClient;
 use api::admin::proto::tenants_client::TenantsClient;
 use api::admin::proto::users_client::UsersClient;
 use api::admin::proto::{
@@ -10,6 +11,7 @@ use api::admin::proto::{
     NewAccessKey, ReleasedName, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserAccessKey,
     UserChange,
 };
+use api::admin::proto::{ListPeopleRequest, Person};
 use clap::{Args, Subcommand};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -17,6 +19,7 @@ use tonic::transport::Channel;
 use super::import_users::ImportUsersArgs;
 use super::table::{bytes, moment, table, text};
 use super::{AdminError, OutputFormat, consent};
+use crate::admin::warnings;
 use crate::config::{parse_duration, parse_size};
 use crate::human::{list_or, parse_expiry};
 
@@ -24,6 +27,8 @@ use crate::human::{list_or, parse_expiry};
 pub(super) enum UsersCommand {
     /// List users, including those of the configuration file.
     List,
+    /// List the people who have signed on.
+    People,
     /// Create a user. It has no access key until `access-keys create`.
     Create(UserArgs),
     /// Import the users and access keys of a MinIO server, after its buckets. Lists the rights that cannot be
@@ -157,6 +162,12 @@ impl UsersCommand {
         };
         let (user, done) = match self {
             Self::List => return form.write(&list(&mut client).await?, |users| show_users(users)),
+            Self::People => {
+                let listed = DirectoryClient::new(node.channel())
+                    .list_people(ListPeopleRequest::default())
+                    .await?;
+                return form.write(&listed.get_ref().people, |people| show_people(people));
+            }
             Self::Import(arguments) => return arguments.at(node, form).await,
             Self::Create(arguments) => (client.create_user(UserChange::from(arguments)).await?, "created"),
             Self::Update(arguments) => (client.update_user(UserChange::from(arguments)).await?, "updated"),
@@ -182,7 +193,9 @@ impl UsersCommand {
                 (client.delete_user(DeleteUserRequest { name }).await?, "deleted")
             }
         };
-        form.write(user.get_ref(), |user| format!("{done} user {}", user.name))
+        form.write(&warnings::print(user), |user| {
+            format!("{done} user {}", user.name)
+        })
     }
 }
 
@@ -222,7 +235,10 @@ impl AccessKeysCommand {
                     id,
                     grace_ms: grace.as_millis() as u64,
                 };
-                return form.write(client.rotate_access_key(request).await?.get_ref(), show_secret);
+                return form.write(
+                    &warnings::print(client.rotate_access_key(request).await?),
+                    show_secret,
+                );
             }
             Self::Disable { id } => (client.update_access_key(switch(id, true)).await?, "disabled"),
             Self::Enable { id } => (client.update_access_key(switch(id, false)).await?, "enabled"),
@@ -254,6 +270,19 @@ async fn list(client: &mut UsersClient<Channel>) -> Result<Vec<User>, Status> {
             return Ok(users);
         }
     }
+}
+
+fn show_people(people: &[Person]) -> String {
+    let mut rows = table(&["NAME", "EMAIL", "ROLES", "USER"]);
+    for person in people {
+        rows.add_row([
+            person.display_name.clone(),
+            person.email.clone(),
+            person.roles.join(","),
+            person.user.clone(),
+        ]);
+    }
+    rows.to_string()
 }
 
 fn show_users(users: &[User]) -> String {

@@ -16,8 +16,12 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         _ => format!("(deleted bucket {id})"),
     };
     let object = |id: BucketId, key: &ObjectKey| format!("{} {:?}", bucket(id), key.as_str());
-    let name = numbered.command.name();
-    let (kind, subject) = match numbered.command {
+    let command = match numbered.command {
+        Command::IfUnchanged(guarded) => guarded.edit.into(),
+        command => command,
+    };
+    let name = command.name();
+    let (kind, subject) = match command {
         Command::CommitObject(put) => ("write", object(put.bucket, &put.key)),
         Command::CopyReference(copy) => ("write", object(copy.bucket, &copy.key)),
         Command::CompleteUpload(complete) => ("write", object(complete.target.bucket, &complete.target.key)),

@@ -4,7 +4,6 @@ mod files;
 mod found;
 mod join;
 
-use std::io::Read;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
@@ -163,13 +162,7 @@ fn unpack(
         ..
     }: &InitArgs,
 ) -> Result<(), Error> {
-    let read = || {
-        let mut text = String::new();
-        std::fs::File::open(kit)?
-            .take(LARGEST_KIT)
-            .read_to_string(&mut text)?;
-        Bundle::from_kit(&text)
-    };
+    let read = || Bundle::from_kit(&crate::config::read_text(kit, LARGEST_KIT)?);
     let mut bundle = read().map_err(|error| format!("cannot use {}: {error}", kit.display()))?;
     let mut member = machine.member(address)?;
     let mut own_disks = Vec::new();

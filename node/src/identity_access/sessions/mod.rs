@@ -15,7 +15,7 @@ use super::token::{self, Claims};
 use crate::objects::{AccessPolicy, SessionIssuer, SessionRequest, WebIdentity};
 
 const MAX_LIFETIME: Duration = Duration::from_secs(12 * 3600);
-const MAX_ROLES: usize = 16;
+pub(super) const MAX_ROLES: usize = 16;
 /// The limit of OpenID Connect.
 const MAX_SUBJECT_BYTES: usize = 255;
 const MAX_NAME_BYTES: usize = 128;
@@ -64,7 +64,7 @@ fn check_expiry(expires_ms: u64) -> Result<(), SessionError> {
     Ok(())
 }
 
-fn shortened(name: &str) -> String {
+pub(super) fn shortened(name: &str) -> String {
     name.char_indices()
         .take_while(|(at, character)| at + character.len_utf8() <= MAX_NAME_BYTES)
         .map(|(_, character)| character)
@@ -260,8 +260,13 @@ impl SessionIssuer for Grants {
     }
 
     fn role_caller(&self, role: &str) -> Option<Caller> {
-        let grant = self.enabled_roles.get(&Session::role_grant_id(role))?;
-        Some(Caller::verified(Arc::clone(&grant.credential)))
+        let issuer = self.oidc.issuer(&self.oidc.role(role)?.issuer)?;
+        // A subject's own `?` is escaped.
+        super::simulated_session(
+            self,
+            &format!("{}?", super::namespace(&issuer.url)),
+            vec![role.to_owned()],
+        )
     }
 }
 

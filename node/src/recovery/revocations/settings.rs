@@ -115,7 +115,14 @@ fn with_access_of(own: &ClusterSettings, later: &ClusterSettings) -> Result<Clus
         let later_buckets = source["buckets"].as_array().into_iter().flatten();
         for later in later_buckets.filter(|later| !later["credentials"].is_null()) {
             match buckets.iter_mut().find(|bucket| bucket["name"] == later["name"]) {
-                Some(bucket) => bucket["credentials"] = later["credentials"].clone(),
+                Some(bucket) => {
+                    bucket["credentials"] = later["credentials"].clone();
+                    if later["limits_only"] != true
+                        && let Some(keys) = bucket.as_object_mut()
+                    {
+                        keys.remove("limits_only");
+                    }
+                }
                 None => buckets.push(json!({"name": later["name"], "credentials": later["credentials"]})),
             }
         }

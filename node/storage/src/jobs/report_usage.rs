@@ -43,7 +43,23 @@ impl Job for ReportUsage {
             fast_interval,
             threshold,
         } = shared.times.usage_flush;
-        for account in usage.accounts() {
+        let accounts = usage.accounts();
+        self.reached.retain(|(backend, budget), _| {
+            let account = accounts.iter().find(|account| account.name().as_str() == backend);
+            let exists = account.is_some_and(|account| {
+                account
+                    .settings()
+                    .budgets
+                    .iter()
+                    .any(|found| found.name == *budget)
+            });
+            if !exists {
+                metrics::gauge!(names::BUDGET_USED, "backend" => backend.clone(), "budget" => budget.clone())
+                    .set(node_common::ENDED_GAUGE);
+            }
+            exists
+        });
+        for account in accounts {
             export(&account, &mut self.reached)?;
             let fullness = account.fullness()?;
             // A budget that is used up is reported for the whole cluster instead.

@@ -5,13 +5,17 @@ use api::port::{
     Caller, ChecksumAlgorithm, Error, FindObject, Intent, ObjectDescription, ObjectDetails, PartInfo,
     PartNumber, Resource, UnixMillis, VersionId,
 };
+use api::s3::ErrorCode;
 use raft_machine::ReadTables;
 use raft_types::commands::{ChangeObject, ObjectChange};
 use raft_types::current::{Command, Rejection};
+use raft_types::records::AclGrant;
 use raft_types::records::{ObjectAttributes, ObjectRecord};
 
 use super::authorize::{Basis, Guarded};
 use super::configuration::require_level;
+use super::configuration::unless_changed;
+use super::decision::is_admin;
 use super::decision::session_allows;
 use super::errors::{rejected, state_fault};
 use super::gateway::Gateway;
@@ -36,6 +40,28 @@ pub(super) fn check_algorithm(
 }
 
 impl Gateway {
+    /// A grant would outlast a role, so its sessions add none in another's bucket.
+    fn check_grantor(
+        &self,
+        caller: &Caller,
+        owner: &str,
+        grants: &[AclGrant],
+        held: &[AclGrant],
+    ) -> Result<(), Error> {
+        let adds_grant = grants.iter().any(|grant| !held.contains(grant));
+        if adds_grant
+            && !caller.roles().is_empty()
+            && owner != &**caller.user()
+            && !is_admin(&*self.policy(), caller)
+        {
+            return Err(Error::refused(
+                ErrorCode::AccessDenied,
+                "A role's session can add grants only in its own buckets. Use a presigned URL, or ask the bucket's owner.",
+            ));
+        }
+        Ok(())
+    }
+
     /// Authorizes the write of a new object, and returns the attributes that the request gives it.
     pub(super) fn authorize_write(
         &self,
@@ -48,7 +74,9 @@ impl Gateway {
         let request = caller.context();
         let record = &guarded.bucket.record;
         let mut attributes = request.attributes.clone();
-        attributes.grants = self.checked_acl(attributes.grants, record.owner.as_str(), &guarded.documents)?;
+        attributes.grants =
+            self.checked_acl(attributes.grants, &[], record.owner.as_str(), &guarded.documents)?;
+        self.check_grantor(caller, record.owner.as_str(), &attributes.grants, &[])?;
         // WRITE in a bucket's ACL includes the tags and the ACL of the new object, but a Deny of them still holds.
         let is_included = |permission| {
             basis == Basis::Acl
@@ -169,10 +197,12 @@ impl Gateway {
             },
         ) = self.seek_resource(view, &caller, &resource).await?;
         let mut bodies = Vec::new();
-        if matches!(
-            resource.permission.granted_by(),
-            Permission::GetObject | Permission::GetObjectVersion
-        ) {
+        if resource.permission != Permission::RestoreObject
+            && matches!(
+                resource.permission.granted_by(),
+                Permission::GetObject | Permission::GetObjectVersion
+            )
+        {
             customer_key::unlock(record.attributes(), &caller)?;
             bodies = view
                 .decide_on_disk(record, |view, record| {
@@ -224,15 +254,14 @@ impl Gateway {
             let is_unchanged = match &mut change {
                 ObjectChange::Tags(set) => set.tags == record.tags(),
                 ObjectChange::Acl(acl) => {
-                    acl.grants = self.checked_acl(
-                        std::mem::take(&mut acl.grants),
-                        guarded.bucket.record.owner.as_str(),
-                        &guarded.documents,
-                    )?;
-                    acl.grants
-                        == record
-                            .attributes()
-                            .map_or(&[][..], |attributes| &attributes.grants)
+                    let held = record
+                        .attributes()
+                        .map_or(&[][..], |attributes| &attributes.grants);
+                    let owner = guarded.bucket.record.owner.as_str();
+                    acl.grants =
+                        self.checked_acl(std::mem::take(&mut acl.grants), held, owner, &guarded.documents)?;
+                    self.check_grantor(&caller, owner, &acl.grants, held)?;
+                    acl.grants == held
                 }
                 _ => false,
             };
@@ -251,7 +280,13 @@ impl Gateway {
                 change: change.clone(),
                 bypasses_governance,
             };
-            match self.execute(Command::ChangeObject(Box::new(command))).await {
+            let command = unless_changed(
+                &seen_on,
+                caller.context().seen,
+                Command::ChangeObject(Box::new(command)),
+            )
+            .await?;
+            match self.execute(command).await {
                 Err(Error::OperationAborted) => {
                     view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
                 }

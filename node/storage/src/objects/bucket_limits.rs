@@ -70,6 +70,26 @@ impl dyn AccessPolicy {
 }
 
 impl Gateway {
+    /// The roles that a person last matched bind every client of that person's buckets.
+    fn quota_of_owner(
+        &self,
+        tables: &impl ReadTables,
+        caller: &Caller,
+        owner: &PrincipalName,
+    ) -> Result<Option<u64>, Fault> {
+        let policy = self.policy();
+        let quota = policy.owner_quota(caller, owner.as_str());
+        if !owner.as_str().starts_with("oidc:") {
+            return Ok(quota);
+        }
+        let roles = queries::person(tables, owner)?.unwrap_or_default().roles;
+        Ok(roles
+            .iter()
+            .filter_map(|role| policy.role_quota(role))
+            .chain(quota)
+            .min())
+    }
+
     /// Checks that the bucket and its owner have room for `bytes` more, as a new part or as the new content of the key `replaces`.
     /// Writes in flight are not counted, so together they can exceed the quota.
     pub(super) fn check_bucket_quota(
@@ -82,7 +102,9 @@ impl Gateway {
     ) -> Result<(), Error> {
         let policy = self.parts.backends.policy();
         let of_bucket = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota);
-        let of_owner = self.policy().owner_quota(caller, bucket.record.owner.as_str());
+        let of_owner = self
+            .quota_of_owner(tables, caller, &bucket.record.owner)
+            .map_err(state_fault)?;
         let quotas = [
             of_bucket.map(|quota| (quota, used_bytes(tables, bucket.id), BUCKET_QUOTA)),
             of_owner.map(|quota| {
@@ -104,6 +126,7 @@ impl Gateway {
         };
         for (quota, used, message) in quotas.into_iter().flatten() {
             if (used.map_err(state_fault)? + bytes).saturating_sub(freed) > quota && bytes > freed {
+                metrics::counter!(node_common::names::TENANT_REJECTIONS).increment(1);
                 return Err(limit_reached(message));
             }
         }

@@ -124,6 +124,15 @@ impl Gateway {
             }
         };
         if let Some((_, record)) = found {
+            // A bucket policy may be all that gives such a client its access.
+            if denied
+                && self
+                    .authorized(&view, &caller, &request.name, Permission::ListBucket, "")
+                    .await
+                    .is_ok()
+            {
+                return Err(Error::BucketAlreadyOwnedByYou);
+            }
             return Err(taken(&record.owner));
         }
         if denied {

@@ -3,13 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::documents::{BucketDocuments, Permission, Policy, acl_document, tags_document};
+use api::documents::PolicyChange;
+use api::documents::{BucketDocuments, Permission, PublicAccessBlock, acl_document, tags_document};
 use api::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
 use api::s3::ErrorCode;
 use node_common::audit;
 use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};
 use raft_types::BucketId;
+use raft_types::Digest;
+use raft_types::commands::Edit;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{
@@ -94,6 +97,23 @@ pub(super) async fn unless_declared(view: &RequestView, command: Command) -> Res
         ));
     }
     Ok(command)
+}
+
+/// Makes a change conditional on the revision that its author saw, if one is given.
+pub(super) async fn unless_changed(
+    view: &RequestView,
+    seen: Option<Digest>,
+    command: Command,
+) -> Result<Command, Error> {
+    let edit = match (seen, command) {
+        (Some(seen), Command::ConfigureBucket(command)) => (seen, Edit::Bucket(command)),
+        (Some(seen), Command::ChangeObject(command)) => (seen, Edit::Object(command)),
+        (_, command) => return Ok(command),
+    };
+    let checked = view.decide(edit, |view, (seen, edit)| {
+        queries::if_unchanged(view.tables(), *seen, edit.clone()).map_err(state_fault)
+    });
+    checked.await?.1.ok_or(Error::OperationAborted)
 }
 
 /// Gives a policy the text of the declared one if both are the same JSON, because the state machine compares texts.
@@ -183,8 +203,16 @@ impl Gateway {
         } = self
             .authorized(&view, &caller, &resource.bucket, resource.permission, "")
             .await?;
+        let mut seen = caller.context().seen;
         if let Some(document) = &mut change.document {
             match_declared_policy(&view, bucket.id, &documents, document).await?;
+            if document.kind == DocumentKind::PublicAccessBlock {
+                self.keep_admin_block(&caller, &bucket.record, &documents, document)?;
+                // An admin may block the bucket before this is committed.
+                seen.get_or_insert(queries::revision_of(
+                    documents.text(document.kind).unwrap_or_default(),
+                ));
+            }
         }
         let name = resource.bucket.as_str();
         let owner = bucket.record.owner.as_str();
@@ -199,10 +227,40 @@ impl Gateway {
             )
             .await?
         {
-            Some(command) => self.execute(unless_declared(&view, command).await?).await?,
+            Some(command) => {
+                let command = unless_declared(&view, command).await?;
+                self.execute(unless_changed(&view, seen, command).await?).await?;
+            }
             None => return Ok(()),
         }
         self.audit_admin_change(&caller, &bucket.record, resource.permission);
+        Ok(())
+    }
+
+    /// Marks a block that an admin sets on another's bucket, and refuses a tenant who weakens such a block.
+    fn keep_admin_block(
+        &self,
+        caller: &Caller,
+        bucket: &BucketRecord,
+        old: &BucketDocuments,
+        new: &mut BucketDocument,
+    ) -> Result<(), Error> {
+        let users = self.policy();
+        let block = BucketDocuments::parse(bucket.name.as_str(), vec![new.clone()])?.block;
+        let mut is_binding = old
+            .text(new.kind)
+            .is_some_and(|text| text.ends_with(PublicAccessBlock::BY_ADMIN));
+        if is_admin(&*users, caller) {
+            is_binding = users.is_operator(caller.access_key()) || bucket.owner.as_str() != &**caller.user();
+        } else if is_binding && !block.includes(old.block) {
+            return Err(Error::refused(
+                ErrorCode::AccessDenied,
+                "An admin has blocked public access to this bucket, and can lift that with `holdfast admin buckets block-public-access --lift`.",
+            ));
+        }
+        if is_binding && block != PublicAccessBlock::default() {
+            new.text.push_str(PublicAccessBlock::BY_ADMIN);
+        }
         Ok(())
     }
 
@@ -213,9 +271,22 @@ impl Gateway {
         }
     }
 
-    async fn check_new_policy(&self, view: &RequestView, policy: &Policy) -> Result<(), Error> {
+    async fn check_new_policy(
+        &self,
+        view: &RequestView,
+        name: &str,
+        old: &BucketDocuments,
+        new: &BucketDocuments,
+    ) -> Result<(), Error> {
+        let Some(policy) = &new.policy else { return Ok(()) };
+        let [before, after] =
+            [old, new].map(|documents| documents.text(DocumentKind::Policy).unwrap_or_default());
+        let change = PolicyChange::between(before, after);
+        if policy.is_public() && self.block(old).block_public_policy && !change.only_narrows() {
+            return Err(blocked());
+        }
         let users = self.policy();
-        policy.review(|name| users.has_user(name))?;
+        change.review(name, old.policy.as_ref(), policy, |user| users.has_user(user))?;
         if policy.needs_level_6() && !has_feature(view, Feature::Tenants).await? {
             return Err(not_finalized());
         }
@@ -238,12 +309,7 @@ impl Gateway {
     ) -> Result<Option<Command>, Error> {
         let mut documents = Vec::from_iter(document);
         let new = BucketDocuments::parse(name, documents.clone())?;
-        if new.policy.as_ref().is_some_and(Policy::is_public) && self.block(old).block_public_policy {
-            return Err(blocked());
-        }
-        if let Some(policy) = &new.policy {
-            self.check_new_policy(view, policy).await?;
-        }
+        self.check_new_policy(view, name, old, &new).await?;
         if let Some(lifecycle) = &new.lifecycle
             && lifecycle.target_classes().next().is_some()
         {
@@ -269,7 +335,7 @@ impl Gateway {
             });
         }
         let grants = grants
-            .map(|grants| self.checked_acl(grants, owner, old))
+            .map(|grants| self.checked_acl(grants, &old.grants, owner, old))
             .transpose()?;
         if !new.uses_acls() && !grants.as_ref().unwrap_or(&old.grants).is_empty() {
             return Err(Error::refused(
@@ -300,10 +366,12 @@ impl Gateway {
         }))))
     }
 
-    /// The ACL as it is stored, if the bucket allows it. The private ACL is empty.
+    /// The ACL as it is stored, if the bucket allows it. The private ACL is empty. Removing grants from `held` is never refused
+    /// for the grants that stay.
     pub(super) fn checked_acl(
         &self,
         mut grants: Vec<AclGrant>,
+        held: &[AclGrant],
         owner: &str,
         documents: &BucketDocuments,
     ) -> Result<Vec<AclGrant>, Error> {
@@ -328,10 +396,17 @@ impl Gateway {
                 ErrorCode::AclNotSupported,
                 "The bucket does not allow ACLs, because its ownership is BucketOwnerEnforced.",
             ))
+        } else if grants.len() < held.len()
+            && grants
+                .iter()
+                .all(|grant| grant.grantee == Grantee::Owner || held.contains(grant))
+        {
+            Ok(grants)
         } else if grants.iter().any(AclGrant::is_public) && self.block(documents).block_public_acls {
             Err(blocked())
         } else if let Some(unknown) = grants
             .iter()
+            .filter(|grant| !held.contains(grant))
             .filter_map(other_user)
             .find(|name| !self.policy().has_user(name))
         {

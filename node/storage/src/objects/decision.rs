@@ -24,6 +24,8 @@ pub(super) enum Step {
     ExpectedOwner,
     SessionPolicy,
     NoGrant,
+    /// The public access block voids the grant that matches.
+    AclIgnored,
     /// The public access block voids the Allow that matches.
     PolicyRestricted,
     PolicyDeny,
@@ -66,6 +68,7 @@ impl Verdict {
             | Step::ExpectedOwner
             | Step::SessionPolicy
             | Step::NoGrant
+            | Step::AclIgnored
             | Step::PolicyRestricted
             | Step::PolicyDeny => None,
         }
@@ -175,9 +178,31 @@ impl Decision<'_> {
             Some((Effect::Allow, index)) if !self.is_policy_restricted() => {
                 Verdict::by_statement(Step::PolicyAllow, index)
             }
-            _ if self.is_allowed_by_acl() => Verdict::of(Step::Acl),
+            _ if self.is_allowed_by_acl(block_in_force(self.users, &self.guarded.documents)) => {
+                Verdict::of(Step::Acl)
+            }
             Some((Effect::Allow, index)) => Verdict::by_statement(Step::PolicyRestricted, index),
+            None if self.is_allowed_by_acl(PublicAccessBlock::default()) => Verdict::of(Step::AclIgnored),
             None => Verdict::of(Step::NoGrant),
+        }
+    }
+
+    /// Whether the caller may learn that the key is missing. Members and those who could list it may. So may an imported
+    /// user who could read it, as in MinIO.
+    pub(super) fn reveals_absence(&self) -> bool {
+        let verdict = self.verdict();
+        let policy = self.guarded.documents.policy.as_ref();
+        let is_imported = policy
+            .zip(verdict.statement)
+            .is_some_and(|(policy, index)| policy.is_imported(index));
+        let listing = Decision {
+            permission: Permission::ListBucket,
+            ..*self
+        };
+        match verdict.basis() {
+            Some(Basis::Membership) => true,
+            Some(Basis::Policy) if is_imported => true,
+            _ => listing.decide().is_ok_and(|basis| basis != Basis::Membership),
         }
     }
 
@@ -247,18 +272,19 @@ impl Decision<'_> {
             && documents.policy.as_ref().is_some_and(Policy::is_public)
     }
 
-    fn is_allowed_by_acl(&self) -> bool {
+    fn is_allowed_by_acl(&self, block: PublicAccessBlock) -> bool {
         let documents = &self.guarded.documents;
         let (on_bucket, on_object) = self.permission.acl();
         let attributes = self.object.and_then(ObjectRecord::attributes);
         let object_acl = attributes.map_or(&[][..], |attributes| &attributes.grants);
         documents.uses_acls()
-            && (self.acl_grants(&documents.grants, on_bucket) || self.acl_grants(object_acl, on_object))
+            && (self.acl_grants(&documents.grants, on_bucket, block)
+                || self.acl_grants(object_acl, on_object, block))
     }
 
-    fn acl_grants(&self, acl: &[AclGrant], needed: Option<AclPermission>) -> bool {
+    fn acl_grants(&self, acl: &[AclGrant], needed: Option<AclPermission>, block: PublicAccessBlock) -> bool {
         let Some(needed) = needed else { return false };
-        let groups_count = !block_in_force(self.users, &self.guarded.documents).ignore_public_acls;
+        let groups_count = !block.ignore_public_acls;
         let mut sufficient = acl
             .iter()
             .filter(|grant| [needed, AclPermission::FullControl].contains(&grant.permission));
@@ -276,10 +302,20 @@ impl Decision<'_> {
             && self.users.is_in_scope(grant, self.bucket(), None)
     }
 
-    /// In a bucket that the configuration names, every member counts as an owner.
+    /// In a declared bucket that no user owns, every member counts as an owner. A role's session cannot change who has
+    /// access there, because the change would outlast the role.
     fn is_owner(&self, grant: &str) -> bool {
-        self.is_member(grant)
-            && (self.user() == Some(self.owner()) || self.users.is_configured(self.bucket()))
+        let is_shared = self.owner() == node_common::OPERATOR && self.users.is_configured(self.bucket());
+        let changes_access = matches!(
+            self.permission,
+            Permission::PutBucketPolicy
+                | Permission::DeleteBucketPolicy
+                | Permission::PutBucketAcl
+                | Permission::PutBucketOwnershipControls
+                | Permission::PutBucketPublicAccessBlock
+        );
+        let may_act = !changes_access || self.caller.roles().is_empty();
+        self.is_member(grant) && (self.user() == Some(self.owner()) || is_shared && may_act)
     }
 
     fn user(&self) -> Option<&str> {

@@ -144,7 +144,7 @@ impl Gateway {
         };
         let object = find_object(tables, &guarded, request)?;
         let users = self.policy();
-        let decision = Decision {
+        let mut decision = Decision {
             users: &*users,
             caller,
             guarded: &guarded,
@@ -152,6 +152,19 @@ impl Gateway {
             key: &request.key,
             object: object.as_deref().filter(|_| needs_object(permission)),
         };
+        // The right to list includes the location, unless a Deny names that.
+        if permission == Permission::GetBucketLocation
+            && !decision.is_denied_by_policy()
+            && self
+                .decide(caller, &guarded, Permission::ListBucket, "", None)
+                .is_ok()
+        {
+            decision.permission = Permission::ListBucket;
+        }
+        if caller.is_anonymous() && permission == Permission::PutObjectTagging {
+            let reason = "PutObjectTagging needs a signed request. An anonymous client can at most send tags with its upload.";
+            return Ok(Explanation::denied("anonymous", reason));
+        }
         let explanation = describe(&decision);
         if !explanation.is_allowed {
             return Ok(explanation);
@@ -257,6 +270,11 @@ fn describe(decision: &Decision<'_>) -> Explanation {
             format!(
                 "{statement} would allow it, but the policy is public, and public access is blocked for the bucket or the cluster."
             ),
+        ),
+        Step::AclIgnored => (
+            "public_access_block",
+            "A public ACL would grant it, but public access is blocked for the bucket or the cluster."
+                .to_owned(),
         ),
         Step::Acl => (
             "acl",

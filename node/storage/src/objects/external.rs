@@ -53,7 +53,12 @@ impl Source {
 
     /// What the store holds under a key of the bucket.
     pub(crate) async fn look_up(&self, key: &ObjectKey) -> Result<Option<FoundOriginal>, RewriteError> {
-        let head = match self.store().await?.head(&self.spec.store_key(key.as_str())).await {
+        let head = match self
+            .store()
+            .await?
+            .head_readable(&self.spec.store_key(key.as_str()))
+            .await
+        {
             Err(error) if error.is_not_found() => return Ok(None),
             head => head?,
         };

@@ -11,9 +11,10 @@ use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName};
 use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::access::UsableBucket;
-use super::authorize::{Basis, Guarded};
+use super::authorize::Guarded;
 use super::body::{ContentSource, ObjectBody, decoding_memory, source_memory};
 use super::customer_key::{self, ContentKey, Decryptor};
+use super::decision::Decision;
 use super::errors::state_fault;
 use super::external::External;
 use super::gateway::Gateway;
@@ -241,11 +242,21 @@ impl Gateway {
         } = &guarded.bucket;
         let decide =
             |permission, object| self.decide(caller, &guarded, permission, request.key.as_str(), object);
-        // Only those who could list a key learn that it is missing.
-        let absent = |error| match decide(permission, None) {
-            Ok(Basis::Membership) => error,
-            _ if decide(Permission::ListBucket, None).is_ok_and(|basis| basis != Basis::Membership) => error,
-            _ => Error::AccessDenied,
+        let absent = |error| {
+            let users = &*self.policy();
+            let decision = Decision {
+                users,
+                caller,
+                guarded: &guarded,
+                permission,
+                key: request.key.as_str(),
+                object: None,
+            };
+            if decision.reveals_absence() {
+                error
+            } else {
+                Error::AccessDenied
+            }
         };
         let key =
             translate::object_key(&request.key).ok_or_else(|| absent(Error::NoSuchKey { marker: None }))?;

@@ -2,6 +2,7 @@
 
 use api::documents::Permission;
 use api::port::{BucketName, Caller, Error};
+use raft_types::records::Grantee;
 
 use super::access::owned_bucket;
 use super::authorize::Guarded;
@@ -39,6 +40,28 @@ impl BucketRights {
         self.gateway
             .decide(&self.caller, &self.guarded, permission, key, None)
             .is_ok()
+    }
+
+    /// The prefixes that a policy or ACL shares with the caller by name, and that it can list.
+    pub fn shared_prefixes(&self) -> Vec<String> {
+        let user = &**self.caller.user();
+        let documents = &self.guarded.documents;
+        let mut prefixes = documents
+            .policy
+            .as_ref()
+            .map(|policy| policy.prefixes_shared_with(user))
+            .unwrap_or_default();
+        if documents
+            .grants
+            .iter()
+            .any(|grant| matches!(&grant.grantee, Grantee::User(name) if name == user))
+        {
+            prefixes.insert(String::new());
+        }
+        prefixes
+            .into_iter()
+            .filter(|prefix| self.can(Permission::ListBucket, prefix))
+            .collect()
     }
 
     /// Whether the caller may delete the bucket once it is empty. The console's admin login acts as its owner.

@@ -1,15 +1,15 @@
 //! Repeats the writes and deletions of a store in a bucket, except on keys that a client has written or deleted.
 
-use node_backend::plain::{Details, Head, Opened};
+use node_backend::plain::{BucketDocument, Details, Head, Opened, PlainStore};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
 };
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{
-    BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention, RetentionMode,
-    Versioning,
+    BucketLock, BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention,
+    RetentionMode, Versioning,
 };
 use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, Record, VersionId, limits};
 
@@ -184,7 +184,7 @@ impl Source {
 
     async fn copy_opened(
         &self,
-        state: KeyState,
+        mut state: KeyState,
         mut found: FoundOriginal,
         version: Option<&str>,
         opened: Opened,
@@ -196,6 +196,11 @@ impl Source {
         let is_repair =
             state.external.is_none() && state.has_tag(head) && state.is_at(version, found.modified);
         let at_source = attributes_of(&opened.details);
+        let skips_default =
+            at_source.retention.is_none() && self.skips_default(&state.bucket, &opened.details).await?;
+        if skips_default {
+            state.bucket.lock = Some(BucketLock::default());
+        }
         let attributes = || {
             if is_repair {
                 self.repaired_attributes(key, &at_source)
@@ -242,7 +247,8 @@ impl Source {
             content,
             fills_external: state.external.is_some(),
         };
-        let change = TakeOver::new(key.clone(), state.original, found.modified, Some(copied));
+        let mut change = TakeOver::new(key.clone(), state.original, found.modified, Some(copied));
+        change.skips_default_retention = skips_default;
         let command = self.take_over_command(change, version);
         let metadata = &self.gateway.parts.metadata;
         let outcome = match written {
@@ -250,6 +256,21 @@ impl Source {
             WrittenCopy::Parts(_open_until_committed) => metadata.execute(command).await,
         };
         self.conclude_take_over(key, &outcome.map_err(execute_failed)?, object.size)
+    }
+
+    /// Whether an original without a retention in force is exempt from the bucket's default. It is if its retention has
+    /// ended, or if the source has the same default, which then was not meant for this version.
+    async fn skips_default(&self, bucket: &BucketRecord, details: &Details) -> Result<bool, RewriteError> {
+        if bucket.lock.is_none_or(|lock| lock.default.is_none()) {
+            return Ok(false);
+        }
+        let skips = details.retention.is_some() || lock_of_store(&*self.store().await?).await? == bucket.lock;
+        if skips && !queries::has_feature(&self.gateway.parts.metadata.local(), Feature::Safeguards)? {
+            return Err(RewriteError::Impossible(
+                "the default retention would lock it, which the source does not; run `holdfast admin upgrade finalize`",
+            ));
+        }
+        Ok(skips)
     }
 
     /// The version as a rebuild should recover it from the footers. Fails if the bucket cannot take it.
@@ -340,6 +361,17 @@ impl Source {
         check_outcome("ChangeTransfer", outcome)?;
         Ok(TakenOver::Done(size))
     }
+}
+
+/// The Object Lock configuration of another store's bucket.
+#[doc(hidden)]
+pub async fn lock_of_store(store: &dyn PlainStore) -> node_backend::Result<Option<BucketLock>> {
+    let document = match store.document(BucketDocument::ObjectLock).await {
+        // A default that cannot be read was not copied.
+        Err(error) if matches!(error.kind(), node_backend::ErrorKind::Denied) => None,
+        document => document?,
+    };
+    Ok(document.and_then(|bytes| api::documents::parse_lock(&String::from_utf8_lossy(&bytes)).ok()))
 }
 
 pub(super) fn check_outcome(command: &'static str, outcome: &Outcome) -> Result<(), RewriteError> {

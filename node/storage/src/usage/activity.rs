@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::s3::ErrorCode;
 use api::s3::RequestRecord;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
@@ -19,7 +20,9 @@ impl RecentActivity {
             .entry(SystemClock.now().0 / ACTIVITY_INTERVAL_MS)
             .or_default();
         current.requests += 1;
-        current.errors += u64::from(record.status.is_some_and(|status| status.is_server_error()));
+        let is_limit = matches!(record.error, Some(ErrorCode::QuotaExceeded | ErrorCode::SlowDown));
+        current.errors +=
+            u64::from(!is_limit && record.status.is_some_and(|status| status.is_server_error()));
         current.latency_us += record.first_byte.as_micros() as u64;
     }
 

@@ -11,7 +11,14 @@ use super::server::value_after;
 /// The secret of every configured key.
 pub(super) const SECRET: &str = "a-secret-of-the-tests";
 /// The table's query parameters that Signature Version 2 does not cover.
-const UNSIGNED_IN_V2: [&str; 5] = ["delimiter=", "list-type=", "max-keys=", "max-uploads=", "prefix="];
+const UNSIGNED_IN_V2: [&str; 6] = [
+    "metadata=",
+    "delimiter=",
+    "list-type=",
+    "max-keys=",
+    "max-uploads=",
+    "prefix=",
+];
 
 #[derive(Clone)]
 pub(super) struct Caller {

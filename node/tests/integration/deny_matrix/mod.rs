@@ -14,7 +14,6 @@ mod table;
 use std::collections::BTreeSet;
 
 use api::documents::{ConditionKey, Permission};
-use api::port::Operation;
 use futures_util::{StreamExt, stream};
 
 use bucket::Bucket;
@@ -58,7 +57,11 @@ fn console_routes() -> Vec<String> {
 /// Compares the names in the table with those in the product.
 fn coverage_gaps(table: &Table, cases: &[Case]) -> Vec<String> {
     let mut existing = BTreeSet::from_iter(console_routes());
-    existing.extend(Operation::ALL.map(|operation| operation.name().to_owned()));
+    existing.extend(
+        api::port::current::Operation::ALL
+            .iter()
+            .map(|operation| operation.name().to_owned()),
+    );
     existing.extend(
         Permission::ALL
             .iter()

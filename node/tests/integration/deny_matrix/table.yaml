@@ -285,6 +285,9 @@ rows:
   - {name: GetBucketEncryption, request: "GET /$BUCKET?encryption", needs: [GetEncryptionConfiguration]}
   - {name: GetBucketLogging, request: "GET /$BUCKET?logging", needs: [GetBucketLogging]}
   - {name: GetBucketNotificationConfiguration, request: "GET /$BUCKET?notification", needs: [GetBucketNotification]}
+  - {name: PutBucketNotificationConfiguration, request: "PUT /$BUCKET?notification", body: <NotificationConfiguration/>, needs: [PutBucketNotification]}
+  - {name: RestoreObject, request: "POST /$BUCKET/f/a?restore", needs: [GetObject, RestoreObject], status: 403, shows: InvalidObjectState}
+  - {name: ListObjectsV2, request: "GET /$BUCKET?list-type=2&metadata=true", needs: [GetObject, GetObjectTagging], shows: team=blue}
   - {name: GetBucketPolicyStatus, request: "GET /$BUCKET?policyStatus", needs: [GetBucketPolicyStatus]}
   - {name: GetBucketRequestPayment, request: "GET /$BUCKET?requestPayment", needs: [GetBucketRequestPayment]}
   - {name: GetObjectLockConfiguration, request: "GET /$BUCKET?object-lock", needs: [GetBucketObjectLockConfiguration]}

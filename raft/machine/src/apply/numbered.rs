@@ -1,7 +1,7 @@
 //! At-most-once application of commands, deduplicated by session and sequence number.
 
 use raft_types::commands::Settle;
-use raft_types::current::{Command, Numbered, Outcome, OutcomeKey, Rejection};
+use raft_types::current::{Command, Feature, Numbered, Outcome, OutcomeKey, Rejection};
 use raft_types::keys::SessionKey;
 use raft_types::records::{DeathCause, SessionRecord};
 use raft_types::{Refusal, SessionId, limits};
@@ -188,6 +188,14 @@ fn dispatch<T: ReadTables>(
         Command::RevokeRoleSessions(command) => role::revoke(context, &command),
         Command::PutFormerName(command) => user::put_former_name(context, command),
         Command::SetBucketOwner(command) => bucket::set_owner(context, command),
+        Command::PutPerson(command) => user::put_person(context, *command),
+        Command::IfUnchanged(command) => {
+            context.require(Feature::Safeguards)?;
+            if queries::replaced_revision(&*context.tx, &command.edit)? != command.seen {
+                return Err(Rejection::Changed.into());
+            }
+            dispatch(context, seq, floor, command.edit.into())
+        }
         Command::LogOut(command) => user::log_out(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),

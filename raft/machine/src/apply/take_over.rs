@@ -3,7 +3,7 @@
 //! A bucket with Object Lock is versioned and external content has no lock, so no locked version is ever removed here.
 
 use raft_types::commands::{CopiedContent, CopiedOriginal, ReplaceBlobs, TakeOver, UploadTarget};
-use raft_types::current::{Outcome, Rejection};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, Content, ObjectAttributes, ObjectRecord, Original};
 
@@ -22,7 +22,12 @@ pub(super) fn take_over<T: ReadTables>(
     settings: &BucketRecord,
     command: TakeOver,
 ) -> Result<(), Stop> {
-    let place = &Place::new(bucket, settings, &command.key);
+    let mut place = Place::new(bucket, settings, &command.key);
+    if command.skips_default_retention {
+        context.require(Feature::Safeguards)?;
+        place.default_retention = None;
+    }
+    let place = &place;
     let origin = queries::origin(&*context.tx, bucket, place.key.as_str())?.unwrap_or_default();
     let mut external = queries::external_version(&*context.tx, bucket, place.key)?
         .filter(|object| object.content == Content::External(id));

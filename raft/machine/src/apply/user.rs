@@ -1,7 +1,7 @@
 //! Managed users, and logouts of the console.
 
-use raft_types::commands::{LogOut, PutFormerName, PutUser};
-use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::commands::{LogOut, PutFormerName, PutPerson, PutUser};
+use raft_types::current::{Feature, Outcome, PersonKey, Rejection};
 use raft_types::keys::{FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table};
 use raft_types::records::{LogoutRecord, UserRecord};
 use raft_types::{Record, limits};
@@ -65,5 +65,21 @@ pub(super) fn put_former_name<T: ReadTables>(
         kind, name, record, ..
     } = command;
     context.put(&FormerNameKey { kind, name }, &record);
+    Ok(Outcome::Done)
+}
+
+pub(super) fn put_person<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: PutPerson,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::Safeguards)?;
+    if command.encoded_len() > limits::USER_RECORD {
+        return Err(Rejection::RecordTooLarge.into());
+    }
+    let key = PersonKey { name: command.name };
+    match command.person {
+        Some(person) => context.put(&key, &person),
+        None => context.delete(&key),
+    }
     Ok(Outcome::Done)
 }

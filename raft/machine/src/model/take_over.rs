@@ -5,7 +5,7 @@ use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     Content, DeleteMarker, ObjectRecord, Original, ReleaseSubject, VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, ObjectKey, TransferId, VersionId};
+use raft_types::{BucketId, TransferId, VersionId};
 
 use super::object::check_size;
 use super::{Model, No};
@@ -17,12 +17,15 @@ impl Model {
         id: TransferId,
         command: &TakeOver,
     ) -> Result<Outcome, No> {
+        if command.skips_default_retention {
+            self.require(raft_types::current::Feature::Safeguards)?;
+        }
         if self.original(bucket, id, &command.key) != command.expected {
             return Err(Rejection::Changed.into());
         }
         let copy = command.copy.as_ref();
         let version = match copy {
-            Some(copy) if copy.fills_external => Some(self.fill_external(bucket, id, &command.key, copy)?),
+            Some(copy) if copy.fills_external => Some(self.fill_external(bucket, id, command, copy)?),
             _ => self.extend_history(bucket, id, command)?,
         };
         let place = (bucket, command.key.clone());
@@ -70,7 +73,7 @@ impl Model {
         let modified = self.now.min(command.modified);
         let entry = match &command.copy {
             Some(copy) => {
-                let mut object = self.copied_version(bucket, key, copy)?;
+                let mut object = self.copied_version(bucket, command, copy)?;
                 object.modified = modified;
                 check_size(&object)?;
                 self.check_placement(object.placement)?;
@@ -96,15 +99,16 @@ impl Model {
         &mut self,
         bucket: BucketId,
         id: TransferId,
-        key: &ObjectKey,
+        command: &TakeOver,
         copy: &CopiedOriginal,
     ) -> Result<VersionId, No> {
+        let key = &command.key;
         let external = self.imported_by(bucket, id, key).ok_or(Rejection::Changed)?;
         let original = self.original(bucket, id, key).ok_or(Rejection::Changed)?;
         if !original.is_adopted || original.tag != copy.tag || external.size != copy.object.size {
             return Err(Rejection::Changed.into());
         }
-        let copied = self.copied_version(bucket, key, copy)?;
+        let copied = self.copied_version(bucket, command, copy)?;
         let object = self.version_mut(bucket, key, external.version)?;
         object.add_copied_attributes(copied.attributes().cloned().unwrap_or_default());
         object.etag = copied.etag;
@@ -116,14 +120,14 @@ impl Model {
     fn copied_version(
         &mut self,
         bucket: BucketId,
-        key: &ObjectKey,
+        command: &TakeOver,
         copy: &CopiedOriginal,
     ) -> Result<ObjectRecord, No> {
         let content = match &copy.content {
             CopiedContent::Blobs(written) => self.write(bucket, written, copy.object.size)?,
             CopiedContent::Parts(parts) => {
                 let upload = parts.upload;
-                let key = key.clone();
+                let key = command.key.clone();
                 let target = UploadTarget { bucket, key, upload };
                 self.open_upload(&target)?;
                 if self.add_manifest(&target, &parts.listed, &parts.digest, copy.object.size)? {
@@ -141,7 +145,9 @@ impl Model {
         if has_lock && self.bucket_or_none(bucket)?.lock.is_none() {
             return Err(Rejection::NoObjectLock.into());
         }
-        self.retain_by_default(bucket, &mut object)?;
+        if !command.skips_default_retention {
+            self.retain_by_default(bucket, &mut object)?;
+        }
         Ok(object)
     }
 }

@@ -13,6 +13,7 @@ mod configuration;
 mod content;
 mod declarations;
 mod digest;
+mod edits;
 mod encryption;
 mod epochs;
 mod listing;
@@ -41,6 +42,7 @@ pub use configuration::{bucket_documents, event_queue, events, lock_clock};
 pub use content::{PieceSpan, resolve};
 pub use declarations::{conflicts_with_declaration, declaration};
 pub use digest::{StateDigest, state_digest};
+pub use edits::{if_unchanged, replaced_revision, revision_of};
 pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
@@ -61,7 +63,7 @@ pub use uploads::{
 };
 pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
-pub use users::{former_name, is_logged_out, logouts, object_grantees, user, users};
+pub use users::{former_name, is_logged_out, logouts, object_grantees, people, person, user, users};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 pub use crate::compat::{has_feature_v2, outcome, overrides_declaration};

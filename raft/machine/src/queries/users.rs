@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use raft_types::current::{PersonKey, Row};
 use raft_types::keys::{
     CurrentKey, FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table, UploadKey, VersionKey,
 };
-use raft_types::records::{FormerNameRecord, Grantee, NameKind, ObjectAttributes, UserRecord, VersionEntry};
+use raft_types::records::{
+    FormerNameRecord, Grantee, NameKind, ObjectAttributes, PersonRecord, UserRecord, VersionEntry,
+};
 use raft_types::{BucketId, MillisUtc, ObjectKey, PrincipalName};
 
 use crate::fault::Fault;
@@ -21,6 +24,17 @@ pub fn user(tables: &impl ReadTables, name: &PrincipalName) -> Result<Option<Use
 pub fn users(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, UserRecord)>, Fault> {
     let rows = rows::page::<PrincipalKey>(tables, &KeyRange::of_table(Table::Principals), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, user)| (key.name, user)).collect())
+}
+
+/// A person who has signed on.
+pub fn person(tables: &impl ReadTables, name: &PrincipalName) -> Result<Option<PersonRecord>, Fault> {
+    rows::get(tables, &PersonKey { name: name.clone() })
+}
+
+/// All people who have signed on, in the order of their user names.
+pub fn people(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, PersonRecord)>, Fault> {
+    let rows = rows::page::<PersonKey>(tables, &KeyRange::of_table(PersonKey::table()), None, usize::MAX)?;
+    Ok(rows.into_iter().map(|(key, person)| (key.name, person)).collect())
 }
 
 /// Whether a console session was logged out.

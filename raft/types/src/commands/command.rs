@@ -1,6 +1,7 @@
 //! The commands that a session can send.
 
 use super::*;
+use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
 use crate::codec::extensible;
 
@@ -185,7 +186,12 @@ extensible! {
         /// Removes a whole replica or a shard if the blob stays recoverable.
         221 => RetireReplica(RetireReplica),
     }
-    added {}
+    added {
+        /// See [`PutPerson`].
+        175 => PutPerson(Box<PutPerson>),
+        /// See [`IfUnchanged`].
+        230 => IfUnchanged(Box<IfUnchanged>),
+    }
 }
 
 impl Command {

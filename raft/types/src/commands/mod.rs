@@ -13,6 +13,7 @@ mod cluster;
 pub(crate) mod command;
 mod configuration;
 mod declaration;
+mod edit;
 pub(crate) mod envelope;
 mod incarnation;
 mod job;
@@ -48,6 +49,7 @@ pub use configuration::{
     ExpireTarget, ObjectChange, TagSet,
 };
 pub use declaration::{DeclaredBucket, ProposeDeclarations};
+pub use edit::{Edit, IfUnchanged};
 pub use incarnation::{BeginLife, EndQuarantine};
 pub use job::{ControlJob, JobChange, MoveCursor};
 pub use key::{
@@ -74,7 +76,7 @@ pub use upload::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, PartsDigest, UploadTarget,
 };
 pub use usage::{AddUsage, ReportUsage, UsageEntry};
-pub use user::{LogOut, PutFormerName, PutUser};
+pub use user::{LogOut, PutFormerName, PutPerson, PutUser};
 
 pub use crate::compat::{Command, Envelope, Numbered, Proposal};
 

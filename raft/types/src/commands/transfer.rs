@@ -98,6 +98,8 @@ record! {
         4 => modified: MillisUtc,
         /// `None` for a deletion.
         5 => copy: Option<CopiedOriginal>,
+        /// Whether the copy does not get the bucket's default retention. Needs level 7.
+        6 => skips_default_retention: bool,
     }
 }
 
@@ -113,6 +115,7 @@ impl TakeOver {
             key,
             expected,
             source_version: None,
+            skips_default_retention: false,
             modified,
             copy,
         }

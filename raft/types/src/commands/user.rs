@@ -1,6 +1,6 @@
 use crate::codec::record;
 use crate::names::PrincipalName;
-use crate::records::{FormerNameRecord, NameKind, UserRecord};
+use crate::records::{FormerNameRecord, NameKind, PersonRecord, UserRecord};
 use crate::time::MillisUtc;
 
 record! {
@@ -47,5 +47,24 @@ impl PutFormerName {
             name: name.to_owned(),
             record,
         }
+    }
+}
+
+record! {
+    /// Stores or deletes the record of a person.
+    #[non_exhaustive]
+    pub struct PutPerson {
+        /// The person's user name.
+        1 => name: PrincipalName,
+        /// `None` deletes the record.
+        2 => person: Option<PersonRecord>,
+    }
+}
+
+impl PutPerson {
+    /// The command for this name.
+    #[must_use]
+    pub fn new(name: PrincipalName, person: Option<PersonRecord>) -> Self {
+        Self { name, person }
     }
 }

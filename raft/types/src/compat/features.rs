@@ -54,6 +54,6 @@ released_features! {
     #[non_exhaustive]
     pub enum FeatureV2 {
         ManagedSettings, Tenants, LiveTransfers, StableEventCursors, EncryptionRules, Declarations,
-        SingleSignOn, StorageClasses, ErasureCoding, Compression, Spread
+        SingleSignOn, StorageClasses, ErasureCoding, Compression, Spread, Safeguards
     }
 }

@@ -4,10 +4,11 @@ use bytes::Bytes;
 
 use super::table::Table;
 use super::{KeyError, KeyPart, KeyReader, RowKey};
+use crate::PrincipalName;
 use crate::Record;
 use crate::ids::SessionId;
 use crate::outcome::Outcome;
-use crate::records::RevisionRecord;
+use crate::records::{PersonRecord, RevisionRecord};
 
 /// The key of a row in any table. Every [`RowKey`] is one.
 pub trait Row: Sized {
@@ -93,4 +94,13 @@ row! {
         /// The table.
         table: Table,
     } holds RevisionRecord
+}
+
+row! {
+    /// A person who has signed on.
+    PersonKey in People {
+        /// The user name, which is derived from the issuer and the subject.
+        name: PrincipalName,
+    }
+    holds PersonRecord
 }

@@ -98,7 +98,10 @@ extensible! {
         /// Manifests whose parts wait for a change of storage class.
         0x61 => Relabels,
     }
-    added {}
+    added {
+        /// People who have signed on.
+        0x62 => People,
+    }
 }
 
 impl Table {
@@ -151,6 +154,7 @@ impl Table {
             Table::Origins => "origins",
             Table::FormerNames => "former_names",
             Table::Relabels => "relabels",
+            Table::People => "people",
         }
     }
 }

@@ -57,6 +57,17 @@ impl StorageClass {
         }
     }
 
+    /// Whether a lifecycle rule may move a version of this class to `target`. AWS puts `INTELLIGENT_TIERING` after
+    /// `STANDARD_IA`, unlike the stored numbers.
+    pub fn moves_to(self, target: Self) -> bool {
+        let position = |class| match class {
+            Self::IntelligentTiering => Self::StandardIa,
+            Self::StandardIa => Self::IntelligentTiering,
+            other => other,
+        };
+        position(self) < position(target)
+    }
+
     /// The class with exactly this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|class| class.name() == name)

@@ -62,6 +62,8 @@ pub use transfer::{
 };
 pub use upload::{CompletionDueRecord, CompletionRecord, PartRecord, UploadRecord};
 pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord, UsageSample};
-pub use user::{AccessKeyRecord, Action, AdminRole, FormerNameRecord, LogoutRecord, NameKind, UserRecord};
+pub use user::{
+    AccessKeyRecord, Action, AdminRole, FormerNameRecord, LogoutRecord, NameKind, PersonRecord, UserRecord,
+};
 
 pub use crate::compat::DocumentKind;

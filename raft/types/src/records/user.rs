@@ -146,3 +146,17 @@ impl FormerNameRecord {
         }
     }
 }
+
+record! {
+    /// What an issuer last stated about a person. It grants nothing.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct PersonRecord {
+        /// A name for pages, which the person may have chosen.
+        1 => display_name: String,
+        /// Empty unless the issuer has verified it.
+        2 => email: String,
+        /// The roles that the person's claims matched.
+        3 => roles: Vec<String>,
+    }
+}

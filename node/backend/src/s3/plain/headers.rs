@@ -27,6 +27,7 @@ pub(super) fn details(headers: &HeaderMap, size: u64) -> Result<Details, ErrorKi
     let tag = tag(headers).ok_or_else(|| {
         ErrorKind::invalid("the provider returns no ETag for it; copy it with an S3 client")
     })?;
+
     let metadata = user_metadata(headers);
     if is_ciphertext(&metadata) {
         return Err(ErrorKind::invalid(
@@ -60,6 +61,16 @@ pub(super) fn details(headers: &HeaderMap, size: u64) -> Result<Details, ErrorKi
         legal_hold: header(headers, "x-amz-object-lock-legal-hold")
             .is_some_and(|hold| hold.eq_ignore_ascii_case("on")),
     })
+}
+
+/// Whether AWS would refuse a GET. Other stores have such classes too, and serve them.
+pub(super) fn may_be_archived(headers: &HeaderMap) -> bool {
+    let is_cold = matches!(
+        header(headers, "x-amz-storage-class"),
+        Some("GLACIER" | "DEEP_ARCHIVE")
+    );
+    let is_restored = header(headers, "x-amz-restore").is_some_and(|status| status.contains("\"false\""));
+    (is_cold || headers.contains_key("x-amz-archive-status")) && !is_restored
 }
 
 pub(super) fn tag(headers: &HeaderMap) -> Option<String> {

@@ -386,8 +386,9 @@ async fn stalled_stream_times_out() {
     };
     // Its body is never polled, so its flow-control window is never replenished.
     let untaken = soon(requests.send_request(get("/endless"))).await.unwrap();
+    let mut others = requests.clone();
     let lively = tokio::spawn(async move {
-        while requests.send_request(get("/one")).await.is_ok() {
+        while others.send_request(get("/one")).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
@@ -395,8 +396,19 @@ async fn stalled_stream_times_out() {
         .await
         .unwrap()
         .forget();
-    soon(lively).await.unwrap();
-    drop(untaken);
+    lively.abort();
+    assert!(
+        soon(http_body_util::BodyExt::collect(untaken.into_body()))
+            .await
+            .is_err()
+    );
+    assert!(
+        soon(requests.send_request(get("/one")))
+            .await
+            .unwrap()
+            .status()
+            .is_success()
+    );
     driver.abort();
 }
 

@@ -2,6 +2,7 @@
 
 import { clearError, showDependentFields, showError } from "./forms.js";
 import { prepareListings, selectedFields, selectionLink } from "./listing.js";
+import { prepareSorting } from "./sorting.js";
 import { createFolder, droppedFiles, upload } from "./upload.js";
 
 const REFRESH_MS = 2000;
@@ -71,6 +72,7 @@ export async function post(url, body) {
 function prepare(root) {
   showDependentFields(root);
   prepareListings(root);
+  prepareSorting(root);
 }
 
 /**

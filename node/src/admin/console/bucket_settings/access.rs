@@ -43,6 +43,7 @@ pub(in crate::admin::console) fn block_card(view: &BucketView<'_>, settings: &Bu
         } @else if block == PublicAccessBlock::default() {
             (not_set("A policy or an ACL can make objects public."))
         }
+        @if BLOCK.text(settings).ends_with(PublicAccessBlock::BY_ADMIN) { p.hint { "Only an admin can turn these off." } }
         @for (label, _, is_on) in flags { @if is_on { p { (badge("good", "On")) " " (label) } } }
     };
     let controls = dialog("Change block", &editor.target("bucket-block"), fields);
@@ -50,7 +51,7 @@ pub(in crate::admin::console) fn block_card(view: &BucketView<'_>, settings: &Bu
 }
 
 pub(super) async fn save_block(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    BLOCK.load(context, bucket).await?;
+    let stored = BLOCK.load(context, bucket).await?;
     let form = &context.params;
     let block = PublicAccessBlock {
         block_public_acls: form.has("block_public_acls"),
@@ -58,7 +59,7 @@ pub(super) async fn save_block(context: &ConsoleContext<'_>, bucket: &BucketName
         block_public_policy: form.has("block_public_policy"),
         restrict_public_buckets: form.has("restrict_public_buckets"),
     };
-    BLOCK.save(context, bucket, block.document()).await?;
+    BLOCK.save(context, bucket, &stored, block.document()).await?;
     Ok(Done::message("Public access block saved."))
 }
 

@@ -91,6 +91,15 @@ fn parse(form: &Params) -> Result<CorsFields, Problem> {
             "Invalid origins: enter at least one, or * for all.",
         ));
     }
+    if rule
+        .origins
+        .iter()
+        .any(|origin| origin.rsplit("://").next().is_some_and(|host| host.contains('/')))
+    {
+        return Err(Problem::invalid(
+            "Invalid origins: a browser sends no path and no final slash, so leave them out.",
+        ));
+    }
     if rule.methods.is_empty() {
         return Err(Problem::invalid("Allow at least one method."));
     }
@@ -116,5 +125,5 @@ async fn apply(
 ) -> Result<(), Problem> {
     let stored = CORS.load(context, bucket).await?;
     let text = Cors::edited(&stored, edit).map_err(Problem::invalid)?;
-    CORS.save(context, bucket, text).await
+    CORS.save(context, bucket, &stored, text).await
 }

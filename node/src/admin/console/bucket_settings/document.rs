@@ -2,11 +2,9 @@
 
 use api::documents::{MAX_CORS_BYTES, MAX_LIFECYCLE_BYTES, MAX_POLICY_BYTES, Permission};
 use api::port::{BucketChange, BucketName, BucketSettings, Operation, Resource};
-use http::StatusCode;
 use raft_types::records::{BucketDocument, DocumentKind};
-use sha2::{Digest, Sha256};
 
-use crate::admin::console::context::{ConsoleContext, Params, Problem};
+use crate::admin::console::context::{ConsoleContext, Problem};
 
 pub(super) struct Document {
     pub(super) kind: DocumentKind,
@@ -94,15 +92,16 @@ impl Document {
     ) -> Result<String, Problem> {
         let settings = Box::pin(context.store.settings(bucket, self.get)).await?;
         let text = self.text(&settings);
-        check_unchanged(&context.params, text)?;
+        context.params.seen().check(text)?;
         Ok(text.to_owned())
     }
 
-    /// An empty text deletes the document. The gateway validates any other.
+    /// Replaces `old`, unless that has changed. An empty text deletes the document. The gateway validates any other.
     pub(super) async fn save(
         &self,
         context: &ConsoleContext<'_>,
         bucket: &BucketName,
+        old: &str,
         text: String,
     ) -> Result<(), Problem> {
         if text.len() as u64 > self.max_bytes {
@@ -121,38 +120,11 @@ impl Document {
             }),
             ..BucketChange::default()
         };
-        Ok(Box::pin(context.store.configure(call.operation, resource, change)).await?)
-    }
-}
-
-pub(super) fn digest(text: &str) -> String {
-    hex::encode(Sha256::digest(text.as_bytes()))
-}
-
-/// The field `seen` works like `If-Match`. It is checked before the commit, not by the state machine.
-pub(super) fn check_unchanged(form: &Params, current: &str) -> Result<(), Problem> {
-    if form.optional("seen").is_none_or(|seen| seen == digest(current)) {
-        return Ok(());
-    }
-    Err(Problem::new(
-        StatusCode::CONFLICT,
-        "This setting was changed after you opened the page, so nothing was saved. Reload the page and try again.",
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stale_form_is_refused() {
-        for (shown, newer) in [("", "a"), ("a", "b"), ("a", "")] {
-            let form = Params::parse(format!("seen={}", digest(shown)).as_bytes()).unwrap();
-            assert!(check_unchanged(&form, shown).is_ok());
-            assert_eq!(
-                check_unchanged(&form, newer).unwrap_err().status,
-                StatusCode::CONFLICT
-            );
-        }
+        Ok(Box::pin(
+            context
+                .store
+                .configure(call.operation, resource, change, old.as_bytes()),
+        )
+        .await?)
     }
 }

@@ -5,12 +5,14 @@ use api::documents::{
 };
 use api::port::{BucketChange, BucketName, BucketSettings, Operation, Resource, Versioning};
 use maud::{Markup, html};
+use raft_types::Record;
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode};
 
-use super::document::{TAGS, check_unchanged, digest};
+use super::document::TAGS;
 use super::fields::{amount, number, number_input};
 use super::{BucketView, declared, not_set};
 use crate::admin::console::actions::Done;
+use crate::admin::console::context::digest;
 use crate::admin::console::context::{ConsoleContext, Params, Problem};
 use crate::admin::console::html::{
     action, badge, card_with, checkbox, destructive, dialog, input, name, radios, select, url, when,
@@ -95,7 +97,7 @@ fn lock_text(settings: &BucketSettings) -> String {
 }
 
 pub(in crate::admin::console) fn lock_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
-    let target = view.url("bucket-lock", &[("seen", &digest(&lock_text(settings)))]);
+    let target = view.url("bucket-lock", &[("seen", &digest(lock_text(settings)))]);
     let label = if settings.lock.is_some() {
         "Set default retention"
     } else {
@@ -176,14 +178,19 @@ pub(super) async fn save_lock(context: &ConsoleContext<'_>, bucket: &BucketName)
     let settings = store
         .settings(bucket, Permission::GetBucketObjectLockConfiguration)
         .await?;
-    check_unchanged(&context.params, &lock_text(&settings))?;
+    context.params.seen().check(lock_text(&settings))?;
     let change = BucketChange {
         lock: Some(lock_of(&context.params)?),
         ..BucketChange::default()
     };
     let resource = Resource::bucket(bucket.clone(), Permission::PutBucketObjectLockConfiguration);
     store
-        .configure(Operation::PutObjectLockConfiguration, resource, change)
+        .configure(
+            Operation::PutObjectLockConfiguration,
+            resource,
+            change,
+            &settings.lock.unwrap_or_default().encode(),
+        )
         .await?;
     Ok(Done::message("Object Lock saved."))
 }
@@ -205,7 +212,7 @@ pub(in crate::admin::console) fn tags_card(view: &BucketView<'_>, settings: &Buc
 }
 
 pub(super) async fn save_tags(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    TAGS.load(context, bucket).await?;
+    let stored = TAGS.load(context, bucket).await?;
     let entered = tags_document(&tags::parse(&context.params));
     let checked = parse_tags(&entered, MAX_BUCKET_TAGS).map_err(Problem::invalid)?;
     let text = if checked.is_empty() {
@@ -213,7 +220,7 @@ pub(super) async fn save_tags(context: &ConsoleContext<'_>, bucket: &BucketName)
     } else {
         tags_document(&checked)
     };
-    TAGS.save(context, bucket, text).await?;
+    TAGS.save(context, bucket, &stored, text).await?;
     Ok(Done::message("Tags saved."))
 }
 

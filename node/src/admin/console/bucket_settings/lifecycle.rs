@@ -155,7 +155,7 @@ pub(super) fn drafted(stored: &str, form: &Params) -> Result<String, Problem> {
 pub(super) async fn save(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
     let stored = LIFECYCLE.load(context, bucket).await?;
     let text = drafted(&stored, &context.params)?;
-    LIFECYCLE.save(context, bucket, text).await?;
+    LIFECYCLE.save(context, bucket, &stored, text).await?;
     Ok(Done::message("Lifecycle rule saved."))
 }
 
@@ -163,6 +163,6 @@ pub(super) async fn remove(context: &ConsoleContext<'_>, bucket: &BucketName) ->
     let stored = LIFECYCLE.load(context, bucket).await?;
     let edit = RuleEdit::Remove(position(&context.params)?);
     let text = Lifecycle::edited(&stored, &edit).map_err(Problem::invalid)?;
-    LIFECYCLE.save(context, bucket, text).await?;
+    LIFECYCLE.save(context, bucket, &stored, text).await?;
     Ok(Done::message("Lifecycle rule removed."))
 }

@@ -24,8 +24,10 @@ use raft_types::records::Declaration;
 use super::actions::Done;
 use super::context::{ConsoleContext, Problem};
 use super::html::{badge, url};
+use crate::admin::console::calls;
+use crate::admin::console::context::digest;
 use crate::objects::BucketRights;
-use document::{Document, digest};
+use document::Document;
 pub(super) use emptying::{all_uploads, all_versions};
 pub(super) use preview::ExpiryPreview;
 
@@ -65,7 +67,9 @@ impl PublicBuckets {
         if context.policy.blocks_public_access() {
             return Self(Vec::new());
         }
-        let lookup = context.store.public_buckets(buckets, context.may("ListBuckets"));
+        let lookup = context
+            .store
+            .public_buckets(buckets, context.may::<calls::ListBuckets>());
         Self(Box::pin(lookup).await.unwrap_or_default())
     }
 

@@ -1,16 +1,18 @@
 //! The owner and the quota of a bucket, which admins change.
 
 use api::admin::proto::BucketOwner;
-use api::admin::proto::tenants_server::Tenants;
-use api::port::admin::{AdminGateway, ApplyMode, ApplySettings};
+use api::port::admin::{ApplyMode, ApplySettings};
 use api::port::{BucketName, BucketSettings};
 use maud::{Markup, html};
+use raft_machine::queries;
+use raft_types::current::Feature;
 use serde_json::{Value, json};
 
 use super::BucketView;
-use super::document::{check_unchanged, digest};
 use crate::admin::buckets::by_names;
 use crate::admin::console::actions::Done;
+use crate::admin::console::calls;
+use crate::admin::console::context::digest;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{card_with, checkbox, dialog, input, name};
 use crate::config::{OPERATOR, format_size, parse_size};
@@ -19,8 +21,8 @@ use crate::objects::may_use;
 
 /// How long to wait for the nodes to apply a quota.
 const WAIT_MS: u64 = 5_000;
-const DECLARING: &str = "A quota declares the bucket in the cluster settings. Every user who is granted the bucket \
-    then counts as its owner, and it cannot be deleted until it is removed from the settings.";
+const DECLARING: &str = "Until the upgrade is finalized, a quota declares the bucket in the cluster settings. If no user \
+    owns it, everyone who is granted it then counts as its owner, and it cannot be deleted until it is removed from the settings.";
 
 /// 0 if the bucket has none.
 fn quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> u64 {
@@ -33,7 +35,7 @@ fn quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> u64 {
 pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     let context = view.context;
     let owner: &str = &settings.owner.id;
-    if !context.may("ListBuckets")
+    if !context.may::<calls::ListBuckets>()
         && !may_use(
             &*context.policy,
             &context.caller,
@@ -44,7 +46,7 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
         return html! {};
     }
     let quota = quota(context, view.bucket);
-    let is_configured = context.policy.is_configured(view.bucket.as_str());
+    let declares = !has_limits_only(context) && !context.policy.is_configured(view.bucket.as_str());
     let owner_field = input(
         "New owner",
         "owner",
@@ -53,23 +55,23 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
     );
     let quota_fields = html! {
         (input("Size limit", "quota", &format_size(quota), "For all versions and upload parts, such as 100GiB. 0 means none."))
-        @if !is_configured && owner != OPERATOR {
+        @if declares && owner != OPERATOR {
             p.hint { "If the owner is listed under " a href="users" { "Users" } ", grant it this bucket there first, or set that user's quota instead." }
         }
-        @if !is_configured { p.hint { (DECLARING) } (checkbox("Declare the bucket", "declare", false)) }
+        @if declares { p.hint { (DECLARING) } (checkbox("Declare the bucket", "declare", false)) }
     };
     let controls = html! {
-        @if context.may("SetBucketOwner") {
+        @if context.may::<calls::SetBucketOwner>() {
             (dialog("Change owner", &view.url("bucket-owner", &[("seen", &digest(owner))]), owner_field))
         }
-        @if context.may("ApplySettings") {
-            (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(&quota.to_string()))]), quota_fields))
+        @if context.may::<calls::ApplySettings>() {
+            (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(quota.to_string()))]), quota_fields))
         }
     };
-    let sees_owner = context.may("ListUsers") || owner == &**context.caller.user();
+    let sees_owner = context.may::<calls::ListUsers>() || owner == &**context.caller.user();
     let content = html! {
         dl {
-            dt { "Owner" } dd { (name(owner)) }
+            dt { "Owner" } dd { (name(&context.label_of(owner))) }
             dt { "Bucket quota" } dd { @if quota == 0 { "None" } @else { (bytes(quota)) } }
             @if let Some(limit) = context.policy.owner_quota(&context.caller, owner).filter(|_| sees_owner) {
                 dt { "Quota of all the owner's buckets" } dd { (bytes(limit)) }
@@ -79,48 +81,44 @@ pub(in crate::admin::console) fn card(view: &BucketView<'_>, settings: &BucketSe
     card_with("Owner and quota", controls, content)
 }
 
-async fn owner(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<String, Problem> {
-    let names = [bucket.to_string()];
-    let service = context.console.administrator.service()?;
-    let mut found = service.query(move |tables| by_names(tables, &names)).await?;
-    Ok(found.pop().ok_or(api::port::Error::NoSuchBucket)?.owner)
+fn has_limits_only(context: &ConsoleContext<'_>) -> bool {
+    queries::has_feature(&context.tables(), Feature::Safeguards).unwrap_or(false)
 }
 
 pub(super) async fn save_owner(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    context.authorize("SetBucketOwner")?;
-    let current = owner(context, bucket).await?;
-    check_unchanged(&context.params, &current)?;
     let mut request = BucketOwner::default();
     request.bucket = bucket.to_string();
     context.params.get("owner").trim().clone_into(&mut request.owner);
-    context
-        .call("SetBucketOwner", Tenants::set_bucket_owner, request)
-        .await?;
+    context.call::<calls::SetBucketOwner>(request).await?;
     Ok(Done::message("Owner changed."))
 }
 
 pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    let (node, admin) = context.authorize("ApplySettings")?;
+    context.require::<calls::ApplySettings>()?;
     let form = &context.params;
     let limit = form.parsed("quota", parse_size)?.unwrap_or(0);
     // Declaring a deleted bucket would create it again.
-    owner(context, bucket).await?;
-    let (seen, current) = node.service()?.agreement.present().map_err(Problem::internal)?;
-    check_unchanged(form, &quota(context, bucket).to_string())?;
-    let is_configured = current
-        .buckets
+    by_names(&context.tables(), &[bucket.to_string()])?
+        .pop()
+        .ok_or(api::port::Error::NoSuchBucket)?;
+    let (seen, current) = context.console.services.settings()?;
+    let entry = current
+        .bucket_policies
         .iter()
-        .any(|declared| declared.name.as_str() == bucket.as_str());
-    if !is_configured && limit == 0 {
+        .find(|(name, _)| name.as_str() == bucket.as_str());
+    let old = entry.and_then(|(_, own)| own.quota).unwrap_or(0);
+    form.seen().check(old.to_string())?;
+    if old == 0 && limit == 0 {
         return Ok(Done::message("The bucket has no quota."));
     }
-    if !is_configured && !form.has("declare") {
+    let limits_only = has_limits_only(context);
+    if !limits_only && !context.policy.is_configured(bucket.as_str()) && !form.has("declare") {
         return Err(Problem::invalid(
             "Only a declared bucket can have a quota. Tick “Declare the bucket”.",
         ));
     }
     let new = current
-        .edited(|settings| set_quota(settings, bucket.as_str(), limit))
+        .edited(|settings| set_quota(settings, bucket.as_str(), limit, limits_only))
         .map_err(Problem::invalid)?;
     let request = ApplySettings {
         yaml: String::from_utf8_lossy(new.document()).into_owned(),
@@ -128,8 +126,15 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
         mode: ApplyMode::Replace,
         wait_ms: WAIT_MS,
     };
-    let applied = Box::pin(node.apply_settings(admin, request)).await?;
-    let is_managed = node.service()?.config.lock().cluster.file.is_managed();
+    let applied = context.call::<calls::ApplySettings>(request).await?;
+    let is_managed = context
+        .console
+        .services
+        .config()?
+        .lock()
+        .cluster
+        .file
+        .is_managed();
     Ok(Done::message(saved_message(&applied.waiting_for, is_managed)))
 }
 
@@ -144,10 +149,13 @@ fn saved_message(waiting_for: &[String], is_managed: bool) -> String {
     sentences.join(" ")
 }
 
-fn set_quota(settings: &mut Value, bucket: &str, limit: u64) {
+fn set_quota(settings: &mut Value, bucket: &str, limit: u64, limits_only: bool) {
     let mut buckets = settings["buckets"].as_array().cloned().unwrap_or_default();
     match buckets.iter_mut().find(|entry| entry["name"] == bucket) {
         Some(entry) => entry["quota_bytes"] = json!(limit),
+        None if limits_only => {
+            buckets.push(json!({"name": bucket, "quota_bytes": limit, "limits_only": true}));
+        }
         None => buckets.push(json!({"name": bucket, "quota_bytes": limit})),
     }
     settings["buckets"] = Value::Array(buckets);
@@ -167,12 +175,12 @@ mod tests {
     #[test]
     fn quota_keeps_other_keys() {
         let mut settings = json!({"buckets": [{"name": "old", "versioning": "enabled"}]});
-        set_quota(&mut settings, "old", 1);
-        set_quota(&mut settings, "new", 2);
+        set_quota(&mut settings, "old", 1, true);
+        set_quota(&mut settings, "new", 2, true);
         let old = json!({"name": "old", "versioning": "enabled", "quota_bytes": 1});
         assert_eq!(
             settings["buckets"],
-            json!([old, {"name": "new", "quota_bytes": 2}])
+            json!([old, {"name": "new", "quota_bytes": 2, "limits_only": true}])
         );
     }
 }

@@ -14,7 +14,9 @@ use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     badge, card_with, checkbox, destructive, dialog, form, input, name, radios, table, textarea,
 };
+use crate::admin::service::fault;
 use crate::human::printable;
+use crate::identity_access::people;
 
 const PREFIX_HINT: &str = "End a folder with a slash, as in photos/. Empty means the whole bucket.";
 const PRIVATE: &str = "Public statements are removed, and public ACLs of the bucket and its objects are ignored. Other statements stay.";
@@ -69,7 +71,7 @@ fn share_fields() -> Markup {
         ("write", "Read and write", "Also upload, overwrite and delete."),
     ];
     html! {
-        (input("User name", "user", "", ""))
+        (input("User name", "user", "", "For a person who signs on, the verified email or the user name on their Account page."))
         (input("Prefix", "prefix", "", PREFIX_HINT))
         (radios("Access", "level", "read", &levels))
     }
@@ -154,10 +156,10 @@ fn readable(stored: &str) -> String {
 }
 
 pub(super) async fn save(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    POLICY.load(context, bucket).await?;
+    let stored = POLICY.load(context, bucket).await?;
     let text = context.params.get("policy").trim_end();
     POLICY
-        .save(context, bucket, text.to_owned())
+        .save(context, bucket, &stored, text.to_owned())
         .await
         .map_err(without_relative_position)?;
     Ok(Done::message(if text.is_empty() {
@@ -194,8 +196,9 @@ pub(super) async fn share(context: &ConsoleContext<'_>, bucket: &BucketName) -> 
     if user.is_empty() {
         return Err(Problem::invalid("Invalid user: enter the name of a user."));
     }
+    let user = people::resolve(&context.tables(), &*context.policy, user).map_err(fault)?;
     let grant = Grant {
-        user: Some(user),
+        user: Some(&user),
         prefix: params.get("prefix"),
         actions: if params.get("level") == "write" {
             READ_WRITE
@@ -209,17 +212,21 @@ pub(super) async fn share(context: &ConsoleContext<'_>, bucket: &BucketName) -> 
 }
 
 async fn add(context: &ConsoleContext<'_>, bucket: &BucketName, grant: &Grant<'_>) -> Result<(), Problem> {
-    let mut statements = Statements::parse(&POLICY.load(context, bucket).await?)?;
+    let stored = POLICY.load(context, bucket).await?;
+    let mut statements = Statements::parse(&stored)?;
     statements.grant(bucket.as_str(), grant)?;
     let settings = Box::pin(context.store.settings(bucket, POLICY.put.permission)).await?;
     if restricts_public_policy(context, &settings) {
         statements.require_private(bucket.as_str())?;
     }
-    POLICY.save(context, bucket, statements.into_text()).await
+    POLICY
+        .save(context, bucket, &stored, statements.into_text())
+        .await
 }
 
 pub(super) async fn remove(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    let mut statements = Statements::parse(&POLICY.load(context, bucket).await?)?;
+    let stored = POLICY.load(context, bucket).await?;
+    let mut statements = Statements::parse(&stored)?;
     let index = position(&context.params)?;
     if index >= statements.list.len() {
         return Err(Problem::invalid(
@@ -227,7 +234,9 @@ pub(super) async fn remove(context: &ConsoleContext<'_>, bucket: &BucketName) ->
         ));
     }
     statements.list.remove(index);
-    POLICY.save(context, bucket, statements.into_text()).await?;
+    POLICY
+        .save(context, bucket, &stored, statements.into_text())
+        .await?;
     Ok(Done::message("Statement removed."))
 }
 
@@ -241,13 +250,18 @@ pub(super) async fn make_private(context: &ConsoleContext<'_>, bucket: &BucketNa
         .settings(bucket, Permission::GetBucketPublicAccessBlock)
         .await?;
 
-    let statements = Statements::parse(&POLICY.load(context, bucket).await?)?;
+    // It removes whatever is public now, so a stale page is no reason to refuse.
+    let current = store.settings(bucket, Permission::GetBucketPolicy).await?;
+    let stored = POLICY.text(&current).to_owned();
+    let statements = Statements::parse(&stored)?;
     if let Some(text) = statements.without_public(bucket.as_str()) {
-        POLICY.save(context, bucket, text).await?;
+        POLICY.save(context, bucket, &stored, text).await?;
     }
 
     let mut block = settings.documents.block;
     block.ignore_public_acls = true;
-    BLOCK.save(context, bucket, block.document()).await?;
+    BLOCK
+        .save(context, bucket, BLOCK.text(&settings), block.document())
+        .await?;
     Ok(Done::message("The bucket is private."))
 }

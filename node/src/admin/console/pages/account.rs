@@ -16,8 +16,8 @@ use crate::identity_access::{CONSOLE_ADMIN, oidc_settings};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.store.admit()?;
-    let endpoint = Endpoint::of(context).await?;
-    let service = context.console.administrator.service()?;
+    let endpoint = Endpoint::of(context)?;
+    let service = &context.console.services;
     let account = service.account(&context.caller).await?;
     let login = &**context.caller.access_key();
     let session = context.caller.session();

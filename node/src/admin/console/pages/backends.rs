@@ -1,12 +1,11 @@
 //! Backends with their capacity, budgets and maintenance.
 
-use api::admin::proto::placement_server::Placement;
-use api::admin::proto::usage_server::Usage;
 use api::admin::proto::{BackendUsage, BudgetUsage, GetBackendUsageRequest, GetRebalanceRequest, Rebalance};
-use api::port::admin::{AdminGateway, Backend, BackendState, Drain};
+use api::port::admin::{Backend, BackendState, Drain};
 use maud::{Markup, html};
 use raft::{Clock, SystemClock};
 
+use crate::admin::console::calls;
 use crate::admin::console::charts::Chart;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
@@ -16,18 +15,14 @@ use crate::admin::console::new_backend;
 use crate::human::{bytes, moment, span};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let backends = context.authorize("ListBackends")?.0.backends().await?;
-    let drains = context.authorize("ListDrains")?.0.drains().await?;
+    let backends = context.call::<calls::ListBackends>(()).await?;
+    let drains = context.call::<calls::ListDrains>(()).await?;
     let usage = context
-        .call(
-            "GetBackendUsage",
-            Usage::get_backend_usage,
-            GetBackendUsageRequest::default(),
-        )
+        .call::<calls::GetBackendUsage>(GetBackendUsageRequest::default())
         .await?
         .backends;
     let plan = context
-        .call("GetRebalance", Placement::get_rebalance, GetRebalanceRequest {})
+        .call::<calls::GetRebalance>(GetRebalanceRequest {})
         .await?;
     let classes = super::classes::section(context).await?;
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
@@ -76,7 +71,7 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
                     @else { "breaker open or no access on " (backend.unusable_from.join(", ")) }
                 }
             }
-            @if context.may("ChangeBackend") {
+            @if context.may::<calls::ChangeBackend>() {
                 div.controls {
                     (action("Probe", &link("probe", false)))
                     (action(if is_cordoned { "Uncordon" } else { "Cordon" }, &link("cordon", !is_cordoned)))
@@ -183,7 +178,7 @@ fn rebalance(context: &ConsoleContext<'_>, plan: &Rebalance) -> Markup {
                     }
                 }
             }))
-            @if context.may("ControlJob") && !plan.running { footer { (action("Start rebalance", &url("run-job", &[("name", "rebalance")]))) } }
+            @if context.may::<calls::ControlJob>() && !plan.running { footer { (action("Start rebalance", &url("run-job", &[("name", "rebalance")]))) } }
         }
     }
 }

@@ -35,7 +35,14 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let params = &context.params;
     let bucket = browser.bucket.as_str();
     let prefix = params.get("prefix");
-    let (rows, next) = if browser.can(Action::List, prefix) {
+    let mut shared = browser.rights.shared_prefixes();
+    shared.retain(|shared| shared.starts_with(prefix));
+    let (rows, next) = if !shared.is_empty() && !browser.may(Permission::ListBucket, prefix) {
+        (
+            html! { @for prefix in &shared { (browser.folder_row(prefix, name(prefix))) } },
+            None,
+        )
+    } else if browser.can(Action::List, prefix) {
         browser.list(prefix).await?
     } else {
         (browser.scopes(prefix), None)
@@ -45,8 +52,8 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     } else {
         &["Name", ">Size", "Modified", ""]
     };
-    let service = context.console.administrator.service()?;
-    let is_versioning_declared = declares_versioning(&service.metadata.local(), bucket).map_err(fault)?;
+
+    let is_versioning_declared = declares_versioning(&context.tables(), bucket).map_err(fault)?;
     let folder = folder_of(prefix);
     let is_empty = rows.0.is_empty();
     let content = html! {

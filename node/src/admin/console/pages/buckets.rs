@@ -1,14 +1,17 @@
 //! The list of buckets.
 
+use api::admin::proto::Bucket;
 use api::admin::proto::ListBucketsRequest;
-use api::admin::proto::buckets_server::Buckets;
 use api::port::{BucketName, ListBuckets};
+use maud::Markup;
 use maud::html;
 
 use crate::admin::buckets::by_names;
 use crate::admin::console::bucket_settings::PublicBuckets;
 use crate::admin::console::bucket_settings::general::create_dialog;
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
+use crate::admin::console::html::card;
 use crate::admin::console::html::{Page, badge, count, empty, heading, name, next_page, table, url};
 use crate::human::{bytes, moment};
 use crate::objects::{CreateBuckets, may_use};
@@ -16,36 +19,19 @@ use crate::objects::{CreateBuckets, may_use};
 const PAGE: u32 = 200;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let after = context.params.optional("after");
+    let search = context.params.get("search").trim().to_lowercase();
     let key = context.caller.access_key();
-    let (buckets, next) = if context.may("ListBuckets") {
-        let page = context
-            .call(
-                "ListBuckets",
-                Buckets::list_buckets,
-                ListBucketsRequest { after, limit: PAGE },
-            )
-            .await?;
-        (page.buckets, page.next)
-    } else {
-        let request = ListBuckets {
-            prefix: String::new(),
-            after,
-            limit: PAGE,
-        };
-        let own = context.store.list_buckets(request).await?;
-        let names: Vec<_> = own.buckets.iter().map(|bucket| bucket.name.to_string()).collect();
-        let next = names.last().cloned().filter(|_| own.truncated);
-        (
-            context
-                .console
-                .administrator
-                .service()?
-                .query(move |tables| by_names(tables, &names))
-                .await?,
-            next,
-        )
-    };
+    let mut buckets = Vec::new();
+    let mut next = context.params.optional("after");
+    loop {
+        let page;
+        (page, next) = list(context, next).await?;
+        buckets.extend(page.into_iter().filter(|bucket| bucket.name.contains(&search)));
+        if next.is_none() || buckets.len() >= PAGE as usize {
+            break;
+        }
+    }
+    let shared = Box::pin(context.store.shared(&search, PAGE as usize)).await?;
     let names: Vec<_> = buckets
         .iter()
         .flat_map(|bucket| BucketName::new(bucket.name.as_str()))
@@ -62,18 +48,18 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 th scope="row" {
                     @if may_use(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
                         a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
-                    } @else if context.may("SetBucketOwner") {
+                    } @else if context.may::<calls::SetBucketOwner>() {
                         a href=(url("properties", &[("bucket", &bucket.name)])) { (bucket.name) }
                     } @else { (bucket.name) }
                     (public.badge(&bucket.name))
                 }
-                @if context.may("ListBuckets") || context.policy.prefixes(key, &bucket.name).is_empty() {
+                @if context.may::<calls::ListBuckets>() || context.policy.prefixes(key, &bucket.name).is_empty() {
                     td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }
                 } @else {
                     td.number colspan="3" { small { "Your key reaches a part of it" } }
                 }
                 td { (badge(if bucket.versioning == "enabled" { "good" } else { "" }, &bucket.versioning)) }
-                td { (name(&bucket.owner)) }
+                td { (name(&context.label_of(&bucket.owner))) }
                 td { (moment(bucket.created_ms)) }
             }
         }
@@ -81,15 +67,60 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let content = html! {
         (heading("Buckets", "Sizes include old versions, and count each object once however many replicas it has.", create))
         section.card {
-            form.filters action="browse" {
-                label.wide { "Bucket that another user shares with you" input name="bucket" required autocomplete="off" autocapitalize="none"; }
-                button { "Open" }
+            form.filters action="buckets" role="search" {
+                label.wide { "Search buckets" input name="search" type="search" value=(search) autocomplete="off" autocapitalize="none"; }
+                button { "Search" }
             }
-            @if buckets.is_empty() { (empty("No buckets yet", "Buckets that you create or are granted appear here.")) } @else {
+            @if buckets.is_empty() && !search.is_empty() {
+                (empty("No matches", "None of your buckets has this text in its name."))
+            } @else if buckets.is_empty() { (empty("No buckets yet", "Buckets that you create or are granted appear here.")) } @else {
                 (table("Buckets", &["Bucket", ">Objects", ">Old versions", ">Size", "Versioning", "Owner", "Created"], rows))
             }
-            (next_page(next.map(|next| url("buckets", &[("after", &next)]))))
+            (next_page(next.map(|next| url("buckets", &[("after", &next), ("search", &search)]))))
         }
+        (shared_card(&shared))
     };
     Ok(Page::new("Buckets", content))
+}
+
+async fn list(
+    context: &ConsoleContext<'_>,
+    after: Option<String>,
+) -> Result<(Vec<Bucket>, Option<String>), Problem> {
+    if context.may::<calls::ListBuckets>() {
+        let page = context
+            .call::<calls::ListBuckets>(ListBucketsRequest { after, limit: PAGE })
+            .await?;
+        return Ok((page.buckets, page.next));
+    }
+    let own = context
+        .store
+        .list_buckets(ListBuckets {
+            prefix: String::new(),
+            after,
+            limit: PAGE,
+        })
+        .await?;
+    let names: Vec<_> = own.buckets.iter().map(|bucket| bucket.name.to_string()).collect();
+    let next = names.last().cloned().filter(|_| own.truncated);
+    Ok((by_names(&context.tables(), &names)?, next))
+}
+
+fn shared_card(shared: &[(BucketName, Vec<String>)]) -> Markup {
+    let rows = html! {
+        @for (bucket, prefixes) in shared {
+            @for prefix in prefixes {
+                @let link = url("browse", &[("bucket", bucket.as_str()), ("prefix", prefix)]);
+                tr { th.folder scope="row" { a href=(link) { (name(&format!("{bucket}/{prefix}"))) } } }
+            }
+        }
+    };
+    let content = html! {
+        @if !shared.is_empty() { (table("Shared with you", &["Bucket or folder"], rows)) }
+        form.filters action="browse" {
+            label.wide { "Bucket that another user shares with you" input name="bucket" required autocomplete="off" autocapitalize="none"; }
+            button { "Open" }
+        }
+    };
+    card("Shared with you", content)
 }

@@ -1,9 +1,9 @@
 //! The storage classes on the page of the backends.
 
-use api::admin::proto::classes_server::Classes;
 use api::admin::proto::{ClassSummary, ListClassesRequest};
 use maud::{Markup, html};
 
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{card, count, table};
 use crate::human::bytes;
@@ -11,11 +11,7 @@ use crate::human::bytes;
 /// Empty if no class is defined.
 pub(super) async fn section(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
     let list = context
-        .call(
-            "ListClasses",
-            Classes::list_classes,
-            ListClassesRequest::default(),
-        )
+        .call::<calls::ListClasses>(ListClassesRequest::default())
         .await?;
     if list.classes.is_empty() {
         return Ok(html! {});

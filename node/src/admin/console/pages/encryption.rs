@@ -1,11 +1,11 @@
 //! Master keys, bucket keys and their rotation.
 
 use api::admin::proto::ListKeysRequest;
-use api::admin::proto::keys_server::Keys;
 use api::port::BucketName;
 use maud::html;
 
 use crate::admin::console::bucket_settings::PublicBuckets;
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, card, count, empty, heading, next_page, prose, table, url,
@@ -14,13 +14,9 @@ use crate::human::{list_or, moment};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let keys = context
-        .call(
-            "ListKeys",
-            Keys::list_keys,
-            ListKeysRequest {
-                after: context.params.optional("after"),
-            },
-        )
+        .call::<calls::ListKeys>(ListKeysRequest {
+            after: context.params.optional("after"),
+        })
         .await?;
     let names: Vec<_> = keys
         .buckets
@@ -49,7 +45,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 td { (moment(key.created_ms)) }
                 td.number { (count(key.data_keys + key.stale_data_keys)) }
                 td { @if key.stale_data_keys == 0 { (badge("good", "Up to date")) } @else { (badge("info", format!("{} to rewrap", count(key.stale_data_keys)))) } }
-                td { @if context.may("RotateBucketKey") { div.controls { (action("Rotate", &url("rotate-bucket-key", &[("name", &key.bucket)]))) } } }
+                td { @if context.may::<calls::RotateBucketKey>() { div.controls { (action("Rotate", &url("rotate-bucket-key", &[("name", &key.bucket)]))) } } }
             }
         }
     };

@@ -1,11 +1,10 @@
 //! "Why is this denied?": the decision on a request that the operator describes.
 
-use api::admin::proto::explain_server::Explain;
-use api::admin::proto::users_server::Users;
 use api::admin::proto::{AccessDecision, AccessExplanation, ExplainAccessRequest, ListUsersRequest, User};
 use api::documents::Permission;
 use maud::{Markup, html};
 
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Params, Problem};
 use crate::admin::console::html::{
     Page, card, checkbox, code_block, heading, input, name, notice, prose, select, when,
@@ -30,9 +29,9 @@ const COMMON_ACTIONS: [&str; 5] = [
 const DETAILS: [&str; 5] = ["version", "size", "source_ip", "plain_http", "bypass_governance"];
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    context.authorize("ExplainAccess")?;
+    context.require::<calls::ExplainAccess>()?;
     let listed = context
-        .call("ListUsers", Users::list_users, ListUsersRequest::default())
+        .call::<calls::ListUsers>(ListUsersRequest::default())
         .await?;
     let result = if context.params.has("permission") {
         match explain(context).await {
@@ -75,9 +74,7 @@ async fn explain(context: &ConsoleContext<'_>) -> Result<AccessExplanation, Prob
     request.source_ip = params.optional("source_ip");
     request.plain_http = params.has("plain_http");
     request.bypass_governance = params.has("bypass_governance");
-    context
-        .call("ExplainAccess", Explain::explain_access, request)
-        .await
+    context.call::<calls::ExplainAccess>(request).await
 }
 
 fn verdict(decision: &AccessDecision) -> Markup {

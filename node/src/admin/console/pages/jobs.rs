@@ -1,18 +1,19 @@
 //! Background jobs.
 
-use api::port::admin::{AdminGateway, Job};
+use api::port::admin::Job;
 use maud::{Markup, html};
 
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, action, badge, count, destructive, heading, prose, table, url};
 use crate::human::{bytes, moment};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let jobs = context.authorize("ListJobs")?.0.jobs().await?;
+    let jobs = context.call::<calls::ListJobs>(()).await?;
     let titles = ["Job", "State", ">Items", ">Size", ">Left", "Last pass", ""];
     let content = html! {
         (heading("Jobs", "The leader runs them. Counts start again at each election.", html! {}))
-        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(job, context.may("ControlJob"))) } })) }
+        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(job, context.may::<calls::ControlJob>())) } })) }
     };
     Ok(Page::new("Jobs", content).live())
 }

@@ -1,10 +1,10 @@
 //! The recent log lines and audit events of the node that serves the page.
 
-use api::admin::proto::logging_server::Logging;
 use api::admin::proto::{GetLogLevelRequest, ListLogLinesRequest, LogLine};
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, dialog, empty, heading, name, select, table};
 use crate::human::moment;
@@ -30,12 +30,9 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         level: params.optional("level"),
         contains: params.text("text"),
     };
-    let lines = context
-        .call("ListLogLines", Logging::list_log_lines, filter)
-        .await?
-        .lines;
+    let lines = context.call::<calls::ListLogLines>(filter).await?.lines;
     let level = context
-        .call("GetLogLevel", Logging::get_log_level, GetLogLevelRequest {})
+        .call::<calls::GetLogLevel>(GetLogLevelRequest {})
         .await?
         .level;
     let node = &context.console.stores.parts().metadata.handle().identity().name;

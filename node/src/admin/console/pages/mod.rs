@@ -22,13 +22,14 @@ use http::StatusCode;
 use super::Reply;
 use super::context::{ConsoleContext, Problem};
 use super::html::{frame, problem};
+use crate::admin::console::calls;
 
 /// An entry of the navigation.
 pub(super) struct Section {
     pub(super) path: &'static str,
     pub(super) title: &'static str,
-    /// The admin call that its page needs.
-    pub(super) call: Option<&'static str>,
+    /// Whether the login may make the admin call that its page needs.
+    pub(super) is_shown: Option<fn(&ConsoleContext<'_>) -> bool>,
     /// An SVG path.
     pub(super) icon: &'static str,
 }
@@ -36,36 +37,36 @@ pub(super) struct Section {
 const fn section(
     path: &'static str,
     title: &'static str,
-    call: Option<&'static str>,
+    is_shown: Option<fn(&ConsoleContext<'_>) -> bool>,
     icon: &'static str,
 ) -> Section {
     Section {
         path,
         title,
-        call,
+        is_shown,
         icon,
     }
 }
 
 #[rustfmt::skip]
 pub(super) const SECTIONS: [Section; 12] = [
-    section("", "Overview", Some("GetStatus"), "M3 12h4l3-8 4 16 3-8h4"),
+    section("", "Overview", Some(|context| context.may::<calls::GetStatus>()), "M3 12h4l3-8 4 16 3-8h4"),
     section("buckets", "Buckets", None, "M4 7l2 13h12l2-13M4 7c0-4 16-4 16 0s-16 4-16 0"),
-    section("backends", "Backends", Some("ListBackends"), "M4 4h16v7H4zM4 13h16v7H4zM8 7.5h1M8 16.5h1"),
-    section("users", "Users", Some("ListUsers"), "M8 8a4 4 0 1 0 8 0 4 4 0 1 0-8 0M4 21c0-8 16-8 16 0"),
-    section("roles", "Sign-on", Some("GetSignOn"), "M14 4h6v16h-6M3 12h11M10 8l4 4-4 4"),
-    section("explain", "Access check", Some("ExplainAccess"), "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM9 12l2 2 4-4"),
-    section("encryption", "Encryption", Some("ListKeys"), "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3"),
-    section("jobs", "Jobs", Some("ListJobs"), "M3 12a9 9 0 1 0 18 0 9 9 0 1 0-18 0M12 7v5l3 2"),
-    section("transfers", "Migrations", Some("ListRuns"), "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4"),
-    section("settings", "Settings", Some("GetSettings"), "M4 7h16M4 17h16M9 4v6M15 14v6"),
-    section("logs", "Logs", Some("ListLogLines"), "M5 6h14M5 10h10M5 14h14M5 18h7"),
+    section("backends", "Backends", Some(|context| context.may::<calls::ListBackends>()), "M4 4h16v7H4zM4 13h16v7H4zM8 7.5h1M8 16.5h1"),
+    section("users", "Users", Some(|context| context.may::<calls::ListUsers>()), "M8 8a4 4 0 1 0 8 0 4 4 0 1 0-8 0M4 21c0-8 16-8 16 0"),
+    section("roles", "Sign-on", Some(|context| context.may::<calls::GetSignOn>()), "M14 4h6v16h-6M3 12h11M10 8l4 4-4 4"),
+    section("explain", "Access check", Some(|context| context.may::<calls::ExplainAccess>()), "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM9 12l2 2 4-4"),
+    section("encryption", "Encryption", Some(|context| context.may::<calls::ListKeys>()), "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3"),
+    section("jobs", "Jobs", Some(|context| context.may::<calls::ListJobs>()), "M3 12a9 9 0 1 0 18 0 9 9 0 1 0-18 0M12 7v5l3 2"),
+    section("transfers", "Migrations", Some(|context| context.may::<calls::ListRuns>()), "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4"),
+    section("settings", "Settings", Some(|context| context.may::<calls::GetSettings>()), "M4 7h16M4 17h16M9 4v6M15 14v6"),
+    section("logs", "Logs", Some(|context| context.may::<calls::ListLogLines>()), "M5 6h14M5 10h10M5 14h14M5 18h7"),
     section("account", "Account", None, "M3 5h18v14H3zM7 10a2 2 0 1 0 4 0 2 2 0 1 0-4 0M6 16h6M15 10h3M15 14h3"),
 ];
 
 pub(super) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
     let (section, page) = match path {
-        "" if context.may("GetStatus") => (path, overview::page(context).await),
+        "" if context.may::<calls::GetStatus>() => (path, overview::page(context).await),
         "" | "buckets" => ("buckets", buckets::page(context).await),
         "browse" => ("buckets", browse::page(context).await),
         "object" => ("buckets", object::page(context).await),

@@ -2,14 +2,18 @@
 
 use api::admin::proto::StoredShard;
 use api::documents::{MAX_OBJECT_TAGS, Permission, mode_name};
-use api::port::admin::{AdminGateway, ObjectStat, ReplicaState, StatObject};
+use api::port::admin::{ObjectStat, ReplicaState, StatObject};
 use api::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
 use maud::{Markup, html};
 use raft::{Clock, SystemClock};
+use raft_types::Record;
+use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::records::{Action, MetadataPair, ObjectAttributes, Retention};
 
 use super::browse::Browser;
 use crate::admin::console::attributes::retention_fields;
+use crate::admin::console::calls;
+use crate::admin::console::context::digest;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, badge, card, card_with, count, dialog, empty, facts, hidden, name, select, table,
@@ -86,7 +90,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         (tags_card(&browser, key, version, &attributes.tags))
         @if browser.has_lock || is_locked { (lock_card(&browser, key, shown_version, &attributes)) }
         @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(context, &browser, key).await?)) }
-        @if context.may("StatObject") {
+        @if context.may::<calls::StatObject>() {
             @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: context.params.optional("version"), from: 0 };
             (card("Replicas", load_replicas(context, request).await?))
         }
@@ -100,7 +104,11 @@ fn tags_card(browser: &Browser<'_>, key: &str, version: &str, tags: &[MetadataPa
     if tags.is_empty() && !may(Permission::GetObjectTagging) {
         return html! {};
     }
-    let target = browser.url("object-tags", &[("key", key), ("version", version)]);
+    let seen = digest(ObjectChange::Tags(TagSet { tags: tags.to_vec() }).encode());
+    let target = browser.url(
+        "object-tags",
+        &[("key", key), ("version", version), ("seen", &seen)],
+    );
     let controls = html! { @if may(Permission::PutObjectTagging) { (dialog("Edit tags", &target, tags::fields(tags, MAX_OBJECT_TAGS))) } };
     let content = html! {
         @if tags.is_empty() { p.hint { "No tags." } }
@@ -120,6 +128,12 @@ fn lock_card(browser: &Browser<'_>, key: &str, version: &str, attributes: &Objec
     let may = |permission: Permission| browser.may(permission, key);
     let target = |action: &str| browser.url(action, &[("key", key)]);
     let retention = active_retention(attributes);
+    let seen = digest(
+        attributes
+            .retention
+            .map_or(ObjectChange::NoRetention, ObjectChange::Retention)
+            .encode(),
+    );
     let hold_label = if attributes.legal_hold {
         "Remove legal hold"
     } else {
@@ -129,6 +143,7 @@ fn lock_card(browser: &Browser<'_>, key: &str, version: &str, attributes: &Objec
         @if may(Permission::PutObjectRetention) {
             (dialog("Edit retention", &target("retention"), html! {
                 (hidden("version", version))
+                @if may(Permission::GetObjectRetention) { (hidden("seen", &seen)) }
                 (retention_fields(retention, may(Permission::BypassGovernanceRetention)))
             }))
         }
@@ -206,16 +221,14 @@ async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str
 }
 
 async fn load_replicas(context: &ConsoleContext<'_>, request: StatObject) -> Result<Markup, Problem> {
-    let (node, admin) = context.authorize("StatObject")?;
-    let stat = node.stat_object_as(admin, request).await?;
+    let stat = context.call::<calls::StatObject>(request).await?;
     let blobs: Vec<_> = stat
         .blobs
         .iter()
         .take(BLOBS)
         .map(|blob| blob.id.clone())
         .collect();
-    let service = node.service()?;
-    let shards = service.shards(blobs).await?;
+    let shards = context.call::<calls::ListShards>(blobs).await?;
     Ok(replicas(&stat, &shards))
 }
 

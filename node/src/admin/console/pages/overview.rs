@@ -1,11 +1,11 @@
 //! Health, stored data, nodes and current traffic.
 
-use api::admin::proto::usage_server::Usage;
 use api::admin::proto::{Activity, ActivityInterval, GetActivityRequest, RestorableSpan};
 use api::port::admin::{ClusterStatus, NodeStatus, Role};
 use maud::{Markup, html};
 use raft_machine::{Fault, ReadTables, queries};
 
+use crate::admin::console::calls;
 use crate::admin::console::charts::Chart;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, card_with, count, heading, notice, prose, table, tile};
@@ -39,15 +39,15 @@ impl Totals {
 }
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let (node, _) = context.authorize("GetStatus")?;
-    let service = node.service()?;
+    context.require::<calls::GetHealth>()?;
+    let invited = invitations::list(context).await?;
     let (status, activity) = tokio::join!(
-        service.assess(),
-        context.call("GetActivity", Usage::get_activity, GetActivityRequest {})
+        context.call::<calls::GetHealth>(()),
+        context.call::<calls::GetActivity>(GetActivityRequest {})
     );
     let (status, redundancy) = status?;
     // No read barrier, because this page must work without a leader.
-    let view = service.metadata.local();
+    let view = context.tables();
     let totals = tokio::task::spawn_blocking(move || Totals::read(&view)).await;
     let totals = totals.map_err(Problem::internal)?.map_err(fault)?;
     let voters = || {
@@ -77,10 +77,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         }
         @if let Some(restorable) = &redundancy.restorable { (backup_notes(restorable)) }
         (traffic(&activity?))
-        (card_with("Nodes", invitations::form(context, service, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
+        (card_with("Nodes", invitations::form(context, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
             @for node in &status.nodes { (row(node)) }
         })))
-        (invitations::list(context, service)?)
+        (invited)
     };
     Ok(Page::new("Overview", content).live())
 }

@@ -37,8 +37,8 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let browser = Browser::open(context).await?;
     let bucket = &browser.bucket;
     let rights = context.store.rights(bucket).await?;
-    let service = context.console.administrator.service()?;
-    let declaration = declaration(&service.metadata.local(), bucket.as_str()).map_err(fault)?;
+
+    let declaration = declaration(&context.tables(), bucket.as_str()).map_err(fault)?;
     let view = BucketView {
         context,
         bucket,

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use raft_types::records::AdminRole;
 
 use crate::admin::console::bucket_settings::PublicBuckets;
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, badge, card, empty, heading, name, prose, table};
 use crate::config::{AllowedBuckets, BucketCreation, IssuerSettings, RoleSettings};
@@ -11,7 +12,7 @@ use crate::human::span;
 use crate::identity_access::oidc_settings;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    context.authorize("GetSignOn")?;
+    context.require::<calls::GetSignOn>()?;
     let policy = context.console.state(false).await?.1;
     let settings = oidc_settings(&*policy).cloned().unwrap_or_default();
     let names = settings.roles.iter().flat_map(buckets).collect();

@@ -1,15 +1,15 @@
 //! The cluster settings, and how the nodes' files differ from them.
 
-use api::port::admin::AdminGateway;
 use maud::html;
 
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{Page, card, empty, heading, name, prose, table};
 use crate::human::{moment, printable};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let settings = context.authorize("GetSettings")?.0.settings().await?;
-    let status = Box::pin(context.authorize("GetStatus")?.0.status()).await?;
+    let settings = context.call::<calls::GetSettings>(()).await?;
+    let status = Box::pin(context.call::<calls::GetStatus>(())).await?;
     let value = |value: &Option<String>| name(value.as_deref().unwrap_or("not set"));
     let rows = html! {
         @for node in &status.nodes { @if let Some(report) = &node.report {

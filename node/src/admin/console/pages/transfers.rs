@@ -1,11 +1,10 @@
 //! The progress of migrations, imports and exports.
 
-use api::admin::proto::transfer_runs_server::TransferRuns;
-use api::admin::proto::transfers_server::Transfers;
 use api::admin::proto::{ListRunsRequest, ListSkippedRequest, Transfer, TransferStatus};
 use maud::{Markup, html};
 
 use crate::admin::console::bucket_settings::PublicBuckets;
+use crate::admin::console::calls;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, badge, count, empty, facts, heading, name, next_page, notice, prose, table, url,
@@ -17,7 +16,7 @@ const SKIPPED_PAGE: usize = 1_000;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let mut runs = context
-        .call("ListRuns", TransferRuns::list_runs, ListRunsRequest::default())
+        .call::<calls::ListRuns>(ListRunsRequest::default())
         .await?
         .transfers;
     runs.sort_by_key(|run| !run.transfer.as_ref().is_some_and(is_running));
@@ -47,10 +46,7 @@ pub(super) async fn skipped(context: &ConsoleContext<'_>) -> Result<Page, Proble
         id,
         from,
     };
-    let objects = context
-        .call("ListSkipped", Transfers::list_skipped, request)
-        .await?
-        .objects;
+    let objects = context.call::<calls::ListSkipped>(request).await?.objects;
     let next = (objects.len() >= SKIPPED_PAGE).then(|| skipped_url(bucket, id, from + objects.len() as u64));
     let public = PublicBuckets::named(context, [bucket.to_owned()].into()).await;
     let subtitle = html! { "Transfer " (id) " of " (name(bucket)) (public.badge(bucket)) ". Run its command again to retry them." };
@@ -121,7 +117,7 @@ fn summary(
                     @if let Some(lag) = run.lag_ms { " · " (span(lag)) " behind" }
                 }
             }
-            @if transfer.skipped > 0 && context.may("ListSkipped") {
+            @if transfer.skipped > 0 && context.may::<calls::ListSkipped>() {
                 div.controls { a.button href=(skipped_url(&transfer.bucket, transfer.id, 0)) { "Skipped objects" } }
             }
         }

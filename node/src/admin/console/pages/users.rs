@@ -1,17 +1,19 @@
 //! Users and their access keys.
 
-use api::admin::proto::users_server::Users;
 use api::admin::proto::{ListUsersRequest, User, UserAccessKey};
 use http::StatusCode;
 use maud::{Markup, html};
 use raft_types::records::Action;
 
 use crate::admin::console::bucket_settings::PublicBuckets;
+use crate::admin::console::calls;
+use crate::admin::console::context::digest;
 use crate::admin::console::context::{ConsoleContext, Problem};
 use crate::admin::console::html::{
     Page, action, badge, bar, card, checkbox, destructive, dialog, empty, heading, input, name, next_page,
     select, table, tile, url,
 };
+use crate::admin::users::editable_state;
 use crate::config::format_size;
 use crate::human::{bytes, list_or, moment};
 
@@ -19,19 +21,16 @@ pub(super) const KEY_COLUMNS: [&str; 6] = ["Access key", "Status", "Allows", "Sc
 
 pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let page = context
-        .call(
-            "ListUsers",
-            Users::list_users,
-            ListUsersRequest {
-                after: context.params.optional("after"),
-            },
-        )
+        .call::<calls::ListUsers>(ListUsersRequest {
+            after: context.params.optional("after"),
+        })
         .await?;
     let names = page.users.iter().flat_map(|user| user.buckets.clone()).collect();
     let public = PublicBuckets::named(context, names).await;
     let fields =
         html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(&User::default())) };
-    let create = html! { @if context.may("CreateUser") { (dialog("Create user", "create-user", fields)) } };
+    let create =
+        html! { @if context.may::<calls::CreateUser>() { (dialog("Create user", "create-user", fields)) } };
     let rows = html! {
         @for user in &page.users {
             tr {
@@ -44,6 +43,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             }
         }
     };
+    let people = people(context).await?;
     let content = html! {
         (heading("Users", "Changes hold on every node at once.", create))
         section.card {
@@ -52,8 +52,29 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             }
             (next_page(page.next.map(|next| url("users", &[("after", &next)]))))
         }
+        (people)
     };
     Ok(Page::new("Users", content))
+}
+
+async fn people(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+    let people = context
+        .call::<calls::ListPeople>(Default::default())
+        .await?
+        .people;
+    let rows = html! {
+        @for person in &people {
+            tr {
+                th scope="row" { (name(&person.display_name)) }
+                td { (name(&person.email)) }
+                td.wrap { (person.roles.join(", ")) }
+                td.wrap { code { (person.user) } }
+            }
+        }
+    };
+    let title = "People who sign on";
+    let columns = ["Name", "Verified email", "Last roles", "User name"];
+    Ok(html! { @if !people.is_empty() { (card(title, table(title, &columns, rows))) } })
 }
 
 pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
@@ -62,19 +83,19 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let public = PublicBuckets::named(context, names).await;
     let (link, may_edit) = (
         |action, on| url(action, &[("name", &user.name), ("on", on)]),
-        context.may("UpdateUser") && !user.file_managed,
+        context.may::<calls::UpdateUser>() && !user.file_managed,
     );
     let controls = html! {
         @if may_edit {
             (dialog("Create access key", &link("create-key", ""), key_form()))
-            (dialog("Edit user", &link("edit-user", ""), settings(&user)))
+            (dialog("Edit user", &url("edit-user", &[("name", &user.name), ("seen", &digest(editable_state(&user)))]), settings(&user)))
             @if user.disabled { (action("Enable user", &link("enable-user", "1"))) }
             @else { (destructive("Disable user", &link("enable-user", ""), "All its access keys, sessions and share links stop working until you enable it again.")) }
             (destructive("Delete user", &link("delete-user", ""), &format!("The user {} and all its access keys are deleted permanently.", user.name)))
         }
     };
     let content = html! {
-        (heading(name(&user.name), html! { (status(&user)) @if user.file_managed { " Change it in the configuration file, then reload." } }, controls))
+        (heading(name(&user.name), html! { (status(&user)) @if user.file_managed { " Change it in the cluster settings, or in the configuration file if that has it." } }, controls))
         div.tiles {
             (tile("Admin role", &user.role, "For the console and the HTTP API"))
             (tile("Buckets", public.list_or(&user.buckets, "Own only"), if user.create_buckets { "May create buckets" } else { "May not create buckets" }))
@@ -92,7 +113,7 @@ async fn find(context: &ConsoleContext<'_>) -> Result<User, Problem> {
     let mut after = context.params.optional("after");
     loop {
         let page = context
-            .call("ListUsers", Users::list_users, ListUsersRequest { after })
+            .call::<calls::ListUsers>(ListUsersRequest { after })
             .await?;
         if let Some(user) = page
             .users
@@ -110,7 +131,7 @@ async fn find(context: &ConsoleContext<'_>) -> Result<User, Problem> {
 
 fn status(user: &User) -> Markup {
     match (user.file_managed, user.disabled) {
-        (true, _) => badge("", "File-managed"),
+        (true, _) => badge("", "In the settings"),
         (_, true) => badge("warn", "Disabled"),
         _ => badge("good", "Active"),
     }

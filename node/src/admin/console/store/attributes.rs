@@ -6,12 +6,14 @@ use http::Method;
 use raft_types::commands::ObjectChange;
 
 use super::{ObjectRef, Store};
+use crate::admin::service::Seen;
 
 impl Store {
     pub(in crate::admin::console) async fn change_object(
         &self,
         object: ObjectRef,
         change: ObjectChange,
+        seen: Seen,
         bypasses_governance: bool,
     ) -> Result<(), Error> {
         let (operation, permission) = match &change {
@@ -26,6 +28,7 @@ impl Store {
         let view = self.view_for(&mut call).await?;
         let mut context = self.caller.context().clone();
         context.bypasses_governance = bypasses_governance;
+        context.seen = seen.0;
         let caller = self.caller.clone().with_context(context);
         let resource = Resource {
             permission: permission.of_version(object.version.is_some()),

@@ -6,6 +6,7 @@ use api::port::{
     UploadPage, UploadRef,
 };
 use http::Method;
+use raft_machine::queries;
 use raft_types::records::BucketLock;
 
 use super::Store;
@@ -25,11 +26,13 @@ impl Store {
         call.finish(Box::pin(self.gateway().create_bucket(view, caller, request)).await)
     }
 
+    /// Fails unless the setting is still `old`.
     pub(in crate::admin::console) async fn configure(
         &self,
         operation: Operation,
         resource: Resource,
         change: BucketChange,
+        old: &[u8],
     ) -> Result<(), Error> {
         let method = match &change.document {
             Some(document) if document.text.is_empty() => Method::DELETE,
@@ -37,10 +40,45 @@ impl Store {
         };
         let mut call = self.observe(operation, method, &resource.bucket, None);
         let view = self.view_for(&mut call).await?;
-        let configuring = self
-            .gateway()
-            .configure_bucket(view, self.caller.clone(), resource, change);
+        let mut context = self.caller.context().clone();
+        context.seen = Some(queries::revision_of(old));
+        let configuring = self.gateway().configure_bucket(
+            view,
+            self.caller.clone().with_context(context),
+            resource,
+            change,
+        );
         call.finish(Box::pin(configuring).await)
+    }
+
+    /// The buckets and prefixes that other users share with the caller, at most `limit` buckets.
+    pub(in crate::admin::console) async fn shared(
+        &self,
+        search: &str,
+        limit: usize,
+    ) -> Result<Vec<(BucketName, Vec<String>)>, Error> {
+        let view = self.view().await?;
+        let all = view
+            .tables()
+            .clone()
+            .query(|tables| queries::buckets_after(tables, None, usize::MAX))
+            .await;
+        let mut shared = Vec::new();
+        for (_, record) in all.map_err(|_| Error::Internal)? {
+            let is_candidate =
+                record.documents_revision > 0 && record.owner.as_str() != &**self.caller.user();
+            if is_candidate
+                && shared.len() < limit
+                && record.name.as_str().contains(search)
+                && let Ok(name) = BucketName::new(record.name.as_str())
+                && let Ok(rights) = self.gateway().bucket_rights(&view, &self.caller, &name).await
+            {
+                shared.extend(
+                    Some((name, rights.shared_prefixes())).filter(|(_, prefixes)| !prefixes.is_empty()),
+                );
+            }
+        }
+        Ok(shared)
     }
 
     /// Those of the buckets that are public. Unless `sees_all`, each needs `s3:GetBucketPolicyStatus`.

@@ -146,8 +146,7 @@ fn the_offsite_copy_outlives_jobs_a_restore_and_all_other_disks() {
     assert!(world.path("far/.holdfast/backups").exists());
     let expected = world.observe();
     for disk in world.backends().iter().filter(|disk| disk["name"] != "far") {
-        let path = disk["path"].as_str().unwrap();
-        fs::rename(path, format!("{path}-lost")).unwrap();
+        fs::remove_dir_all(disk["path"].as_str().unwrap()).unwrap();
     }
     assert_eq!(world.observe(), expected);
 }

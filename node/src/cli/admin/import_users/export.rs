@@ -157,8 +157,11 @@ impl Export {
                 .ok()
                 .filter(|millis| *millis > 0);
         }
-        match &account.session_policy {
-            None if account.claims["sa-policy"] == "inherited-policy" => {
+        // Releases until early 2024 export no claims, and an empty document in place of none.
+        let is_blank = |policy: &&Value| policy["Version"] == "" && policy["Statement"].is_null();
+        let inherits = account.claims.is_null() || account.claims["sa-policy"] == "inherited-policy";
+        match account.session_policy.as_ref().filter(|policy| !is_blank(policy)) {
+            None if inherits => {
                 let parent = users.entry(account.parent.clone()).or_insert(Ok(request));
                 parent.as_mut().map_err(|why| why.clone())?.keys.push(key);
             }

@@ -1,7 +1,5 @@
 //! `holdfast admin issuers`.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use api::admin::AdminClient;
@@ -11,6 +9,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::{change, named, set_disabled};
+use crate::admin::warnings;
 use crate::cli::admin::table::{table, text};
 use crate::cli::admin::{AdminError, OutputFormat};
 
@@ -69,6 +68,9 @@ pub(in crate::cli::admin) struct IssuerArgs {
     /// The URL of its key set, instead of the discovered one.
     #[arg(long, value_name = "URL")]
     jwks_url: Option<String>,
+    /// The URL at which the nodes reach it, if that is not its public URL.
+    #[arg(long, value_name = "URL")]
+    internal_url: Option<String>,
     /// The path, on every node, of a PEM file with the CA of its certificate.
     #[arg(long, value_name = "PATH")]
     ca_file: Option<String>,
@@ -89,6 +91,7 @@ impl IssuerArgs {
             "redirect_url": self.redirect_url,
             "scopes": self.scope,
             "jwks_url": self.jwks_url,
+            "internal_url": self.internal_url,
             "ca_file": self.ca_file,
         });
         change(self.name, options, &self.unset)
@@ -97,14 +100,8 @@ impl IssuerArgs {
 
 fn read_secret(path: &Path) -> Result<String, AdminError> {
     let shown = path.display();
-    let content = File::open(path)
-        .and_then(|file| io::read_to_string(file.take(MAX_SECRET_BYTES + 1)))
-        .map_err(|error| AdminError::Other(format!("cannot read {shown}: {error}")))?;
-    if content.len() as u64 > MAX_SECRET_BYTES {
-        return Err(AdminError::Other(format!(
-            "{shown} has more than {MAX_SECRET_BYTES} bytes; it must hold only the client secret"
-        )));
-    }
+    let content = crate::config::read_text(path, MAX_SECRET_BYTES)
+        .map_err(|error| AdminError::Other(format!("cannot read the client secret from {shown}: {error}")))?;
     Ok(content.trim().to_owned())
 }
 
@@ -126,7 +123,7 @@ impl IssuersCommand {
             Self::Enable { name } => (client.update_issuer(set_disabled(name, false)?).await?, "enabled"),
             Self::Remove { name } => (client.remove_issuer(named(name)).await?, "removed"),
         };
-        form.write(issuer.get_ref(), |issuer| {
+        form.write(&warnings::print(issuer), |issuer| {
             format!("{done} issuer {}", issuer.name)
         })
     }

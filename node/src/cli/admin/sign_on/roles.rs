@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
 
 use super::{change, named, set_disabled};
+use crate::admin::warnings;
 use crate::cli::admin::table::{bytes, span, table, text};
 use crate::cli::admin::{AdminError, OutputFormat};
 use crate::config::parse_size;
@@ -135,7 +136,9 @@ impl RolesCommand {
             ),
             Self::Remove { name } => (client.remove_role(named(name)).await?, "removed"),
         };
-        form.write(role.get_ref(), |role| format!("{done} role {}", role.name))
+        form.write(&warnings::print(role), |role| {
+            format!("{done} role {}", role.name)
+        })
     }
 }
 

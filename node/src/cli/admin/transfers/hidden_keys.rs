@@ -22,10 +22,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<String>, AdminError> {
 }
 
 fn parse(file: impl Read) -> Result<Vec<String>, String> {
-    let text = std::io::read_to_string(file.take(MAX_BYTES + 1)).map_err(|error| error.to_string())?;
-    if text.len() as u64 > MAX_BYTES {
-        return Err("it is larger than 16 MiB".to_owned());
-    }
+    let text = crate::config::decode_text(file, MAX_BYTES).map_err(|error| error.to_string())?;
     let mut names = Vec::new();
     for (index, line) in text.lines().enumerate() {
         // A path such as `./photos/a/b` would match no bucket, and so go unchecked.
@@ -55,6 +52,10 @@ mod tests {
                 .unwrap_err()
                 .contains("line 2")
         );
-        assert!(parse(std::io::repeat(b'a')).unwrap_err().contains("16 MiB"));
+        assert!(
+            parse(std::io::repeat(b'a'))
+                .unwrap_err()
+                .contains("16777216 bytes")
+        );
     }
 }

@@ -347,7 +347,7 @@ impl ExpiryScan {
                     .collect(),
             };
             for (due, class) in steps {
-                if class <= coldest || !self.sources.classes.contains(&class) {
+                if !coldest.moves_to(class) || !self.sources.classes.contains(&class) {
                     continue;
                 }
                 if due > self.now {

@@ -12,7 +12,6 @@ use raft_types::{BucketId, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
 use crate::objects::access::owned_bucket;
-use crate::objects::authorize::Basis;
 use crate::objects::decision::Decision;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
@@ -51,20 +50,15 @@ impl Gateway {
                 Ok(owned.is_err().then(|| Explanation::denied("not_owner", reason)))
             }
             (Permission::DeleteObjectVersion, Some(object)) => self.explain_lock(tables, decision, object),
-            (permission, None) if needs_object(permission) => Ok(self.explain_absence(decision)),
+            (permission, None) if needs_object(permission) => Ok(Self::explain_absence(decision)),
             _ => Ok(None),
         }
     }
 
-    /// Only members, and those who could list a key, learn that it is missing.
-    fn explain_absence(&self, decision: &Decision<'_>) -> Option<Explanation> {
-        let decide =
-            |permission| self.decide(decision.caller, decision.guarded, permission, decision.key, None);
-        let is_revealed = decide(decision.permission) == Ok(Basis::Membership)
-            || decide(Permission::ListBucket).is_ok_and(|basis| basis != Basis::Membership);
+    fn explain_absence(decision: &Decision<'_>) -> Option<Explanation> {
         let reason = "This would be allowed, but the object does not exist. Without s3:ListBucket, the caller gets \
                       AccessDenied instead of NoSuchKey.";
-        (!is_revealed).then(|| Explanation::denied("no_such_key", reason))
+        (!decision.reveals_absence()).then(|| Explanation::denied("no_such_key", reason))
     }
 
     fn explain_lock(

@@ -110,7 +110,7 @@ async fn read(cell: &mut Cell, range: Range<usize>) {
     // What a read from the first byte on asks for is the beginning of the whole blob.
     let is_harmless = range.start == 0 && matches!(cell.row.fault, Fault::IgnoreRange);
     // Each connection gives a chunk before it breaks, and is opened again.
-    let is_outlasted = matches!(cell.row.fault, Fault::Reset { .. });
+    let is_outlasted = matches!(cell.row.fault, Fault::Reset { .. } | Fault::Truncate { .. });
     let must_fail = cell.blocks(Get) && !is_harmless && !is_outlasted;
     let wanted = cell.content.slice(range);
     match read {

@@ -1,9 +1,9 @@
-//! Managed users and logouts.
+//! Managed users, people, owners and logouts.
 
-use raft_types::MillisUtc;
-use raft_types::commands::{LogOut, PutUser};
+use raft_types::commands::{Edit, IfUnchanged, LogOut, PutPerson, PutUser, SetBucketOwner};
 use raft_types::current::{Command, Rejection};
-use raft_types::records::UserRecord;
+use raft_types::records::{PersonRecord, UserRecord};
+use raft_types::{MillisUtc, PrincipalName};
 
 use super::fixture::Machine;
 use crate::queries;
@@ -41,4 +41,30 @@ fn a_logout_is_kept_until_its_session_has_expired() {
     }
     let kept = sessions.map(|(expires, id)| queries::is_logged_out(&machine.tables, expires, id).unwrap());
     assert_eq!(kept, [false, true, true]);
+}
+
+#[test]
+fn an_edit_of_a_changed_setting_is_rejected() {
+    let mut machine = Machine::ready();
+    let bucket = machine.create_bucket("team");
+    let give_to = |user: &str| Edit::Owner(SetBucketOwner::new(bucket, user.parse().unwrap()));
+    let seen = queries::replaced_revision(&machine.tables, &give_to("ann")).unwrap();
+    let checked = |edit| Command::IfUnchanged(Box::new(IfUnchanged::new(seen, edit)));
+    machine.done(checked(give_to("ann")));
+    assert_eq!(machine.rejection(checked(give_to("bob"))), Rejection::Changed);
+    let record = queries::bucket(&machine.tables, bucket).unwrap().unwrap();
+    assert_eq!(record.owner.as_str(), "ann");
+}
+
+#[test]
+fn a_person_is_recorded_and_removed() {
+    let mut machine = Machine::ready();
+    let name: PrincipalName = "corp:ann".parse().unwrap();
+    for person in [Some(PersonRecord::default()), None] {
+        machine.done(Command::PutPerson(Box::new(PutPerson::new(
+            name.clone(),
+            person.clone(),
+        ))));
+        assert_eq!(queries::person(&machine.tables, &name).unwrap(), person);
+    }
 }

@@ -263,6 +263,12 @@ fn random_histories_come_by_everything_that_can_happen() {
         .filter(|table| !UNREACHED.contains(table));
     assert_eq!(seen.tables, tables.collect());
     assert!(seen.settled > 0 && seen.unfinished > 0 && seen.whole_lives);
+    // Long histories mostly end at the newest level.
+    for _ in 0..2000 {
+        if seen.levels.len() < FeatureLevel::NEWEST.0 as usize {
+            seen.state(&live(steps(20).new_tree(&mut runner).unwrap().current()));
+        }
+    }
     let levels = (FeatureLevel::OLDEST.0..=FeatureLevel::NEWEST.0).map(FeatureLevel);
     assert_eq!(seen.levels, levels.collect());
 }

@@ -72,6 +72,7 @@ impl History {
         found.object.headers.get_or_insert_default().attributes = attributes.stored();
         let mut change = TakeOver::new(found.key, expected, found.modified, None);
         change.source_version = dice.once_in(2).then(|| "id".to_owned());
+        change.skips_default_retention = change.source_version.is_some();
         if !dice.once_in(4) {
             let mut written = self.some_written(session, bucket, dice);
             for blob in &mut written.blobs {

@@ -26,6 +26,13 @@ async fn sec_46_a_sub_resource_that_is_not_built_is_never_a_plain_request() {
         }
         for query in queries {
             for level in ["/books", "/books/k"] {
+                let is_built = match level {
+                    "/books" => method == Method::PUT && query == "notification",
+                    _ => method == Method::POST && query.starts_with("restore"),
+                };
+                if is_built {
+                    continue;
+                }
                 let body = if method == Method::PUT { "new" } else { "" };
                 let answer = Ask::new(method.clone(), &format!("{level}?{query}"))
                     .body(body)

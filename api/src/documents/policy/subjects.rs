@@ -1,0 +1,67 @@
+//! The users, prefixes and condition keys that a policy mentions.
+
+use std::collections::BTreeSet;
+
+use super::{Effect, Policy};
+use crate::documents::{ConditionKey, Permission};
+
+#[doc(hidden)]
+impl Policy {
+    /// Starts the `Sid` of an imported user's statements. The user's name follows.
+    pub const IMPORTED: &'static str = "imported-user:";
+
+    pub fn is_imported(&self, index: usize) -> bool {
+        let sid = self
+            .statements
+            .get(index)
+            .and_then(|statement| statement.sid.as_deref());
+        sid.is_some_and(|sid| sid.starts_with(Self::IMPORTED))
+    }
+
+    pub(super) fn names_user(&self, name: &str) -> bool {
+        self.statements.iter().any(|statement| {
+            let required = statement
+                .conditions
+                .iter()
+                .flat_map(|condition| condition.required_users());
+            statement
+                .principals
+                .items
+                .iter()
+                .chain(required)
+                .any(|item| item == name)
+        })
+    }
+
+    /// The key prefixes, up to the first wildcard, of the Allows that name this user.
+    pub fn prefixes_shared_with(&self, user: &str) -> BTreeSet<String> {
+        let allows = self.statements.iter().filter(|statement| {
+            statement.effect == Effect::Allow
+                && !statement.resources.is_negated
+                && statement.principals.items.iter().any(|item| item == user)
+        });
+        let prefix = |resource: &String| {
+            let keys = resource
+                .split_once('/')
+                .map_or("", |(_, keys)| keys)
+                .replace("${aws:username}", user);
+            keys.split(['*', '?']).next().unwrap_or_default().to_owned()
+        };
+        allows
+            .flat_map(|statement| &statement.resources.items)
+            .map(prefix)
+            .collect()
+    }
+
+    /// The keys that the statements on a permission test.
+    pub fn tested_keys(&self, permission: Permission) -> impl Iterator<Item = ConditionKey> {
+        let names = move |named: &Permission| [permission, permission.granted_by()].contains(named);
+        let statements = self
+            .statements
+            .iter()
+            .filter(move |statement| statement.permissions.iter().any(names));
+        statements
+            .flat_map(|statement| &statement.conditions)
+            .map(|condition| condition.key)
+    }
+}

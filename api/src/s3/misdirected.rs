@@ -1,0 +1,100 @@
+//! Names the cause when a request was meant for another API or addressing style, or a proxy has changed it.
+
+use std::net::Ipv4Addr;
+
+use http::header::{CONTENT_TYPE, HOST};
+use http::request::Parts;
+
+use super::ErrorCode;
+use super::error::S3Error;
+use super::request::Query;
+use super::service::Inner;
+use crate::documents::Permission;
+use crate::port::current::Operation;
+use crate::port::{BucketName, Caller, ObjectGateway, RequestInfo, Resource};
+
+const BY_HOST_NAME: &str = "To name a bucket in the host name, an operator must set server.domain. Or switch the client to path-style addressing.";
+
+pub(super) fn explain(parts: &Parts, error: S3Error, has_domain: bool) -> S3Error {
+    let path = parts.uri.path();
+    let forwarded_host = parts.headers.get("x-forwarded-host");
+    match error.code() {
+        // A bucket may have this name.
+        code if path.starts_with("/minio/admin/v") && code != ErrorCode::NoSuchKey => S3Error::with_message(
+            ErrorCode::NotImplemented,
+            "MinIO's admin API is not implemented. Use `holdfast admin`.",
+        ),
+        ErrorCode::SignatureDoesNotMatch if parts.headers.contains_key("x-forwarded-prefix") => error
+            .with_hint(
+                "A proxy has removed a prefix from the signed path. Serve S3 at the root of a host name.",
+            ),
+        ErrorCode::SignatureDoesNotMatch
+            if forwarded_host.is_some() && forwarded_host != parts.headers.get(HOST) =>
+        {
+            error.with_hint(
+                "A proxy has changed the signed Host header. It must pass it on unchanged, with its port.",
+            )
+        }
+        ErrorCode::NotImplemented | ErrorCode::MethodNotAllowed
+            if path == "/" && !has_domain && first_label(parts).is_some() =>
+        {
+            error.with_hint(BY_HOST_NAME)
+        }
+        _ => error,
+    }
+}
+
+fn first_label(parts: &Parts) -> Option<BucketName> {
+    let host = super::request::host(parts).ok()?.split(':').next()?;
+    let (label, _) = host
+        .split_once('.')
+        .filter(|_| host.parse::<Ipv4Addr>().is_err())?;
+    BucketName::new(label).ok()
+}
+
+/// Whether the request would succeed by path, but looks like a listing of objects or the upload of an empty one.
+pub(super) fn looks_host_style(operation: Operation, parts: &Parts, query: &Query<'_>) -> bool {
+    match operation {
+        Operation::ListBuckets => ["delimiter", "encoding-type", "marker", "max-keys"]
+            .iter()
+            .any(|name| query.has(name)),
+        Operation::CreateBucket => {
+            let content_type = parts
+                .headers
+                .get(CONTENT_TYPE)
+                .and_then(|value| value.to_str().ok());
+            parts.uri.path().contains('.')
+                || query.get("x-id") == Some("PutObject")
+                || content_type.is_some_and(|kind| kind.contains("directory"))
+        }
+        _ => false,
+    }
+}
+
+impl<G: ObjectGateway> Inner<G> {
+    /// Fails if the host name starts with the name of one of the caller's buckets.
+    pub(super) async fn refuse_bucket_in_host(
+        &self,
+        parts: &Parts,
+        info: &RequestInfo,
+        caller: &Caller,
+    ) -> Result<(), S3Error> {
+        let Some(bucket) = first_label(parts) else {
+            return Ok(());
+        };
+        let (view, _) = self
+            .gateway
+            .identify(self.gateway.begin(info), caller.access_key())
+            .await?;
+        let resource = Resource::bucket(bucket, Permission::GetBucketLocation);
+        match self.gateway.bucket_settings(view, caller.clone(), resource).await {
+            // With a policy for everyone, a tenant could have the requests of all others refused.
+            Ok(settings)
+                if settings.owner.display_name == *caller.user() || settings.documents.policy.is_none() =>
+            {
+                Err(S3Error::with_message(ErrorCode::InvalidRequest, BY_HOST_NAME))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The storage class that new replicas get at the provider.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::S3Backend;
+
+/// Clones share the value, so that it can change while the backend is open.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct ProviderClass(Arc<Mutex<Option<String>>>);
+
+impl ProviderClass {
+    pub fn set(&self, class: Option<String>) {
+        *self.0.lock() = class;
+    }
+
+    /// Holdfast's own files are small or short-lived, which cold classes charge extra for.
+    pub(super) fn of(&self, url: &str) -> Option<String> {
+        self.0.lock().clone().filter(|_| is_replica(url))
+    }
+}
+
+/// Replicas and shards are in the folder of their epoch, which has 16 hex digits.
+fn is_replica(url: &str) -> bool {
+    let folder = url.rsplit('/').nth(1).unwrap_or_default();
+    folder.len() == 16 && folder.bytes().all(|byte| byte.is_ascii_hexdigit()) && !url.contains('?')
+}
+
+impl S3Backend {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_class(mut self, class: ProviderClass) -> Self {
+        self.signer.class = class;
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_replicas_get_the_class() {
+        let class = ProviderClass::default();
+        class.set(Some("STANDARD_IA".to_owned()));
+        let of = |key: &str| class.of(&format!("https://s3.example/bucket/.holdfast/{key}"));
+        assert_eq!(
+            of("cluster/000000000000000c/blob-00000020").as_deref(),
+            Some("STANDARD_IA")
+        );
+        assert_eq!(of("identity"), None);
+        assert_eq!(of("backups/cluster/1.log"), None);
+    }
+}
