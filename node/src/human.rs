@@ -88,8 +88,8 @@ pub(crate) fn parse_expiry(text: &str) -> Result<u64, &'static str> {
 }
 
 /// What a transfer locks in a bucket with Object Lock.
-pub(crate) fn locks_of_copies(here: Option<BucketLock>, source: Option<BucketLock>) -> Option<String> {
-    let others = match here?.default.filter(|_| here != source) {
+pub(crate) fn locks_of_copies(here: Option<BucketLock>, is_copied: bool) -> Option<String> {
+    let others = match here?.default.filter(|_| !is_copied) {
         Some(default) => format!(
             "versions that never had a retention are locked for {} days in {} mode, by this bucket's default",
             default.days + 365 * default.years,

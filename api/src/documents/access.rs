@@ -33,7 +33,7 @@ impl PublicAccessBlock {
     }
 
     /// Ends the stored document of a block that only an admin may weaken. Earlier releases skip it, and a client's
-    /// document is written anew without it.
+    /// document is stored without it.
     #[doc(hidden)]
     pub const BY_ADMIN: &'static str = "<!-- set by an admin -->";
 

@@ -2,4 +2,5 @@
 
 mod commands;
 mod migration_sources;
+mod minio_parity;
 mod move_from_minio;

@@ -27,7 +27,7 @@ section! {
         /// stalls, not total transfer time.
         pub read_timeout: Duration = key(POSITIVE_TIME).default("60s").local();
         /// How long a client receiving a response can read nothing, or average less than 256 bytes per second.
-        /// Limits stalls, not total transfer time.
+        /// Over HTTP/2, it must read 16 KiB of each response in this time. Limits stalls, not total transfer time.
         pub write_timeout: Duration = key(POSITIVE_TIME).default("60s").local();
         /// Maximum idle time between requests on a connection. Set it higher than the idle timeout of any proxy in
         /// front.

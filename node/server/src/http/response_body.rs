@@ -22,6 +22,8 @@ pin_project! {
     pub struct AnswerBody<B> {
         #[pin]
         content: Content<B>,
+        // The part of the latest chunk that is not passed on yet.
+        rest: Bytes,
         in_flight: InFlight,
         counted: Option<RequestGuard>,
     }
@@ -41,6 +43,7 @@ impl<B> AnswerBody<B> {
     pub(super) fn own(body: Full<Bytes>, in_flight: InFlight) -> Self {
         Self {
             content: Content::Own { body },
+            rest: Bytes::new(),
             in_flight,
             counted: None,
         }
@@ -50,6 +53,7 @@ impl<B> AnswerBody<B> {
     pub(super) fn console(body: ConsoleBody, in_flight: InFlight, counted: RequestGuard) -> Self {
         Self {
             content: Content::Console { body },
+            rest: Bytes::new(),
             in_flight,
             counted: Some(counted),
         }
@@ -65,6 +69,7 @@ impl<B> AnswerBody<B> {
     ) -> Self {
         Self {
             content: Content::Surface { body, request, span },
+            rest: Bytes::new(),
             in_flight,
             counted: Some(counted),
         }
@@ -85,7 +90,8 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.project();
         stream_stalls::chunk_polled();
-        let frame = match this.content.project() {
+        let mut frame = match this.content.project() {
+            _ if !this.rest.is_empty() => Poll::Ready(Some(Ok(Frame::data(std::mem::take(this.rest))))),
             ContentProjection::Own { body } => Pin::new(body)
                 .poll_frame(context)
                 .map(|frame| frame.map(|frame| frame.map_err(|never| match never {}))),
@@ -96,7 +102,11 @@ where
                     .map(|frame| frame.map(|frame| frame.map_err(Into::into)))
             }),
         };
-        if let Poll::Ready(Some(Ok(_))) = &frame {
+        if let Poll::Ready(Some(Ok(frame))) = &mut frame {
+            let largest = stream_stalls::largest_chunk();
+            if let Some(data) = frame.data_mut().filter(|data| data.len() > largest) {
+                *this.rest = data.split_off(largest);
+            }
             stream_stalls::chunk_sent();
         }
         frame
@@ -104,6 +114,7 @@ where
 
     fn is_end_stream(&self) -> bool {
         match &self.content {
+            _ if !self.rest.is_empty() => false,
             Content::Own { body } => body.is_end_stream(),
             Content::Console { body } => body.is_end_stream(),
             Content::Surface { body, .. } => body.is_end_stream(),
@@ -112,6 +123,7 @@ where
 
     fn size_hint(&self) -> SizeHint {
         match &self.content {
+            _ if !self.rest.is_empty() => SizeHint::default(),
             Content::Own { body } => body.size_hint(),
             Content::Console { body } => body.size_hint(),
             Content::Surface { body, .. } => body.size_hint(),

@@ -20,6 +20,11 @@ pub(super) fn chunk_sent() {
     let _ = WAITING_SINCE.try_with(|since| since.set(Some(Instant::now())));
 }
 
+/// The most bytes to pass on at once. Over HTTP/2 only whole chunks count as progress, so a slow client needs small ones.
+pub(super) fn largest_chunk() -> usize {
+    WAITING_SINCE.try_with(|_| 16 << 10).unwrap_or(usize::MAX)
+}
+
 pub(super) fn chunk_polled() {
     let _ = WAITING_SINCE.try_with(Cell::take);
 }

@@ -18,6 +18,7 @@ use crate::admin::tenants::name_refused;
 use crate::config::{EncryptionMode, OPERATOR};
 use crate::human::locks_of_copies;
 use crate::identity_access::names;
+use crate::objects::copied_lock;
 
 const DIFFERS: &str = "the bucket has another one here, which is kept";
 
@@ -27,6 +28,7 @@ struct Target {
     id: Option<BucketId>,
     versioning: Versioning,
     lock: Option<BucketLock>,
+    has_copied_lock: bool,
     documents: BucketDocuments,
 }
 
@@ -112,7 +114,9 @@ impl AdminService {
             self.change_bucket(Command::SetVersioning(SetVersioning { bucket, versioning }))
                 .await?;
         }
-        if plan.lock.is_some() {
+        if let Some(lock) = plan.lock {
+            self.change_bucket(copied_lock::record(&seen, bucket, lock).map_err(fault)?)
+                .await?;
             self.configure_bucket(&seen, bucket, None, plan.lock).await?;
         }
         for document in plan.documents {
@@ -184,6 +188,7 @@ impl Target {
                 id: None,
                 versioning: Versioning::Off,
                 lock: None,
+                has_copied_lock: false,
                 documents: BucketDocuments::default(),
             });
         };
@@ -214,6 +219,7 @@ impl Target {
             id: Some(id),
             versioning: record.versioning,
             lock: record.lock,
+            has_copied_lock: copied_lock::is_current(tables, id).map_err(fault)?,
             documents: BucketDocuments::parse(name.as_str(), stored)
                 .map_err(|error| Error::Internal(error.message))?,
         })
@@ -245,7 +251,8 @@ impl Plan {
             }
             plan.lock = plan.unless_set("object-lock", target.lock, lock);
         }
-        plan.report.locks = locks_of_copies(target.lock.or(source.lock), source.lock).unwrap_or_default();
+        let is_copied = plan.lock.is_some() || target.has_copied_lock;
+        plan.report.locks = locks_of_copies(target.lock.or(source.lock), is_copied).unwrap_or_default();
         plan.list_surplus(&target.documents, &source.documents);
         for (name, document) in source.documents {
             if document.kind == DocumentKind::Policy {

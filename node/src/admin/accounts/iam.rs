@@ -78,13 +78,15 @@ impl Statement {
         }
         let named = patterns(&raw["Action"])?;
         let excepted = patterns(&raw["NotAction"])?;
-        let mut actions: Actions = named.iter().copied().flat_map(selected).collect();
+        let is_deny = raw["Effect"] != "Allow";
+        let covered = if is_deny { selected } else { granted };
+        let mut actions: Actions = named.iter().copied().flat_map(covered).collect();
         if named.is_empty() && !excepted.is_empty() {
             actions = selected("*");
         }
-        let is_deny = raw["Effect"] != "Allow";
+        let exempt = if is_deny { granted } else { selected };
         for pattern in excepted {
-            actions = &actions - &selected(pattern);
+            actions = &actions - &exempt(pattern);
         }
         let mut resources = Vec::new();
         if !actions.is_empty() {
@@ -197,6 +199,17 @@ pub(super) fn selected(pattern: &str) -> Actions {
     // MinIO takes this name for both actions.
     actions.extend((pattern == Permission::GetObjectVersion.name()).then_some(Permission::GetObject.name()));
     actions.extend(matches(pattern, CREATE_BUCKET).then_some(CREATE_BUCKET));
+    actions
+}
+
+/// The actions that an Allow of this pattern grants. MinIO checks an action on a version under its plain name.
+fn granted(pattern: &str) -> Actions {
+    let mut actions = selected(pattern);
+    for permission in Permission::ALL {
+        if !actions.contains(permission.name()) {
+            actions.remove(permission.of_version(true).name());
+        }
+    }
     actions
 }
 

@@ -320,6 +320,18 @@ mod tests {
     }
 
     #[test]
+    fn version_action_alone_grants_nothing() {
+        for action in [
+            "s3:DeleteObjectVersion",
+            "s3:GetObjectVersion*",
+            "s3:GetObjectVersionTagging",
+        ] {
+            let rights = rights(&[rule("Allow", action, "photos/*")], None);
+            assert!(rights.statements.is_empty(), "{rights:?}");
+        }
+    }
+
+    #[test]
     fn unsupported_deny_grants_nothing() {
         for (element, value) in [
             ("Condition", json!({"StringEquals": {"jwt:sub": "x"}})),

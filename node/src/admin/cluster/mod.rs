@@ -113,6 +113,9 @@ impl AdminService {
 
     /// The old certificate may have expired: the caller's role is the authorization.
     fn renew_admin(&self, admin: &Admin, pem: &str) -> Result<String, Error> {
+        if super::roles::expiry(admin).is_some() {
+            return Err(Error::Refused("your access key expires, and a certificate can renew itself without end; renew it with the certificate, or on a node".to_owned()));
+        }
         let invalid = || Error::Invalid("expected an admin certificate in PEM, of at most 16 KiB".to_owned());
         if pem.len() > LONGEST_CERTIFICATE {
             return Err(invalid());

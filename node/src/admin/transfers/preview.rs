@@ -12,6 +12,7 @@ use super::plan::Plan;
 use super::{PAGE, check_cursor, store_failed};
 use crate::admin::service::{AdminService, fault};
 use crate::jobs::ExpiryScan;
+use crate::objects::copied_lock;
 use crate::objects::retried;
 
 const PAGES_ESTIMATED: usize = 10;
@@ -26,15 +27,12 @@ impl Plan {
     }
 
     /// What the run would lock, in words.
-    pub(super) async fn locks(&self, service: &AdminService) -> Result<Option<String>, Error> {
-        if self.spec.is_export || self.bucket.lock.is_none() {
+    pub(super) fn locks(&self, service: &AdminService) -> Result<Option<String>, Error> {
+        if self.spec.is_export {
             return Ok(None);
         }
-        let store = service.transfer_store(&self.spec).await?;
-        let source = housekeeping(crate::objects::lock_of_store(&*store))
-            .await
-            .map_err(store_failed)?;
-        Ok(crate::human::locks_of_copies(self.bucket.lock, source))
+        let is_copied = copied_lock::is_current(&service.metadata.local(), self.key.bucket).map_err(fault)?;
+        Ok(crate::human::locks_of_copies(self.bucket.lock, is_copied))
     }
 
     /// Fails for a wrong name or access key, which would otherwise make the job wait. Returns warnings.

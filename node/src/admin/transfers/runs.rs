@@ -48,7 +48,7 @@ impl TransferRuns for Administrator {
         let mut response = RunEstimate::default();
         if request.after.is_empty() {
             response.warnings = plan.try_store(service).await?;
-            response.warnings.extend(plan.locks(service).await?);
+            response.warnings.extend(plan.locks(service)?);
         }
         response.estimate = Some(plan.estimate(service, request.after).await?);
         Ok(Response::new(response))

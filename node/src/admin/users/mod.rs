@@ -97,7 +97,8 @@ impl Users for Administrator {
         let name = service.managed_user(&change.name).await?;
         let update = |user: &mut UserRecord| {
             seen.check(editable_state(&describe(&name, user)))?;
-            let (role, was_disabled) = (user.role, user.disabled);
+            let role = user.role;
+            let was_disabled = user.disabled;
             validate::apply(&change, user)?;
             if user.role > role || was_disabled && !user.disabled {
                 user.keys

@@ -151,6 +151,19 @@ fn blocked() -> Error {
     )
 }
 
+pub(super) fn has_admin_block(documents: &BucketDocuments) -> bool {
+    documents
+        .text(DocumentKind::PublicAccessBlock)
+        .is_some_and(|text| text.ends_with(PublicAccessBlock::BY_ADMIN))
+}
+
+pub(super) fn blocked_by_admin() -> Error {
+    Error::refused(
+        ErrorCode::AccessDenied,
+        "An admin has blocked public access to this bucket, and can lift that with `holdfast admin buckets block-public-access --lift`.",
+    )
+}
+
 impl Guarded {
     pub(super) fn settings(&self) -> BucketSettings {
         let record = &self.bucket.record;
@@ -247,16 +260,11 @@ impl Gateway {
     ) -> Result<(), Error> {
         let users = self.policy();
         let block = BucketDocuments::parse(bucket.name.as_str(), vec![new.clone()])?.block;
-        let mut is_binding = old
-            .text(new.kind)
-            .is_some_and(|text| text.ends_with(PublicAccessBlock::BY_ADMIN));
+        let mut is_binding = has_admin_block(old);
         if is_admin(&*users, caller) {
             is_binding = users.is_operator(caller.access_key()) || bucket.owner.as_str() != &**caller.user();
         } else if is_binding && !block.includes(old.block) {
-            return Err(Error::refused(
-                ErrorCode::AccessDenied,
-                "An admin has blocked public access to this bucket, and can lift that with `holdfast admin buckets block-public-access --lift`.",
-            ));
+            return Err(blocked_by_admin());
         }
         if is_binding && block != PublicAccessBlock::default() {
             new.text.push_str(PublicAccessBlock::BY_ADMIN);

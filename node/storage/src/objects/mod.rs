@@ -21,6 +21,7 @@ mod compare;
 mod complete;
 mod compress;
 mod configuration;
+pub mod copied_lock;
 mod copy;
 mod copy_external;
 mod copy_parts;
@@ -78,5 +79,5 @@ pub use rights::BucketRights;
 pub use sessions::{SessionIssuer, SessionRequest, WebIdentity, policy_for};
 pub(crate) use store_backoff::with_backoff;
 pub(crate) use take_over::TakenOver;
-pub use take_over::lock_of_store;
+
 pub use verify::{Comparison, Verifier, retried};

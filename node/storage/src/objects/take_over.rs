@@ -197,7 +197,7 @@ impl Source {
             state.external.is_none() && state.has_tag(head) && state.is_at(version, found.modified);
         let at_source = attributes_of(&opened.details);
         let skips_default =
-            at_source.retention.is_none() && self.skips_default(&state.bucket, &opened.details).await?;
+            at_source.retention.is_none() && self.skips_default(&state.bucket, &opened.details)?;
         if skips_default {
             state.bucket.lock = Some(BucketLock::default());
         }
@@ -259,13 +259,14 @@ impl Source {
     }
 
     /// Whether an original without a retention in force is exempt from the bucket's default. It is if its retention has
-    /// ended, or if the source has the same default, which then was not meant for this version.
-    async fn skips_default(&self, bucket: &BucketRecord, details: &Details) -> Result<bool, RewriteError> {
+    /// ended, or if the default was copied from the source.
+    fn skips_default(&self, bucket: &BucketRecord, details: &Details) -> Result<bool, RewriteError> {
         if bucket.lock.is_none_or(|lock| lock.default.is_none()) {
             return Ok(false);
         }
-        let skips = details.retention.is_some() || lock_of_store(&*self.store().await?).await? == bucket.lock;
-        if skips && !queries::has_feature(&self.gateway.parts.metadata.local(), Feature::Safeguards)? {
+        let view = self.gateway.parts.metadata.local();
+        let skips = details.retention.is_some() || super::copied_lock::is_current(&view, self.bucket)?;
+        if skips && !queries::has_feature(&view, Feature::Safeguards)? {
             return Err(RewriteError::Impossible(
                 "the default retention would lock it, which the source does not; run `holdfast admin upgrade finalize`",
             ));
@@ -361,17 +362,6 @@ impl Source {
         check_outcome("ChangeTransfer", outcome)?;
         Ok(TakenOver::Done(size))
     }
-}
-
-/// The Object Lock configuration of another store's bucket.
-#[doc(hidden)]
-pub async fn lock_of_store(store: &dyn PlainStore) -> node_backend::Result<Option<BucketLock>> {
-    let document = match store.document(BucketDocument::ObjectLock).await {
-        // A default that cannot be read was not copied.
-        Err(error) if matches!(error.kind(), node_backend::ErrorKind::Denied) => None,
-        document => document?,
-    };
-    Ok(document.and_then(|bytes| api::documents::parse_lock(&String::from_utf8_lossy(&bytes)).ok()))
 }
 
 pub(super) fn check_outcome(command: &'static str, outcome: &Outcome) -> Result<(), RewriteError> {

@@ -15,6 +15,18 @@ use super::{AdminError, OutputFormat, left_out};
 use crate::human::list_or;
 use export::Export;
 
+/// Where the same statements give other responses than in MinIO.
+const DIFFERENCES: &str = "\
+for users with rights by bucket policy, these requests differ from MinIO:
+  narrower: an upload or copy with tags also needs s3:PutObjectTagging
+  narrower: a Deny of s3:ListBucket or s3:ListBucketVersions refuses version listings
+  narrower: a Deny of an action on versions, such as s3:GetObjectVersionTagging, takes effect
+  narrower: ACLs cannot be changed, even with s3:*
+  wider: GetObjectAttributes needs only s3:GetObject
+  wider: HeadBucket and GetBucketLocation need either s3:ListBucket or s3:GetBucketLocation
+  other: a missing key is 404 or 403 depending on s3:ListBucket
+  other: ListBuckets is always allowed, and shows only the buckets shared with the user";
+
 #[derive(Args)]
 pub(super) struct ImportUsersArgs {
     /// The ZIP file from `mc admin cluster iam export`, at most 32 MiB.
@@ -60,6 +72,9 @@ impl ImportUsersArgs {
         eprintln!(
             "holdfast: imported users do not own the existing buckets, so they cannot delete them, change their policy or Object Lock, or bypass governance retention"
         );
+        if users.iter().any(|user| !user.policy_buckets.is_empty()) {
+            eprintln!("holdfast: {DIFFERENCES}");
+        }
         left_out::check(&omissions, self.dry_run)
     }
 }
