@@ -61,6 +61,15 @@ impl Two {
         self.until_metric("s3o_backend_usable", backends).await;
     }
 
+    async fn until_series(&self, name: &str, wanted: usize) {
+        wait::until(name, PATIENCE, || async {
+            let text = self.node.metrics().await;
+            let found = text.lines().filter(|line| line.starts_with(name)).count();
+            (found == wanted).then_some(()).ok_or(format!("{found} series"))
+        })
+        .await;
+    }
+
     async fn until_metric(&self, name: &str, wanted: f64) {
         wait::until(name, PATIENCE, || async {
             let found = self.node.metric(name).await;
@@ -282,4 +291,24 @@ async fn a_file_that_does_not_name_a_backend_which_holds_objects_is_refused() {
     two.node.ready().await;
     assert_eq!(two.client().get("/kept/two").await.expect(200).text(), "two");
     two.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gauges_end_with_their_budget_and_backend() {
+    const BUDGET: &str = "    request_limits: [{name: monthly, operations: ['*'], limit: 1000000}]\n";
+    let two = Two::start().await;
+    let second = lines_of("second", &two.second);
+    two.node.configure(&second, &format!("{second}{BUDGET}"));
+    two.node.reread().await;
+    two.until_series("s3o_usage_budget_ratio", 1).await;
+
+    two.node.configure(BUDGET, "");
+    two.node.reread().await;
+    two.until_series("s3o_usage_budget_ratio", 0).await;
+
+    two.until_series("s3o_backend_usable", 2).await;
+    two.node.admin(&["backends", "remove", "second"]).await.unwrap();
+    two.node.configure(&second, "");
+    two.node.reread().await;
+    two.until_series("s3o_backend_usable", 1).await;
 }

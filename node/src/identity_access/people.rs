@@ -128,3 +128,39 @@ pub(crate) fn resolve(
     }
     Ok(text.to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::identity_access::sessions::tests::node;
+
+    /// The new record of a known person whose token matches no role. The role `team` needs the group `staff`.
+    fn signed_on_with(claims: Value) -> PersonRecord {
+        let mut known = PersonRecord::default();
+        known.email = "ann@example.com".to_owned();
+        known.roles = vec!["team".to_owned(), "removed".to_owned()];
+        let identity = Identity {
+            subject: "ann".to_owned(),
+            claims,
+        };
+        let mut person = describe(&identity, Vec::new());
+        keep_unstated(&mut person, known, &identity, &node());
+        person
+    }
+
+    #[test]
+    fn missing_claims_keep_roles_and_email() {
+        let person = signed_on_with(json!({}));
+        assert_eq!(person.roles, ["team"]);
+        assert_eq!(person.email, "ann@example.com");
+    }
+
+    #[test]
+    fn changed_claims_remove_roles_and_email() {
+        let person = signed_on_with(json!({"groups": [], "email": "unverified@example.com"}));
+        assert!(person.roles.is_empty(), "{person:?}");
+        assert_eq!(person.email, "");
+    }
+}

@@ -117,3 +117,30 @@ fn pem_problem(error: &pem::Error) -> String {
         _ => "it is not valid PEM".to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tempfile::NamedTempFile;
+
+    use super::{TlsFile, read_chain, read_key};
+
+    fn with_latin_1_comments(pem: &str) -> NamedTempFile {
+        let comment: &[u8] = b"friendlyName: M\xfcller\n";
+        let file = NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), [comment, pem.as_bytes(), comment].concat()).unwrap();
+        file
+    }
+
+    #[test]
+    fn latin_1_comments_are_ignored() {
+        let issued = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+        let chain_file = with_latin_1_comments(&issued.cert.pem());
+        let chain = read_chain(TlsFile::Certificate, chain_file.path()).unwrap();
+        assert_eq!(chain.len(), 1);
+        assert_eq!(&chain[0], issued.cert.der());
+
+        let key_file = with_latin_1_comments(&issued.signing_key.serialize_pem());
+        let key = read_key(key_file.path()).unwrap();
+        assert_eq!(key.secret_der(), issued.signing_key.serialize_der().as_slice());
+    }
+}

@@ -107,6 +107,21 @@ mod tests {
     }
 
     #[test]
+    fn ended_gauge_is_hidden_until_set_again() {
+        let recorder = builder().unwrap().build_recorder();
+        let exported = Metrics(recorder.handle());
+        for (value, is_shown) in [(1.0, true), (node_common::ENDED_GAUGE, false), (0.0, true)] {
+            metrics::with_local_recorder(&recorder, || {
+                metrics::gauge!(names::BACKEND_USABLE, "backend" => "kept").set(1.0);
+                metrics::gauge!(names::BACKEND_USABLE, "backend" => "removed").set(value);
+            });
+            let text = exported.render();
+            assert!(text.contains("backend=\"kept\""), "{text}");
+            assert_eq!(text.contains("backend=\"removed\""), is_shown, "{text}");
+        }
+    }
+
+    #[test]
     fn histograms_have_the_buckets_of_the_catalogue() {
         let recorder = builder().unwrap().build_recorder();
         let handle = recorder.handle();

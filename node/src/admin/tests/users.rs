@@ -10,11 +10,12 @@ use api::admin::proto::{
 };
 use api::port::admin::Admin;
 use api::port::{Caller, SessionError};
+use raft_types::MillisUtc;
 use raft_types::records::{Action, AdminRole};
 use tonic::{Code, Request};
 
 use super::{admin_service, file};
-use crate::admin::Administrator;
+use crate::admin::{Administrator, roles};
 use crate::objects::{Access, AccessPolicy, CreateBuckets, ReadGranted, SessionRequest};
 use crate::settings::agreement::Agreement;
 use crate::testing::{Options, World};
@@ -323,5 +324,39 @@ async fn limited_key_creates_no_keys() {
         let account = service.account(&caller).await.unwrap();
         assert_eq!(account.user.keys.len(), 1);
         assert_eq!(account.used_bytes, used_bytes);
+    }
+}
+
+#[tokio::test]
+async fn reenabled_admin_key_cannot_outlive_the_login() {
+    let fixture = Box::pin(Fixture::new()).await;
+    let end = jiff::Timestamp::now().as_millisecond().unsigned_abs() + 3_600_000;
+    let login = roles::of_key("ann", AdminRole::Admin, Some(MillisUtc(end)));
+    let until = |time: u64| CreateAccessKeyRequest {
+        expires_ms: Some(time),
+        ..unlimited()
+    };
+    // A key with limits does not have its user's admin role.
+    let read_only = CreateAccessKeyRequest {
+        actions: vec!["read".to_owned()],
+        ..unlimited()
+    };
+    for (limits, refusal) in [
+        (unlimited(), Some(Code::FailedPrecondition)),
+        (until(end + 1), Some(Code::FailedPrecondition)),
+        (until(end), None),
+        (read_only, None),
+    ] {
+        let key = fixture.create_key(limits.clone()).await;
+        let set_disabled = |disabled: bool| {
+            let id = key.access_key_id.clone();
+            let mut update = Request::new(UpdateAccessKeyRequest { id, disabled });
+            update.extensions_mut().insert(login.clone());
+            update
+        };
+        fixture.admin.update_access_key(set_disabled(true)).await.unwrap();
+        let enabled = fixture.admin.update_access_key(set_disabled(false)).await;
+        assert_eq!(enabled.err().map(|status| status.code()), refusal, "{limits:?}");
+        assert_eq!(fixture.accepts(&key).await, refusal.is_none(), "{limits:?}");
     }
 }

@@ -273,4 +273,4 @@ impl SessionIssuer for Grants {
 #[cfg(test)]
 mod access_tests;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -48,7 +48,7 @@ fn node_with(settings: &ClusterSettings) -> Grants {
         .with_sessions(secret)
 }
 
-pub(super) fn node() -> Grants {
+pub(in crate::identity_access) fn node() -> Grants {
     node_with(&settings(CONFIGURATION))
 }
 

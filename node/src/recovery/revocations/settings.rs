@@ -161,3 +161,50 @@ pub(super) fn valid(
     }
     Ok(valid)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Loader;
+
+    const LIMITED: &str = "{name: photos, limits_only: true, quota_bytes: 100}";
+
+    fn with_bucket(bucket: &str) -> ClusterSettings {
+        let text = format!("backends: [{{name: disk, path: /srv/holdfast}}]\nbuckets: [{bucket}]");
+        Loader::new()
+            .text("test", text.as_str())
+            .load()
+            .unwrap()
+            .config
+            .cluster
+    }
+
+    fn quotas(settings: &ClusterSettings) -> Vec<u64> {
+        settings
+            .bucket_policies
+            .values()
+            .filter_map(|bucket| bucket.quota)
+            .collect()
+    }
+
+    #[test]
+    fn limits_only_quota_declares_no_bucket() {
+        for later in [
+            "",
+            "{name: photos, limits_only: true, quota_bytes: 200}",
+            "{name: music, limits_only: true, quota_bytes: 200}",
+        ] {
+            let merged = with_access_of(&with_bucket(LIMITED), &with_bucket(later)).unwrap();
+            assert!(merged.buckets.is_empty(), "{later}");
+            assert_eq!(quotas(&merged), [100], "{later}");
+        }
+    }
+
+    #[test]
+    fn later_credentials_declare_a_limits_only_bucket() {
+        let later = "{name: photos, credentials: [{access_key_id: app, secret_access_key: secret-of-app}]}";
+        let merged = with_access_of(&with_bucket(LIMITED), &with_bucket(later)).unwrap();
+        assert_eq!(credentials(&merged), ["access key app in the settings"]);
+        assert_eq!(quotas(&merged), [100]);
+    }
+}

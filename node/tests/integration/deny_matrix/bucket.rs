@@ -141,6 +141,11 @@ impl<'a> Bucket<'a> {
 
     pub(super) async fn check_allowed(&self, cells: &[Cell]) -> Result<(), String> {
         self.set_policy(cells::deny_others(cells)).await?;
+        self.check_passed().await
+    }
+
+    /// The request succeeds under the current policy.
+    pub(super) async fn check_passed(&self) -> Result<(), String> {
         let response = self.send_case(self.caller).await?;
         let has_passed = match self.row.status {
             Some(status) => response.status() == status,

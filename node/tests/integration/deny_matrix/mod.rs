@@ -6,6 +6,7 @@
 mod bucket;
 mod caller;
 mod cells;
+mod explain;
 mod issuer;
 mod server;
 mod sessions;

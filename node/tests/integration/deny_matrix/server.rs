@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::admin::AdminClient;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
+use tokio::net::UnixStream;
 
 use super::caller::{Caller, SECRET};
 use super::issuer::Issuer;
@@ -47,7 +49,7 @@ pub(super) struct Server {
     sessions: BTreeMap<String, HeaderMap>,
     issuer: Issuer,
     _process: Process,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 fn client(certificate: &rcgen::Certificate, version: &'static SupportedProtocolVersion) -> Https {
@@ -152,13 +154,20 @@ impl Server {
             sessions: BTreeMap::new(),
             issuer,
             _process: process,
-            _folder: folder,
+            folder,
         };
         for user in users {
             let session = server.log_in(user).await.unwrap();
             server.sessions.insert(user.to_owned(), session);
         }
         server
+    }
+
+    /// Connects to the node's admin socket.
+    pub(super) async fn admin(&self) -> AdminClient {
+        let socket = self.folder.path().join("metadata/admin.sock");
+        let stream = UnixStream::connect(socket).await.unwrap();
+        AdminClient::over(stream).await.unwrap()
     }
 
     async fn log_in(&self, user: &str) -> Result<HeaderMap, String> {

@@ -17,7 +17,7 @@ const S3_ENTRIES: [Entry; 5] = [
     Entry::MultipartForm,
 ];
 
-fn assert_all_passed(cases: &[Case], results: Vec<Result<(), String>>) {
+pub(super) fn assert_all_passed(cases: &[Case], results: Vec<Result<(), String>>) {
     let failures: Vec<_> = cases
         .iter()
         .zip(results)

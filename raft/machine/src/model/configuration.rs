@@ -1,6 +1,6 @@
 //! Bucket configuration and the attributes of versions.
 
-use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange};
+use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange, SetBucketOwner};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BucketDocument, Content, Retention, Versioning};
@@ -36,6 +36,13 @@ impl Model {
         self.put_documents(id, &command.documents)?;
         self.touch(Table::Buckets);
         Ok(outcome)
+    }
+
+    pub(super) fn set_bucket_owner(&mut self, command: &SetBucketOwner) -> Result<Outcome, No> {
+        self.require(Feature::Tenants)?;
+        self.bucket_mut(command.bucket)?.owner = command.owner.clone();
+        self.touch(Table::Buckets);
+        Ok(Outcome::Done)
     }
 
     /// An empty text deletes a document. A bucket without documents has revision 0.

@@ -16,7 +16,7 @@
 //! If several rejections apply, the first in check order is returned.
 //!
 //! A command that only stores or adds to a row needs no model. The generator does not send it, and it is tested in
-//! `apply/tests`.
+//! `apply/tests`. It must still be listed in `Model::perform`, or clippy fails.
 
 mod backend;
 mod backup;
@@ -28,6 +28,7 @@ mod configuration;
 mod death;
 mod declaration;
 mod drain;
+mod edit;
 mod event;
 mod expiry;
 mod generator;
@@ -39,6 +40,7 @@ mod lock;
 mod member;
 mod object;
 mod original;
+mod person;
 mod queue;
 mod rebuild;
 mod replica;
@@ -65,13 +67,13 @@ use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord,
     DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity,
     IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord,
-    Original, PartRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord, SkippedRecord,
-    TokenRecord, TransferRecord, UploadRecord, VersionEntry,
+    Original, PartRecord, PersonRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord,
+    SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry,
 };
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion,
-    MillisUtc, NodeId, ObjectKey, PartNumber, Refusal, RowId, SessionId, TokenId, TransferId, UploadId,
-    VersionId, limits,
+    MillisUtc, NodeId, ObjectKey, PartNumber, PrincipalName, Refusal, RowId, SessionId, TokenId, TransferId,
+    UploadId, VersionId, limits,
 };
 
 use crate::apply::EntryContext;
@@ -128,6 +130,7 @@ pub struct Model {
     releases: BTreeMap<RowId, ReleaseRecord>,
     incidents: BTreeMap<RowId, Incident>,
     jobs: BTreeMap<String, JobRecord>,
+    people: BTreeMap<PrincipalName, PersonRecord>,
     /// What a part has at least, unless it is the last.
     min_part_size: u64,
     moment: Moment,
@@ -223,6 +226,7 @@ impl Model {
             releases: BTreeMap::new(),
             incidents: BTreeMap::new(),
             jobs: BTreeMap::new(),
+            people: BTreeMap::new(),
             min_part_size: limits::MIN_PART_SIZE,
             moment: Moment::default(),
         }
@@ -423,10 +427,15 @@ impl Model {
         row
     }
 
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn perform(&mut self, seq: u64, floor: u64, command: &Command) -> Result<Outcome, No> {
+        if self.waits_for_rebuild(command) {
+            return Err(Rejection::RebuildPending.into());
+        }
+        if self.overrides_declaration(command) {
+            return Err(Rejection::Changed.into());
+        }
         match command {
-            _ if self.waits_for_rebuild(command) => Err(Rejection::RebuildPending.into()),
-            _ if self.overrides_declaration(command) => Err(Rejection::Changed.into()),
             Command::RegisterNode(command) => self.register_node(command),
             Command::RemoveNode(command) => self.remove_node(command),
             Command::ProposeSettings(command) => self.propose_settings(command, &[], &[]),
@@ -501,8 +510,17 @@ impl Model {
             Command::RewrapBucketKeys(command) => self.rewrap_bucket_keys(command),
             Command::RewrapDataKeys(command) => self.rewrap_data_keys(command),
             Command::ClearBucketKey(command) => self.clear_bucket_key(command.bucket),
+            Command::SetBucketOwner(command) => self.set_bucket_owner(command),
+            Command::PutPerson(command) => self.put_person(command),
+            Command::IfUnchanged(command) => self.if_unchanged(seq, floor, command),
 
-            _ => malformed("the command is not modelled"),
+            Command::AddUsage(_)
+            | Command::CordonBackend(_)
+            | Command::LogOut(_)
+            | Command::PutFormerName(_)
+            | Command::PutUser(_)
+            | Command::ReportUsage(_) => malformed("the command is not modelled"),
+            _ => unreachable!("clippy checks that every command has an arm"),
         }
     }
 

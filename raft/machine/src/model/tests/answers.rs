@@ -59,6 +59,8 @@ fn cluster(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
     same!(queries::tokens(tables), model.tokens(), "tokens");
     same!(queries::keyring(tables), model.keyring(), "keyring");
     same!(queries::master_keys(tables), model.master_keys, "master keys");
+    let people: Vec<_> = model.people.clone().into_iter().collect();
+    same!(queries::people(tables), people, "people");
     same!(
         queries::incarnations(tables),
         model.incarnations(),

@@ -62,6 +62,9 @@ const CASES: &[(&str, &[&str])] = &[
             "Malformed",
         ],
     ),
+    ("IfUnchanged Bucket", &["Done", "Changed", "LockNeedsVersioning"]),
+    ("IfUnchanged Object", &["Done", "Changed", "NoObjectLock"]),
+    ("IfUnchanged Owner", &["Done", "Changed"]),
     (
         "ProposeDeclarations",
         &[
@@ -74,6 +77,7 @@ const CASES: &[(&str, &[&str])] = &[
         ],
     ),
     ("PutMasterKey", &["Done", "Changed"]),
+    ("PutPerson", &["Done", "RecordTooLarge"]),
     ("RelabelParts", &["Released", "NoSuchRow"]),
     ("ReplaceBlobs", &["Changed", "Malformed"]),
     ("ReplaceBlobs External", &["Done"]),
@@ -96,8 +100,10 @@ const GATED: &[&str] = &[
     "ConfigureBucket",
     "DeleteBypassingGovernance",
     "ExpireObjects",
+    "IfUnchanged",
     "ProposeDeclarations",
     "PutMasterKey",
+    "PutPerson",
     "RelabelParts",
     "ReplaceBlobs",
     "RevokeRoleSessions",
@@ -152,6 +158,7 @@ fn command_names(command: &Command) -> Vec<String> {
     let form = match command {
         Command::ChangeObject(command) => variant(&command.change),
         Command::ChangeTransfer(command) => variant(&command.change),
+        Command::IfUnchanged(command) => variant(&command.edit),
         Command::ReplaceBlobs(command) if command.part.is_some() => "Part".to_owned(),
         Command::ReplaceBlobs(command) if command.old.is_some() => "Whole".to_owned(),
         Command::ReplaceBlobs(_) => "External".to_owned(),

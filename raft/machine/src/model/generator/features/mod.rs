@@ -4,6 +4,7 @@
 mod buckets;
 mod classes;
 mod declarations;
+mod edits;
 mod keys;
 mod shards;
 mod transfers;
@@ -40,6 +41,8 @@ pub(crate) enum FeatureAction {
     ClassedWrite,
     Transition,
     Relabel,
+    CheckedEdit,
+    PutPerson,
 }
 
 /// The actions and their weights.
@@ -80,6 +83,8 @@ const ACTIONS: &[(u32, FeatureAction)] = &[
     (8, FeatureAction::ClassedWrite),
     (8, FeatureAction::Transition),
     (5, FeatureAction::Relabel),
+    (12, FeatureAction::CheckedEdit),
+    (4, FeatureAction::PutPerson),
     (2, FeatureAction::Core(Action::ProposeSettings)),
 ];
 
@@ -134,6 +139,8 @@ impl History {
             FeatureAction::ClearKey => Some(self.some_key_clearing(dice)),
             FeatureAction::Declare => Some(self.some_declarations(dice)),
             FeatureAction::RevokeRole => Some(declarations::some_revocation(dice)),
+            FeatureAction::CheckedEdit => self.some_checked_edit(dice),
+            FeatureAction::PutPerson => Some(edits::some_person(dice)),
         };
         if let Some(command) = command {
             self.deliver(place, command, dice, asking);
