@@ -19,3 +19,7 @@ pub mod admin;
 pub mod documents;
 pub mod port;
 pub mod s3;
+
+mod code;
+mod context;
+mod time;

@@ -20,10 +20,8 @@ pub mod admin;
 mod body;
 mod bucket;
 mod checksum;
-mod client;
 mod conditions;
 mod configuration;
-mod context;
 mod copy;
 pub mod current;
 mod error;
@@ -46,14 +44,15 @@ use raft_types::commands::ObjectChange;
 
 use crate::documents::BucketDocuments;
 
+pub use crate::context::{
+    AuthType, BucketChange, Client, Connection, CustomerKey, RequestContext, TlsVersion,
+};
+pub use crate::time::UnixMillis;
 pub use body::{BodyError, Digests, VerifiedBody};
 pub use bucket::{BucketInfo, BucketList, CreateBucket, ListBuckets};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
-pub use client::{AuthType, Client, TlsVersion};
 pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
-pub use configuration::{BucketChange, ObjectDescription, ObjectDetails, Resource, StorageClasses};
-pub(crate) use context::Stated;
-pub use context::{Connection, CustomerKey, RequestContext};
+pub use configuration::{ObjectDescription, ObjectDetails, Resource, StorageClasses};
 pub use copy::{Copied, CopyObject, CopyPart, CopySource};
 pub use error::{Condition, Error};
 pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};
@@ -66,7 +65,7 @@ pub use multipart::{
 pub use name::{BucketName, ETag, InvalidName, ObjectKey, PartNumber, UploadId, VersionId};
 pub use object::{
     ByteRange, CreatedUpload, DeleteObject, DeletedObject, Encryption, FindObject, Found, ObjectInfo,
-    ObjectMetadata, PartSpan, PutObject, StoredObject, UnixMillis,
+    ObjectMetadata, PartSpan, PutObject, StoredObject,
 };
 pub use operation::released::Operation;
 pub use session::{MAX_SESSION_TOKEN_BYTES, SESSION_KEY_PREFIX, Session, SessionError, SessionParent};

@@ -20,7 +20,6 @@ pub mod proxy;
 pub mod sts;
 
 mod checksum;
-mod code;
 mod config;
 mod cors;
 mod error;
@@ -34,12 +33,10 @@ mod reply;
 mod request;
 mod service;
 mod signer;
-mod time;
 mod token;
 mod xml;
 
-pub(crate) use time::iso8601;
-pub(crate) use xml::NAMESPACE;
+use crate::{code, time};
 
 pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
@@ -47,6 +44,5 @@ pub use observe::{Ending, RequestDetails, RequestObserver, RequestRecord};
 #[doc(hidden)]
 pub use observed_call::ObservedCall;
 pub use reply::ReplyBody;
-pub(crate) use request::STORAGE_CLASSES;
 pub use service::{Answer, RequestIds, S3Service};
 pub use token::TokenKey;

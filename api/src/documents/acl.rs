@@ -4,7 +4,7 @@ use raft_types::records::{AclGrant, AclPermission, Grantee};
 use serde::{Deserialize, Serialize};
 
 use super::{Invalid, invalid, xml};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 
 const MAX_GRANTS: usize = 100;
 const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";

@@ -1,7 +1,7 @@
 //! The condition keys: their names, the values that they can have, and the permissions for which they have one.
 
 use super::Permission;
-use crate::s3::STORAGE_CLASSES;
+use crate::context::STORAGE_CLASSES;
 
 /// The values that a key can have.
 #[derive(Debug, Clone, Copy)]

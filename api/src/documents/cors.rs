@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
 use super::{Invalid, invalid, xml};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 pub use fields::CorsFields;
 
 const MAX_RULES: usize = 100;

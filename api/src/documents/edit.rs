@@ -1,7 +1,7 @@
 //! A change to one rule of a document, which leaves the other rules as they are.
 
 use super::{Invalid, invalid};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 
 /// A change to a list of rules. Positions start at 0.
 #[doc(hidden)]

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Invalid, invalid, xml};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 
 const ROOT: &str = "ServerSideEncryptionConfiguration";
 const AES256: &str = "AES256";

@@ -6,7 +6,7 @@ use http::HeaderValue;
 use raft_types::records::{AclGrant, AclPermission, Grantee, MetadataPair};
 
 use super::{ConditionKey as Key, DAY_MILLIS, mode_name};
-use crate::port::{AuthType, RequestContext, TlsVersion};
+use crate::context::{AuthType, RequestContext, TlsVersion};
 
 /// What conditions can test of a request.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tagging::Tag;
 use super::{Invalid, invalid, parse_time, xml};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 pub use fields::LifecycleFields;
 use transition::{NoncurrentTransition, Transition};
 

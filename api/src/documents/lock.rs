@@ -5,8 +5,8 @@ use raft_types::records::{BucketLock, DefaultRetention, Retention, RetentionMode
 use serde::{Deserialize, Serialize};
 
 use super::{Invalid, invalid, parse_time, xml};
-use crate::port::UnixMillis;
-use crate::s3::{ErrorCode, iso8601};
+use crate::code::ErrorCode;
+use crate::time::{UnixMillis, iso8601};
 
 const MAX_YEARS: i64 = 100;
 

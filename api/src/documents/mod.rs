@@ -44,8 +44,9 @@ pub use policy::{
 };
 pub(crate) use tagging::bucket_tags;
 pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
+pub(crate) use xml::NAMESPACE;
 
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 
 /// Why a document or header is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,7 @@ use raft_types::records::MetadataPair;
 use serde::{Deserialize, Serialize};
 
 use super::{Invalid, invalid, xml};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 
 /// Most tags of an object.
 pub const MAX_OBJECT_TAGS: usize = 10;

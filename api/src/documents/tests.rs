@@ -273,8 +273,8 @@ fn xml_is_bounded_and_strict() {
 #[test]
 fn namespace_declaration_in_text_is_kept() {
     let tags = vec![MetadataPair {
-        name: format!(" xmlns=\"{}\"", crate::s3::NAMESPACE),
-        value: format!("é xmlns='{}'", crate::s3::NAMESPACE),
+        name: format!(" xmlns=\"{}\"", crate::documents::NAMESPACE),
+        value: format!("é xmlns='{}'", crate::documents::NAMESPACE),
     }];
     for start in ["", "\u{feff}<?xml version='1.0'?>\n"] {
         let text = format!("{start}{}", tags_document(&tags));

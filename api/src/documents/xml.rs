@@ -6,7 +6,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Invalid, invalid};
-use crate::s3::{ErrorCode, NAMESPACE};
+use crate::code::ErrorCode;
+
+/// The namespace of the answers of S3. Error documents have none.
+pub(crate) const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 /// One more than the deepest document, a lifecycle filter by tag.
 const MAX_DEPTH: usize = 7;

@@ -2,7 +2,7 @@
 
 use super::identity::Owner;
 use super::name::BucketName;
-use super::object::UnixMillis;
+use crate::time::UnixMillis;
 
 /// One page of the caller's buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]

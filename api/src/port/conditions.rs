@@ -2,7 +2,7 @@
 
 use super::error::Condition;
 use super::name::ETag;
-use super::object::UnixMillis;
+use crate::time::UnixMillis;
 
 /// What `If-Match` or `If-None-Match` names.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
-use raft_types::records::{AclGrant, BucketDocument, BucketLock, ObjectAttributes};
+use raft_types::records::ObjectAttributes;
 
 use super::multipart::PartInfo;
 use super::name::{BucketName, ObjectKey, VersionId};
-use super::object::{ObjectInfo, UnixMillis};
+use super::object::ObjectInfo;
 use super::versions::BucketSettings;
 use crate::documents::Permission;
+use crate::time::UnixMillis;
 
 /// A bucket, key or version, and the permission that a request needs on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,17 +34,6 @@ impl Resource {
             permission,
         }
     }
-}
-
-/// New settings of a bucket. The default changes nothing.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct BucketChange {
-    /// A validated document. An empty text deletes the one of its kind.
-    pub document: Option<BucketDocument>,
-    /// The ACL.
-    pub grants: Option<Vec<AclGrant>>,
-    /// The Object Lock configuration.
-    pub lock: Option<BucketLock>,
 }
 
 /// What is known of a version beyond its [`ObjectInfo`].

@@ -4,7 +4,8 @@ use super::checksum::ChecksumAlgorithm;
 use super::conditions::{ReadConditions, WriteConditions};
 use super::multipart::UploadPart;
 use super::name::{BucketName, ObjectKey, VersionId};
-use super::object::{ByteRange, ObjectMetadata, UnixMillis};
+use super::object::{ByteRange, ObjectMetadata};
+use crate::time::UnixMillis;
 
 /// The object that a copy reads.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::body::BodyError;
 use super::name::{PartNumber, VersionId};
-use super::object::UnixMillis;
+use crate::time::UnixMillis;
 
 /// Every way in which an operation can fail. Closed: each surface says what each one is in its
 /// protocol.
@@ -166,7 +166,7 @@ impl Condition {
 
 impl Error {
     /// An [`Error::Refused`].
-    pub fn refused(code: crate::s3::ErrorCode, message: impl Into<String>) -> Self {
+    pub fn refused(code: crate::code::ErrorCode, message: impl Into<String>) -> Self {
         Self::Refused(crate::documents::Invalid {
             code,
             message: message.into(),

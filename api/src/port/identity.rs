@@ -7,8 +7,8 @@ use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 use super::Operation;
-use super::context::RequestContext;
 use super::session::{Session, SessionParent};
+use crate::context::RequestContext;
 use crate::documents::SessionPolicy;
 
 /// What an access key stands for.

@@ -4,12 +4,13 @@
 //! every way to spell a request.
 
 use raft_types::commands::ObjectChange;
-use raft_types::records::{AclPermission, ObjectAttributes};
+use raft_types::records::ObjectAttributes;
 
 use super::{
     BucketChange, CopyObject, CopySource, DeleteVersion, ETag, ETagMatch, RequestContext, VersionId,
     WriteConditions,
 };
+use crate::context::OperationFacts;
 use crate::documents::grantee_text;
 
 /// Longer than any version id, ETag or grantee. A fact is cut to this many characters, which bounds a test's cost.
@@ -39,26 +40,6 @@ pub enum Intent<'a> {
     Change(Option<&'a VersionId>, &'a ObjectChange),
     /// Changes the configuration of a bucket.
     Configure(&'a BucketChange),
-}
-
-/// The normalized arguments of an [`Intent`].
-#[derive(Debug, Clone, Default)]
-pub(crate) struct OperationFacts {
-    pub(crate) version: Option<String>,
-    pub(crate) if_match: Option<String>,
-    /// `If-None-Match: *`. Any other value lets the write replace an object.
-    pub(crate) needs_absence: bool,
-    pub(crate) delimiter: Option<String>,
-    pub(crate) page_size: Option<u32>,
-    /// `bucket/key`, decoded.
-    pub(crate) copy_source: Option<String>,
-    /// Set for a CopyObject.
-    pub(crate) replaces_metadata: Option<bool>,
-    pub(crate) creates_upload: bool,
-    pub(crate) lifts_legal_hold: bool,
-    pub(crate) removes_retention: bool,
-    /// The new ACL, with each grantee as `id=NAME` or `uri=URI`.
-    pub(crate) grants: Vec<(AclPermission, String)>,
 }
 
 fn cut(text: &str) -> String {

@@ -3,7 +3,7 @@
 use super::checksum::{ChecksumAlgorithm, ChecksumType};
 use super::identity::Owner;
 use super::name::{BucketName, ETag, ObjectKey};
-use super::object::UnixMillis;
+use crate::time::UnixMillis;
 
 /// One page of a bucket.
 ///

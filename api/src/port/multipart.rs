@@ -4,7 +4,8 @@ use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum}
 use super::conditions::WriteConditions;
 use super::identity::Owner;
 use super::name::{BucketName, ETag, ObjectKey, PartNumber, UploadId, VersionId};
-use super::object::{ObjectMetadata, UnixMillis};
+use super::object::ObjectMetadata;
+use crate::time::UnixMillis;
 
 /// An upload to begin.
 #[derive(Debug, Clone, PartialEq, Eq)]

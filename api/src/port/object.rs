@@ -3,10 +3,7 @@
 use super::checksum::ObjectChecksum;
 use super::conditions::WriteConditions;
 use super::name::{BucketName, ETag, ObjectKey, PartNumber, UploadId, VersionId};
-
-/// Milliseconds since 1970-01-01T00:00:00Z.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct UnixMillis(pub u64);
+use crate::time::UnixMillis;
 
 /// What a client may store beside the bytes. Values are those to be sent back, decoded and bounded.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

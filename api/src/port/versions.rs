@@ -7,8 +7,9 @@ use raft_types::records::BucketLock;
 use super::identity::Owner;
 use super::list::{ListEntry, ListObjects};
 use super::name::{ObjectKey, VersionId};
-use super::object::{DeleteObject, UnixMillis};
+use super::object::DeleteObject;
 use crate::documents::BucketDocuments;
+use crate::time::UnixMillis;
 
 /// The versioning state of a bucket on which versioning was ever enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use super::transition::{NoncurrentTransition, Transition};
 use super::{Abort, Expiration, Filter, Lifecycle, Noncurrent, Rule, TransitionMinimum};
+use crate::code::ErrorCode;
 use crate::documents::{Invalid, RuleEdit, invalid, parse_time};
-use crate::port::UnixMillis;
-use crate::s3::{ErrorCode, iso8601};
+use crate::time::{UnixMillis, iso8601};
 
 /// The editable part of a lifecycle rule.
 #[doc(hidden)]

@@ -14,7 +14,7 @@ use super::condition::Condition;
 use super::condition_key::Scope;
 use super::pattern::Pattern;
 use super::{ConditionKey, Facts, Invalid, Permission, invalid};
-use crate::s3::ErrorCode;
+use crate::code::ErrorCode;
 pub use change::PolicyChange;
 pub use session::{MAX_SESSION_POLICY_BYTES, SessionPolicy};
 

@@ -11,27 +11,13 @@ use raft_types::records::{
 use zeroize::Zeroizing;
 
 use super::Headers;
+use crate::context::{STORAGE_CLASSES, Stated};
 use crate::documents::{self, BucketDocuments, Ownership};
 use crate::port::current::Operation;
-use crate::port::{BucketChange, Client, Connection, CustomerKey, RequestContext, Stated};
+use crate::port::{BucketChange, Client, Connection, CustomerKey, RequestContext};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
-/// The storage classes of AWS.
-pub(crate) const STORAGE_CLASSES: &[&str] = &[
-    "STANDARD",
-    "REDUCED_REDUNDANCY",
-    "STANDARD_IA",
-    "ONEZONE_IA",
-    "INTELLIGENT_TIERING",
-    "GLACIER",
-    "DEEP_ARCHIVE",
-    "OUTPOSTS",
-    "GLACIER_IR",
-    "SNOW",
-    "EXPRESS_ONEZONE",
-    "FSX_OPENZFS",
-];
 pub(super) const SSE: &str = "x-amz-server-side-encryption";
 /// Algorithm, key and key digest.
 const SSE_C: [&str; 3] = [

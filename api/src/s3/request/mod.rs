@@ -17,9 +17,7 @@ mod route;
 mod target;
 
 pub(crate) use conditions::{read_conditions, refuse_conditions, source_conditions, write_conditions};
-pub(crate) use context::{
-    STORAGE_CLASSES, acl_headers, echo_customer_key, refuse_blocked_key, request_context,
-};
+pub(crate) use context::{acl_headers, echo_customer_key, refuse_blocked_key, request_context};
 pub(crate) use guard::guard;
 pub(crate) use headers::Headers;
 pub(crate) use metadata::{Overrides, metadata, write_metadata};

@@ -27,7 +27,7 @@ pub(crate) use error::{ErrorContext, error};
 pub(crate) use list::{KeyEncoding, ListEcho, ListV1, ListV2, ShowOwner, list_v1, list_v2};
 pub(crate) use multipart::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
 pub(crate) use versions::{read_versioning, version_list, versioning};
-pub(crate) use write::{DECLARATION, NAMESPACE};
+pub(crate) use write::DECLARATION;
 
 /// The element that carries a checksum of this algorithm.
 const fn checksum_element(algorithm: ChecksumAlgorithm) -> &'static str {

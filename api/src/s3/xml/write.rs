@@ -2,14 +2,12 @@
 
 use std::fmt::{Display, Write as _};
 
+use crate::documents::NAMESPACE;
 use crate::port::ObjectChecksum;
 use crate::s3::checksum::encode_object;
 
 /// First line of every document.
 pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
-
-/// The namespace of the answers of S3. Error documents have none.
-pub(crate) const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 /// A document that grows. Names are ours, values are escaped.
 pub(super) struct XmlWriter {

@@ -1,14 +1,32 @@
-//! What a request says beside its operation's own arguments. It travels with the [`Caller`](super::Caller).
+//! What a request says beside its operation's own arguments. It travels with the [`Caller`](crate::port::Caller).
+
+mod client;
 
 use std::fmt;
 use std::net::IpAddr;
 
-use raft_types::records::{MetadataPair, ObjectAttributes};
+use raft_types::records::{
+    AclGrant, AclPermission, BucketDocument, BucketLock, MetadataPair, ObjectAttributes,
+};
 use zeroize::Zeroizing;
 
-use super::client::Client;
-use super::configuration::BucketChange;
-use super::intent::OperationFacts;
+pub use client::{AuthType, Client, TlsVersion};
+
+/// The storage classes of AWS.
+pub(crate) const STORAGE_CLASSES: &[&str] = &[
+    "STANDARD",
+    "REDUCED_REDUNDANCY",
+    "STANDARD_IA",
+    "ONEZONE_IA",
+    "INTELLIGENT_TIERING",
+    "GLACIER",
+    "DEEP_ARCHIVE",
+    "OUTPOSTS",
+    "GLACIER_IR",
+    "SNOW",
+    "EXPRESS_ONEZONE",
+    "FSX_OPENZFS",
+];
 
 /// How a client has connected, as far as trusted proxies report it. The listener adds it to a request's extensions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -27,6 +45,17 @@ impl fmt::Debug for CustomerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("CustomerKey(..)")
     }
+}
+
+/// New settings of a bucket. The default changes nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BucketChange {
+    /// A validated document. An empty text deletes the one of its kind.
+    pub document: Option<BucketDocument>,
+    /// The ACL.
+    pub grants: Option<Vec<AclGrant>>,
+    /// The Object Lock configuration.
+    pub lock: Option<BucketLock>,
 }
 
 /// The inputs of authorization, and the optional settings of what a request creates.
@@ -97,4 +126,24 @@ pub(crate) struct Stated {
     pub(crate) legal_hold: bool,
     pub(crate) metadata_directive: bool,
     pub(crate) storage_class: bool,
+}
+
+/// The normalized arguments of an [`Intent`](crate::port::Intent).
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OperationFacts {
+    pub(crate) version: Option<String>,
+    pub(crate) if_match: Option<String>,
+    /// `If-None-Match: *`. Any other value lets the write replace an object.
+    pub(crate) needs_absence: bool,
+    pub(crate) delimiter: Option<String>,
+    pub(crate) page_size: Option<u32>,
+    /// `bucket/key`, decoded.
+    pub(crate) copy_source: Option<String>,
+    /// Set for a CopyObject.
+    pub(crate) replaces_metadata: Option<bool>,
+    pub(crate) creates_upload: bool,
+    pub(crate) lifts_legal_hold: bool,
+    pub(crate) removes_retention: bool,
+    /// The new ACL, with each grantee as `id=NAME` or `uri=URI`.
+    pub(crate) grants: Vec<(AclPermission, String)>,
 }

@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn the_reference_shows_every_code_with_its_status() {
-        let page = include_str!("../../../docs/reference/s3-api.md");
+        let page = include_str!("../../docs/reference/s3-api.md");
         let section = page.split("## Errors").nth(1).unwrap();
         let mut shown: Vec<(u16, String)> = Vec::new();
         for row in section

@@ -1,11 +1,13 @@
-//! Date formats of HTTP headers and XML.
+//! Timestamps and their formats in HTTP headers and XML.
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use http::HeaderValue;
 use jiff::fmt::rfc2822::DateTimeParser;
 
-use crate::port::UnixMillis;
+/// Milliseconds since 1970-01-01T00:00:00Z.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct UnixMillis(pub u64);
 
 /// `Last-Modified`: whole seconds, truncated.
 pub(crate) fn http_date(time: UnixMillis) -> Option<HeaderValue> {
@@ -41,8 +43,7 @@ pub(crate) fn iso8601(time: UnixMillis) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{LAST_SECOND, http_date, iso8601, parse_http_date};
-    use crate::port::UnixMillis;
+    use super::{LAST_SECOND, UnixMillis, http_date, iso8601, parse_http_date};
 
     #[test]
     fn dates_in_xml_have_milliseconds_and_a_z() {
