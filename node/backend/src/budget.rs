@@ -12,7 +12,24 @@ use bytes::Bytes;
 use tokio::sync::{Mutex, Notify};
 
 use crate::body::CHANNEL_PIECES;
-use crate::fs::{READ_BUFFERS, WRITE_BUFFERS};
+
+/// The piece size of a streamed file read.
+pub(crate) const READ_PIECE: u64 = 256 << 10;
+
+/// The number of pieces read ahead while the reader holds one. Overlaps disk and network I/O with at most three pieces
+/// in memory per body.
+pub(crate) const READ_AHEAD: usize = 2;
+
+/// The total buffer memory of one streamed read.
+const READ_BUFFERS: u64 = (READ_AHEAD as u64 + 1) * READ_PIECE;
+
+/// Bytes collected before a file write is passed to a thread, within the memory that the body reserved in advance. Used
+/// for slow bodies and under memory pressure.
+pub(crate) const SMALL_BATCH: u64 = 128 << 10;
+
+/// Maximum memory per put: one batch being written and one being collected. Each batch can exceed its size by one
+/// piece.
+const WRITE_BUFFERS: u64 = 2 * SMALL_BATCH;
 
 /// A memory budget in bytes. Cheap to clone; clones share the budget.
 ///

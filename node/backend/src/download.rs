@@ -12,8 +12,8 @@ use futures_util::Stream;
 use raft_types::BackendName;
 
 use crate::error::{Error, ErrorKind, Operation, Result};
+use crate::head::Head;
 use crate::key::BackendKey;
-use crate::port::Head;
 
 /// The response to a get.
 #[derive(Debug)]

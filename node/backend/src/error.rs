@@ -9,9 +9,8 @@ use std::time::Duration;
 use raft_types::BackendName;
 
 use crate::body::BodyError;
+use crate::cause::{Refusal, Stalled};
 use crate::key::BackendKey;
-use crate::meter::Refusal;
-use crate::timeout::Stalled;
 
 /// The result of a backend call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -46,8 +46,6 @@ use failure::Failure;
 use headroom::Headroom;
 use place::Place;
 use read::Content;
-pub(crate) use read::READ_BUFFERS;
-pub(crate) use store::WRITE_BUFFERS;
 use threads::Threads;
 pub use tree::RootPolicy;
 use tree::Tree;

@@ -36,6 +36,7 @@ pub mod body;
 pub mod breaker;
 pub mod budget;
 pub mod capabilities;
+mod cause;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod count;
@@ -46,6 +47,7 @@ pub mod fault;
 pub mod findings;
 pub mod fs;
 pub mod guard;
+mod head;
 #[doc(hidden)]
 pub mod https;
 pub mod identity;

@@ -20,6 +20,8 @@ use crate::key::{BackendKey, KeyKind, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
+pub use crate::cause::Refusal;
+
 /// What a provider may have sent into socket buffers beyond the bytes that were read when a get is abandoned.
 const IN_FLIGHT: u64 = 16 << 20;
 
@@ -56,17 +58,6 @@ pub enum Purpose {
     Housekeeping,
     /// Housekeeping that may use the reserved share of a budget: deletes, listings and system objects.
     Essential,
-}
-
-/// Why a request was not sent.
-#[derive(Debug, thiserror::Error)]
-pub enum Refusal {
-    /// The budget of this name does not cover it.
-    #[error("the monthly {0} budget is spent; see `holdfast admin usage`")]
-    Spent(String),
-    /// The cluster could not be asked for a grant.
-    #[error("cannot get a budget grant: {0}")]
-    NoGrant(String),
 }
 
 /// The billing months that a request was charged to: two if it is close to their boundary.

@@ -15,6 +15,8 @@ use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, ProviderVersion, Target};
 
+pub use crate::head::{Evidence, Head};
+
 /// The future returned by a backend call.
 pub type Reply<'a, T> = BoxFuture<'a, Result<T>>;
 
@@ -150,28 +152,6 @@ pub struct Stored {
     pub evidence: Evidence,
     /// The new version, on a versioned backend. A delete must specify it.
     pub version: Option<ProviderVersion>,
-}
-
-/// The metadata of a stored body.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Head {
-    /// Its size in bytes.
-    pub size: u64,
-    /// The checksum of the stored data, if the backend keeps one.
-    pub evidence: Evidence,
-    /// The version, on a versioned backend.
-    pub version: Option<ProviderVersion>,
-}
-
-/// The checksum that a backend reports for a stored body.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Evidence {
-    /// The CRC64-NVME of the bytes that the backend received.
-    Crc64(Crc64),
-    /// The MD5 of the bytes that the backend received.
-    Md5([u8; 16]),
-    /// No checksum.
-    None,
 }
 
 /// The result of comparing [`Evidence`] with a body's known size and checksum.

@@ -13,6 +13,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::body::{Body, BodyError, Progress};
 use crate::capabilities::Capabilities;
+use crate::cause::Stalled;
 use crate::download::{ByteStream, Download};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::Findings;
@@ -112,11 +113,6 @@ fn blame_source(error: Error) -> Error {
 fn stalled(limit: Duration, operation: Operation, backend: &Arc<BackendName>) -> Error {
     Error::new(ErrorKind::Unavailable, operation, backend).with_source(Stalled(limit))
 }
-
-/// The cause of a timeout.
-#[derive(Debug, thiserror::Error)]
-#[error("no progress for {0:?}")]
-pub(crate) struct Stalled(Duration);
 
 /// A get's body stream with an idle timeout. The timer runs only while the reader is waiting for a piece.
 struct Timely {

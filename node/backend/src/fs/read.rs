@@ -18,6 +18,7 @@ use super::failure::Failure;
 use super::place::Place;
 use super::threads::{Held, Step, Threads};
 use super::tree::{InlineReads, Tree};
+use crate::budget::{READ_AHEAD, READ_PIECE};
 use crate::download::ByteRange;
 use crate::error::ErrorKind;
 use crate::port::{Evidence, Head};
@@ -28,16 +29,6 @@ const INLINE_READ: u64 = 64 << 10;
 
 /// Reads up to this size run as one step, from open to close. Every request needs a buffer of this size anyway.
 const SMALL_READ: u64 = 256 << 10;
-
-/// The piece size for longer reads.
-const READ_PIECE: u64 = 256 << 10;
-
-/// The number of pieces read ahead while the reader holds one. Overlaps disk and network I/O with at most three pieces
-/// in memory per body.
-const READ_AHEAD: usize = 2;
-
-/// The total buffer memory of one streamed read.
-pub(crate) const READ_BUFFERS: u64 = (READ_AHEAD as u64 + 1) * READ_PIECE;
 
 /// The result of a read.
 pub(super) struct Found {

@@ -20,17 +20,9 @@ use super::place::{Place, TempName};
 use super::threads::{Held, Step, Threads};
 use super::tree::{InlineReads, Tree, sync_folder};
 use crate::body::{Body, BodyError};
-use crate::budget::{BodyMemory, Taken};
+use crate::budget::{BodyMemory, SMALL_BATCH, Taken};
 use crate::error::ErrorKind;
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
-
-/// Bytes collected before a write is passed to a thread, within the memory that the body reserved in advance. Used for
-/// slow bodies and under memory pressure.
-const SMALL_BATCH: u64 = 128 << 10;
-
-/// Maximum memory per put: one batch being written and one being collected. Each batch can exceed its size by one
-/// piece.
-pub(crate) const WRITE_BUFFERS: u64 = 2 * SMALL_BATCH;
 
 /// Spare memory by which a batch grows if it is available. Large enough that the thread handoff is negligible compared
 /// with the copy.

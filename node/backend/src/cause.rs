@@ -1,0 +1,19 @@
+//! The causes that [`Error`](crate::Error) recognizes in its source.
+
+use std::time::Duration;
+
+/// Why a request was not sent.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    /// The budget of this name does not cover it.
+    #[error("the monthly {0} budget is spent; see `holdfast admin usage`")]
+    Spent(String),
+    /// The cluster could not be asked for a grant.
+    #[error("cannot get a budget grant: {0}")]
+    NoGrant(String),
+}
+
+/// The cause of a timeout.
+#[derive(Debug, thiserror::Error)]
+#[error("no progress for {0:?}")]
+pub(crate) struct Stalled(pub(crate) Duration);
