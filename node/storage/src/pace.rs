@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use node_common::BackgroundSettings;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use crate::objects::Throttle;
+/// Awaited with the length of each piece that is read.
+pub(crate) type Throttle = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Within one object, a worker pauses after this much work. Timers are too coarse for less.
 const SLICE: Duration = Duration::from_millis(10);

@@ -20,9 +20,8 @@ use super::holders::Holders;
 use super::keyring_object::KeyringObjectError;
 use super::masters::{MasterKeys, MasterSources};
 use super::stored::WrappedBucketKey;
-use super::table::KeyTable;
 use crate::metadata::Metadata;
-use crate::replicas::Backends;
+use crate::replicas::{Backends, KeySource, KeyTable};
 
 /// How long a new key waits for the other nodes to prove it. Much longer than the leader needs to detect an unreachable
 /// node.
@@ -148,6 +147,12 @@ pub struct BucketKeys {
     pub(super) cleared_quarantines: AtomicUsize,
     /// Set once the recorded keyring is known to belong to this incarnation.
     pub(super) owns_keyring: AtomicBool,
+}
+
+impl KeySource for BucketKeys {
+    fn keys_for(&self, content: &BlobContent) -> Arc<KeyTable> {
+        self.for_reading(content)
+    }
 }
 
 impl BucketKeys {

@@ -12,7 +12,6 @@ mod make;
 mod masters;
 mod rotation;
 mod stored;
-mod table;
 #[cfg(test)]
 mod tests;
 
@@ -24,4 +23,3 @@ pub use masters::{KeyService, KnownMaster, MasterKeys, MasterSources};
 pub(crate) use rotation::count_rewrapped;
 pub use rotation::{BucketKeyState, Rotation};
 pub use stored::WrappedBucketKey;
-pub(crate) use table::KeyTable;

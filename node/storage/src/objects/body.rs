@@ -21,10 +21,10 @@ use tracing::Instrument;
 
 use super::errors::{read_failed, state_fault};
 use super::memory::{UserBudget, held_by};
-use crate::keys::{BucketKeys, KeyTable};
+use crate::keys::BucketKeys;
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
-use crate::replicas::{BlobReader, PieceRead, PieceStream, ReadError};
+use crate::replicas::{BlobReader, KeyTable, PieceRead, PieceStream, ReadError};
 
 /// Blobs of an object that are looked up at a time: a row of each is held in memory.
 const PIECES_AHEAD: usize = 16;

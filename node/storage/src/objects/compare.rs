@@ -11,7 +11,8 @@ use raft_types::records::{ObjectRecord, VersionName};
 use super::body::ObjectBody;
 use super::errors::unavailable;
 use super::external::Source;
-use super::rewrite::{RewriteError, Throttle, USER};
+use super::rewrite::{RewriteError, USER};
+use crate::pace::Throttle;
 
 impl Source {
     /// Reads both sides. The caller has checked that the store's object with this tag has the size of `object`.

@@ -16,7 +16,8 @@ use raft_types::{ETag, ObjectKey, limits};
 use super::copy_parts::WrittenParts;
 use super::copy_source::copy_source;
 use super::external::Source;
-use super::rewrite::{RewriteError, Throttle};
+use super::rewrite::RewriteError;
+use crate::pace::Throttle;
 use crate::replicas::WrittenBody;
 
 /// A larger object is written in parts. Unit tests use sizes that fit in memory.

@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
 
 use super::gateway::Gateway;
-use super::rewrite::Throttle;
+use crate::pace::Throttle;
 
 /// Why a source ended early. The writer only sees a short body.
 pub(super) struct ReadFailure<E>(Arc<Mutex<Option<E>>>);

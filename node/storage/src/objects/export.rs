@@ -11,8 +11,9 @@ use raft_types::ObjectKey;
 
 use super::copy_source::copy_source;
 use super::external::Source;
-use super::rewrite::{RewriteError, Throttle, USER};
+use super::rewrite::{RewriteError, USER};
 use super::translate;
+use crate::pace::Throttle;
 
 /// The user metadata that holds an object's ETag at a provider that computes another one.
 const ETAG_METADATA: &str = "holdfast-etag";

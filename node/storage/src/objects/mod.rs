@@ -74,7 +74,7 @@ pub use footer::{Rewrite, WriteFacts, headers_of_footer, versioning_of_footer};
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub use granted::{Access, Granted, ReadGranted};
 pub use memory::BodyBudget;
-pub(crate) use rewrite::{RewriteError, StoredBody, Throttle};
+pub(crate) use rewrite::{RewriteError, StoredBody};
 pub use rights::BucketRights;
 pub use sessions::{SessionIssuer, SessionRequest, WebIdentity, policy_for};
 pub(crate) use store_backoff::with_backoff;

@@ -1,7 +1,7 @@
 //! Stores a version or one of its parts again, under the encryption that its bucket has now.
 
 use api::port::{ChecksumAlgorithm, Error, VerifiedBody};
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::ready;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, listed, queries};
@@ -18,13 +18,11 @@ use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::put::BodyOf;
 use super::translate;
+use crate::pace::Throttle;
 use crate::replicas::{PieceRead, PlaceError, ReadError, Route, WrittenBody};
 
 /// Whose share of the body memory rewrites use. Users cannot have an empty name.
 pub(super) const USER: &str = "";
-
-/// Awaited with the length of each piece that is read.
-pub(crate) type Throttle = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// What one PUT or UploadPart has stored.
 #[derive(Debug)]

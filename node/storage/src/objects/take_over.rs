@@ -17,7 +17,8 @@ use super::copy_external::{LARGEST_BODY, ObjectCopy, WrittenCopy, claimed_etag};
 use super::errors::{execute_failed, unavailable, unexpected};
 use super::external::{External, Source, found_original};
 use super::gateway::Gateway;
-use super::rewrite::{RewriteError, Throttle};
+use super::rewrite::RewriteError;
+use crate::pace::Throttle;
 use crate::replicas::{PlaceError, Route};
 
 /// The bytes of a record that are kept free for its list of blobs.

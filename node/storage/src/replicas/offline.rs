@@ -10,9 +10,9 @@ use raft_machine::queries;
 use raft_types::Incarnation;
 use raft_types::records::{Content, ObjectRecord};
 
+use super::key_table::KeyTable;
 use super::pieces::PieceRead;
 use super::{Backends, BlobReader};
-use crate::keys::KeyTable;
 
 type Failure = Box<dyn Error + Send + Sync>;
 

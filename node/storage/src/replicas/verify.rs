@@ -10,10 +10,10 @@ use raft_types::BlobId;
 use raft_types::records::{BlobContent, Replica, Shard};
 
 use super::checked::CheckedBody;
+use super::key_table::KeySource;
 use super::pieces::PieceRead;
 use super::reader::{BlobReader, ReadError, ReplicaError};
 use super::shards::{ShardCursor, ShardFile, ShardReadError, shard_layout};
-use crate::keys::BucketKeys;
 
 /// How much of a replica is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub enum Verification {
 impl BlobReader {
     pub async fn verify(
         self: &Arc<Self>,
-        keys: &BucketKeys,
+        keys: &Arc<impl KeySource>,
         blob: BlobId,
         content: &BlobContent,
         replica: &Replica,
@@ -125,7 +125,7 @@ impl BlobReader {
 
     async fn read_sample(
         self: &Arc<Self>,
-        keys: &BucketKeys,
+        keys: &Arc<impl KeySource>,
         blob: BlobId,
         content: &BlobContent,
         replica: &Replica,
@@ -137,7 +137,7 @@ impl BlobReader {
             replicas: vec![replica.clone()],
             range: offset..content.size.min(offset + 1),
         };
-        let mut stream = self.open(piece, keys.for_reading(content).opener())?;
+        let mut stream = self.open(piece, keys.keys_for(content).opener())?;
         while stream.next().await?.is_some() {}
         Ok(())
     }

@@ -12,7 +12,8 @@ use raft_types::commands::TransferChange;
 use raft_types::records::{Content, ObjectRecord, TransferSpec};
 use raft_types::{BackendName, ETag, ObjectKey, TransferId};
 
-use crate::objects::{RewriteError, Source, Stores, Throttle};
+use crate::objects::{RewriteError, Source, Stores};
+use crate::pace::Throttle;
 use crate::testing::{Options, World};
 
 const OPAQUE: ETag = ETag::of_whole([7; 16]);

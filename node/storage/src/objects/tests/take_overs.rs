@@ -14,7 +14,8 @@ use raft_types::{BackendName, ETag, ObjectKey, TransferId};
 use tempfile::TempDir;
 
 use crate::objects::copy_external::LARGEST_BODY;
-use crate::objects::{Source, Stores, TakenOver, Throttle};
+use crate::objects::{Source, Stores, TakenOver};
+use crate::pace::Throttle;
 use crate::testing::{Options, World, bytes};
 
 #[derive(Debug)]

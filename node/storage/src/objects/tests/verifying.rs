@@ -15,7 +15,8 @@ use raft_types::records::TransferSpec;
 use raft_types::{BackendName, TransferId};
 use tempfile::TempDir;
 
-use crate::objects::{Comparison, Source, Stores, Throttle, Verifier};
+use crate::objects::{Comparison, Source, Stores, Verifier};
+use crate::pace::Throttle;
 use crate::testing::World;
 
 #[derive(Debug)]

@@ -8,7 +8,13 @@ use node_crypto::{KeyId, KeyRef};
 use raft_types::records::BlobContent;
 use raft_types::{BucketId, KeyVersion};
 
-use crate::replicas::{KeyIds, PieceOpener};
+use super::pieces::{KeyIds, PieceOpener};
+
+/// Supplies keys on demand. Key management implements it, because it depends on this module to store keyrings.
+pub trait KeySource: Send + Sync {
+    /// The keys for reading a blob.
+    fn keys_for(&self, content: &BlobContent) -> Arc<KeyTable>;
+}
 
 /// All usable keys of one revision. Immutable; replaced when the state's keys change.
 #[derive(Debug)]
