@@ -7,7 +7,7 @@ use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::aead::{self, Aead, AwsLc, NONCE_LEN, TAG_LEN};
-use crate::frame::{ChunkSize, EncryptionDescriptor, Opener, Sealer};
+use crate::chunk::{ChunkSize, EncryptionDescriptor, Opener, Sealer};
 use crate::kdf::{Prk, label};
 use crate::keys::{self, KeyFileError, read_key_file};
 use crate::secret::{NoEntropy, SecretKey, WeakKey, fill_random};

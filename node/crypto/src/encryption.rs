@@ -2,23 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::frame::{ChunkSize, Sealer};
+use crate::chunk::{ChunkSize, EncryptionDisabled, Sealer};
 use crate::keys::{self, Keyring};
 use crate::{BlobId, BucketId};
-
-/// A token showing that the operator has disabled encryption.
-///
-/// Create it only where `encryption.enabled: false` is read, and pass it on. It is the only way to write a
-/// plaintext blob: [`Encryption::Enabled`] fails if its key is missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EncryptionDisabled(());
-
-impl EncryptionDisabled {
-    /// Call only if the current settings have `encryption.enabled: false`.
-    pub const fn by_settings() -> Self {
-        Self(())
-    }
-}
 
 /// How new bodies are written. Has no default.
 #[derive(Debug, Clone)]

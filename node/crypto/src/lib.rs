@@ -26,6 +26,7 @@
 
 pub mod aead;
 mod checksum;
+mod chunk;
 mod cluster_secret;
 pub mod compression;
 mod encryption;
@@ -41,7 +42,8 @@ pub mod shard;
 mod tests;
 
 pub use checksum::Crc64Nvme;
+pub use chunk::EncryptionDisabled;
 pub use cluster_secret::{ClusterSecret, MAC_LEN, Purpose, SEALED_OVERHEAD, SealError};
-pub use encryption::{Encryption, EncryptionDisabled};
+pub use encryption::Encryption;
 pub use ids::{BlobId, BucketId, ClusterId, DomainId, KeyId, KeyRef, KeyVersion, MasterVersion};
 pub use secret::{NoEntropy, SecretKey, WeakKey};

@@ -55,8 +55,8 @@ impl fmt::Debug for Compressor {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::chunk::xxh3_128;
     use crate::compression::FRAME_LEN;
-    use crate::frame::xxh3_128;
 
     fn noise(len: usize) -> Vec<u8> {
         (0..u32::MAX)

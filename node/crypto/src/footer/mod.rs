@@ -24,8 +24,8 @@ pub(crate) use plan::SealError;
 pub use plan::{Expected, FooterPlan, PlanError};
 pub use trailer::{TRAILER_LEN, TRAILER_MAGIC, Trailer};
 
+use crate::chunk::{HeaderError, Opener, TAG_LEN, Version};
 use crate::compression::FrameIndex;
-use crate::frame::{HeaderError, Opener, TAG_LEN, Version};
 
 /// Maximum footer length: twice the 16 KiB limit of a version's record. One range read of this length from the end
 /// of any blob returns its whole footer.

@@ -1,6 +1,7 @@
 //! Computes the footer length before the ETag and checksums are known.
 
 use crate::aead;
+use crate::chunk::{Layout, Sealer, TAG_LEN, Version};
 use crate::compression::FrameIndex;
 use crate::footer::payload::{
     BodyResults, Checksum, ChecksumAlgorithm, FooterFacts, FooterResults, MAX_BUCKET_NAME_LEN, MAX_ETAG_LEN,
@@ -8,7 +9,6 @@ use crate::footer::payload::{
 };
 use crate::footer::wire::{PREFIX_LEN, Payload};
 use crate::footer::{MAX_FOOTER_LEN, PAYLOAD_ALIGN, TRAILER_LEN, Trailer};
-use crate::frame::{Layout, Sealer, TAG_LEN, Version};
 
 /// An error fitting the fields into a footer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -19,11 +19,11 @@
 //!
 //! All numbers are big-endian. The last 32 bytes keep their places in every later version.
 
-use crate::footer::{FooterError, MAX_FOOTER_LEN};
-use crate::frame::{
-    Commitment, EncryptionDescriptor, HEADER_LEN, Header, Layout, Protection, Suite, TAG_LEN, Version,
-    xxh3_128,
+use crate::chunk::{
+    Commitment, EncryptionDescriptor, HEADER_LEN, Header, Layout, Opener, Protection, Suite, TAG_LEN,
+    Version, xxh3_128,
 };
+use crate::footer::{FooterError, MAX_FOOTER_LEN};
 use crate::kdf::{WRAPPED_KEY_LEN, WrappedKey};
 use crate::{DomainId, KeyId, KeyRef, KeyVersion};
 
@@ -161,6 +161,15 @@ impl Trailer {
             protection,
             footer_len,
         })
+    }
+}
+
+impl Opener {
+    /// Expects the header version of `trailer`, to open or verify a blob that may be compressed without its metadata.
+    #[must_use]
+    pub fn for_trailer(mut self, trailer: &Trailer) -> Self {
+        self.codec.set_version(trailer.version());
+        self
     }
 }
 

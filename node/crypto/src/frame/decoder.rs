@@ -5,8 +5,8 @@ use std::ops::Range;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::BlobId;
+use crate::chunk::{HEADER_LEN, Layout, LayoutError, Opener, Position, RangeMap, TAG_LEN, Version};
 use crate::compression::{Decompressor, FrameIndex};
-use crate::frame::{HEADER_LEN, Layout, LayoutError, Opener, Position, RangeMap, TAG_LEN, Version};
 
 /// A mismatch between the bytes read and the bytes written. The replica is corrupt or was tampered with, or the
 /// backend returned the wrong data.

@@ -3,8 +3,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::aead;
+use crate::chunk::{HEADER_LEN, Layout, LayoutError, Position, Protection, Sealer, TAG_LEN};
 use crate::footer::{self, FooterPlan, FooterResults};
-use crate::frame::{HEADER_LEN, Layout, LayoutError, Position, Protection, Sealer, TAG_LEN};
 use crate::{BlobId, Crc64Nvme};
 
 /// Stored bytes are returned in batches of at least this size (and at least one chunk), so that small chunks do not

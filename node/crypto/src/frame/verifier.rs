@@ -3,8 +3,9 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::Crc64Nvme;
+use crate::chunk::{Layout, Opener};
 use crate::footer::{Footer, FooterError, MAX_FOOTER_LEN};
-use crate::frame::{DecodeError, Decoder, Layout, Opener};
+use crate::frame::{DecodeError, Decoder};
 
 /// Why a stored blob is not intact.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::aead;
-use crate::frame::{ChunkSize, EncryptionDescriptor, Opener, Protection, Sealer};
+use crate::chunk::{ChunkSize, EncryptionDescriptor, Opener, Protection, Sealer};
 use crate::kdf::{Prk, UnwrapFailed, WrappedKey, WrappingKey, label};
 use crate::keys::{BucketEntry, ContentsError, Error, KeyEntry, KeyringContents, MasterKey};
 use crate::secret::SecretKey;

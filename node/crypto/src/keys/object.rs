@@ -15,8 +15,8 @@
 
 use subtle::ConstantTimeEq;
 
-use crate::encryption::EncryptionDisabled;
-use crate::frame::xxh3_128;
+use crate::EncryptionDisabled;
+use crate::chunk::xxh3_128;
 use crate::keys::{ContentsError, KeyringContents, MasterKey, wire};
 use crate::{DomainId, MasterVersion};
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::{SHARD_TRAILER_LEN, ShardError};
 use crate::BlobId;
+use crate::chunk::xxh3_128;
 use crate::footer::MAX_FOOTER_LEN;
-use crate::frame::xxh3_128;
 
 /// Length of every block of a shard but the last.
 pub const BLOCK_LEN: u64 = 64 << 10;

@@ -17,7 +17,7 @@
 use bytes::Buf;
 
 use super::{ShardError, ShardLayout};
-use crate::frame::xxh3_128;
+use crate::chunk::xxh3_128;
 use crate::{BlobId, Crc64Nvme};
 
 /// Length in bytes of a shard trailer.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use crate::aead::{Aead, AwsLc, Error, RustCrypto};
-use crate::frame::{ChunkSize, Codec, Header, Position, Suite};
+use crate::chunk::{ChunkSize, Codec, Header, Position, Suite};
 use crate::kdf::{Prk, WrappingKey};
 use crate::secret::SecretKey;
 use crate::{BlobId, DomainId};

@@ -3,11 +3,11 @@
 use std::fs;
 
 use crate::Purpose;
+use crate::chunk::{HEADER_LEN, MAGIC};
 use crate::footer::{
     MAX_BUCKET_NAME_LEN, MAX_ETAG_LEN, MAX_FOOTER_LEN, MAX_METADATA_ENTRIES, MAX_OBJECT_KEY_LEN,
     MAX_UPLOAD_ID_LEN, TRAILER_LEN, TRAILER_MAGIC,
 };
-use crate::frame::{HEADER_LEN, MAGIC};
 use crate::kdf::label;
 use crate::keys::{KEYRING_MAGIC, MAX_KEYRING_LEN};
 

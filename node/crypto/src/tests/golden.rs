@@ -17,13 +17,14 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
+use crate::EncryptionDisabled;
 use crate::aead::RustCrypto;
-use crate::encryption::EncryptionDisabled;
+use crate::chunk::{ChunkSize, Codec, Position, Protection, Sealer};
 use crate::footer::{
     BodyResults, Checksum, ChecksumAlgorithm, Expected, FooterFacts, FooterPlan, FooterResults, Order, Place,
     Trailer, UploadPart,
 };
-use crate::frame::{ChunkSize, Codec, Encoder, Position, Protection, Sealer, Verifier};
+use crate::frame::{Encoder, Verifier};
 use crate::kdf::Prk;
 use crate::keys::{
     self, Authority, BucketEntry, InlineKey, KeyCheck, KeyEntry, KeyProvider, Keyring, KeyringContents,

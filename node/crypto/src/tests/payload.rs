@@ -2,13 +2,13 @@
 
 use proptest::prelude::*;
 
-use crate::encryption::EncryptionDisabled;
+use crate::EncryptionDisabled;
+use crate::chunk::{ChunkSize, Header, Layout, Opener, Protection, Sealer, Suite, xxh3_128};
 use crate::footer::{
     BodyResults, Checksum, ChecksumAlgorithm, Expected, Footer, FooterError, FooterFacts, FooterPlan,
     FooterResults, MAX_FOOTER_LEN, MAX_METADATA_ENTRIES, Order, PayloadError, Place, PlanError, Trailer,
     UploadPart, wire,
 };
-use crate::frame::{ChunkSize, Header, Layout, Opener, Protection, Sealer, Suite, xxh3_128};
 use crate::kdf::WrappedKey;
 use crate::secret::SecretKey;
 use crate::{BlobId, BucketId, ClusterId, DomainId, KeyId, KeyRef, KeyVersion};

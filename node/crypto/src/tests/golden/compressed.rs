@@ -4,9 +4,10 @@
 use std::ops::Range;
 
 use super::*;
+use crate::chunk::{Header, HeaderError, Opener};
 use crate::compression::{FRAME_LEN, FrameIndex};
 use crate::footer::{Footer, FooterError};
-use crate::frame::{DecodeError, Decoder, Header, HeaderError, Opener};
+use crate::frame::{DecodeError, Decoder};
 
 /// Two zstd frames, and a short one that is stored unchanged and crosses a chunk boundary.
 const LEN: u64 = 2 * FRAME_LEN + 5000;

@@ -1,7 +1,7 @@
 //! The 32-byte blob header.
 
 use crate::BlobId;
-use crate::frame::ChunkSize;
+use crate::chunk::ChunkSize;
 
 /// Length in bytes of a header.
 pub const HEADER_LEN: usize = 32;

@@ -3,9 +3,7 @@
 use std::fmt;
 
 use crate::aead;
-use crate::encryption::EncryptionDisabled;
-use crate::footer::Trailer;
-use crate::frame::{ChunkSize, Codec, Header, Suite, WrongKey};
+use crate::chunk::{ChunkSize, Codec, Header, Suite, WrongKey};
 use crate::kdf::WrappedKey;
 use crate::{BlobId, DomainId, KeyRef, SecretKey};
 
@@ -56,8 +54,22 @@ impl Protection {
     }
 }
 
-/// A single-use key handle for writing one blob. It is not `Clone` and [`super::Encoder`] consumes it, so no data
-/// key ever seals two different bodies.
+/// A token showing that the operator has disabled encryption.
+///
+/// Create it only where `encryption.enabled: false` is read, and pass it on. It is the only way to write a
+/// plaintext blob: [`crate::Encryption::Enabled`] fails if its key is missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EncryptionDisabled(());
+
+impl EncryptionDisabled {
+    /// Call only if the current settings have `encryption.enabled: false`.
+    pub const fn by_settings() -> Self {
+        Self(())
+    }
+}
+
+/// A single-use key handle for writing one blob. It is not `Clone` and [`crate::frame::Encoder`] consumes it, so no
+/// data key ever seals two different bodies.
 pub struct Sealer {
     pub(crate) codec: Codec,
     pub(crate) header: Header,
@@ -160,13 +172,6 @@ impl Opener {
         };
         let codec = Codec::open_with(&header, &descriptor.domain, data_key, &descriptor.commitment)?;
         Ok(codec.map(|codec| Self { codec, header }))
-    }
-
-    /// Expects the header version of `trailer`, to open or verify a blob that may be compressed without its metadata.
-    #[must_use]
-    pub fn for_trailer(mut self, trailer: &Trailer) -> Self {
-        self.codec.set_version(trailer.version());
-        self
     }
 
     /// The header that the blob must begin with.

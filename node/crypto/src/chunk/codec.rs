@@ -4,7 +4,7 @@ use subtle::ConstantTimeEq;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::aead::{self, Aead, AwsLc, NONCE_LEN};
-use crate::frame::{Commitment, HEADER_LEN, Header, Suite, TAG_LEN, Version};
+use crate::chunk::{Commitment, HEADER_LEN, Header, Suite, TAG_LEN, Version};
 use crate::kdf::{Prk, label};
 use crate::{DomainId, SecretKey};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::frame::HEADER_LEN;
+use crate::chunk::HEADER_LEN;
 
 /// Bytes that follow the plaintext or ciphertext of each chunk, in both suites.
 pub const TAG_LEN: usize = 16;
