@@ -7,7 +7,7 @@
 
 pub use crate::commands::command::Command;
 pub use crate::commands::envelope::{Envelope, Numbered, Proposal};
-pub use crate::feature::Feature;
+pub use crate::feature_level::feature::Feature;
 pub use crate::keys::row::{OutcomeKey, PersonKey, RevisionKey, Row};
 pub use crate::keys::table::Table;
 pub use crate::outcome::{DeleteResult, Deletions, Outcome};

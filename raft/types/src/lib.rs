@@ -28,7 +28,7 @@ pub mod rfc2047;
 mod compat;
 mod digest;
 mod etag;
-mod feature;
+mod key_part;
 mod outcome;
 mod rejection;
 mod time;

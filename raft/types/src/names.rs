@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::codec::{Problem, Raw, Value};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 /// A name that breaks the rules of its kind.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

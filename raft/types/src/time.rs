@@ -1,7 +1,7 @@
 use std::fmt;
 
 use crate::codec::{Problem, Raw, Value};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 /// A point of replicated time: milliseconds since 1970-01-01T00:00:00Z.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -11,8 +11,8 @@ pub use features::{Feature, FeatureV2};
 pub use outcome::{DeleteResult, Deletions};
 
 pub use crate::commands::command::released::Command;
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 pub use crate::keys::table::released::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
 pub use crate::outcome::released::Outcome;
 pub use crate::records::document_kind::released::DocumentKind;
 pub use crate::rejection::released::Rejection;

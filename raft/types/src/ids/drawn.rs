@@ -3,7 +3,7 @@ use std::str::FromStr;
 
 use super::{InvalidId, parse_hex};
 use crate::codec::{Problem, Raw, Value};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 macro_rules! drawn_id {
     ($(#[$meta:meta])* $name:ident, $expected:literal) => {

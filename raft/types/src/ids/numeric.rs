@@ -1,7 +1,7 @@
 use std::fmt;
 
 use crate::codec::{Problem, Raw, Value};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 macro_rules! numeric_id {
     ($(#[$meta:meta])* $name:ident($int:ty)) => {

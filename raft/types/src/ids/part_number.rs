@@ -1,7 +1,7 @@
 use std::fmt;
 
 use crate::codec::{Problem, Raw, Value};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 /// Number of a part within its upload: 1 to 10,000.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

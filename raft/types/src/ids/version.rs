@@ -3,7 +3,7 @@ use std::str::FromStr;
 
 use super::{IncarnationCounter, InvalidId, parse_hex};
 use crate::codec::{Problem, Raw, Value};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 /// A version of an object: the place in history at which it was applied.
 ///

@@ -53,15 +53,11 @@
 //! A layout never changes once released; a new meaning gets a new table.
 
 mod object;
-mod part;
-mod reader;
 pub(crate) mod row;
 mod rows;
 pub(crate) mod table;
 
 pub use object::{CurrentKey, NullVersionKey, UploadKey, VersionKey};
-pub use part::KeyPart;
-pub use reader::{KeyError, KeyReader};
 pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey,
     BucketDocumentsKey, BucketKey, BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey,
@@ -73,11 +69,11 @@ pub use rows::{
 };
 
 pub use crate::compat::Table;
+pub use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 use bytes::Bytes;
 
 use crate::codec::Record;
-use crate::current;
 
 /// The key of a row of one table.
 pub trait TableKey: Sized {
@@ -137,12 +133,12 @@ impl KeyRange {
     }
 
     /// All rows of a table.
-    pub fn of_table(table: impl Into<current::Table>) -> Self {
+    pub fn of_table(table: impl Into<table::Table>) -> Self {
         Self::of_prefix(vec![table.into().number()])
     }
 
     /// All rows of a table whose first component is `first`.
-    pub fn under(table: impl Into<current::Table>, first: &impl KeyPart) -> Self {
+    pub fn under(table: impl Into<table::Table>, first: &impl KeyPart) -> Self {
         let mut prefix = vec![table.into().number()];
         first.write(&mut prefix);
         Self::of_prefix(prefix)

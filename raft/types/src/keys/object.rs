@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::reader::{write_escaped, write_escaped_open};
 use super::{KeyError, KeyPart, KeyRange, KeyReader, RowKey, Table, TableKey};
 use crate::ids::{BucketId, UploadId, VersionId};
+use crate::key_part::{write_escaped, write_escaped_open};
 use crate::names::ObjectKey;
 use crate::records::{NullVersionRecord, ObjectRecord, UploadRecord, VersionEntry};
 

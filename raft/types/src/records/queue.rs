@@ -2,7 +2,7 @@ use super::ClassSet;
 use crate::address::AttemptAddress;
 use crate::codec::{choice, numbered, record};
 use crate::ids::{BlobId, BucketId, IncarnationCounter, SessionId, UploadId};
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::key_part::{KeyError, KeyPart, KeyReader};
 use crate::time::MillisUtc;
 
 numbered! {

@@ -5,14 +5,15 @@
 //! never decreases and only an operator raises it (`holdfast admin upgrade finalize`). Until then, every node can be
 //! downgraded to the previous release.
 //!
-//! [`current::Feature`] lists the features with their levels. The first feature of a new level also raises
+//! [`crate::current::Feature`] lists the features with their levels. The first feature of a new level also raises
 //! [`FeatureLevel::NEWEST`]. Never change the behaviour of a released level, because logs are replayed.
+
+pub(crate) mod feature;
 
 use std::fmt;
 
 use crate::codec::{Problem, Raw, Value};
 pub use crate::compat::{Feature, FeatureV2};
-use crate::current;
 
 /// A feature level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,7 +48,7 @@ impl FeatureLevel {
 
     /// Whether this level enables `feature`.
     #[must_use]
-    pub fn has(self, feature: impl Into<current::Feature>) -> bool {
+    pub fn has(self, feature: impl Into<feature::Feature>) -> bool {
         self >= feature.into().since()
     }
 
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn every_level_above_the_first_switches_something_on_and_the_newest_is_the_last_that_does() {
-        let levels: Vec<_> = current::Feature::ALL
+        let levels: Vec<_> = feature::Feature::ALL
             .iter()
             .map(|feature| feature.since())
             .collect();

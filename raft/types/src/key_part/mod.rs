@@ -1,4 +1,9 @@
-use super::{KeyError, KeyReader};
+//! The order-preserving encoding of the components of row keys.
+
+mod reader;
+
+pub use reader::{KeyError, KeyReader};
+pub(crate) use reader::{write_escaped, write_escaped_open};
 
 /// A component of a key: its encoding keeps the order of its values.
 pub trait KeyPart: Sized {
