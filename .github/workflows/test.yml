@@ -1,4 +1,5 @@
-# Runs what every change must pass. The release workflow calls it with `release: true`, which adds the slow tests.
+# Runs what every change must pass. The slow tests run on every push to main, and when the release workflow calls this
+# one with `release: true`.
 name: test
 
 on:
@@ -24,7 +25,7 @@ jobs:
       image: rust:1-bookworm
       options: --privileged --init
     steps:
-      # The upgrade test builds an earlier commit.
+      # The API check builds an earlier commit.
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0}
       - run: git config --global --add safe.directory "$PWD"
@@ -34,10 +35,28 @@ jobs:
       - run: deploy/with-prebuilt .ci/check-dependencies advisories
       - name: Compare the Rust API with the last release
         run: make check-api FROM=93a61330
-      - if: inputs.release
+
+  slow:
+    if: inputs.release || (github.event_name == 'push' && github.ref == 'refs/heads/main')
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-all, test-upgrade]
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init
+    steps:
+      # The upgrade test builds an earlier commit.
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false, fetch-depth: 0}
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
+      - if: matrix.target == 'test-all'
         run: make test-all
       - name: Upgrade from the last release in the changelog
-        if: inputs.release
+        if: matrix.target == 'test-upgrade'
         run: |
           commit=$(grep -m1 -oP '^Commit .\K[0-9a-f]{7,}' CHANGELOG.md)
           make test-upgrade FROM="$commit"
