@@ -1,17 +1,23 @@
-//! A test cluster: real nodes that share backends, with a separate link from each node to each other node.
+//! A test cluster: real nodes, with a separate link from each node to each other node.
+//!
+//! By default it is configured like a cluster from `holdfast init`: a disk on each node, two replicas, encryption,
+//! scrubbing and automatic backups. The settings stay in the nodes' files, so that tests can edit them. Constructors
+//! with `shared` in their name use one shared directory instead, and those with `over` use the given backends.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use serde_json::Value;
+
 use crate::evidence::Folder;
 use crate::node::{Node, NodeConfig, binary};
 use crate::port::Port;
-use crate::proxy::Mesh;
+use crate::proxy::{Mesh, Router};
 use crate::s3::Client;
 use crate::store::Store;
-use crate::wait;
+use crate::{backend, wait};
 
 /// How long a change of leadership may take, and a start of all. Debug builds on a busy machine are slow.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
@@ -25,7 +31,7 @@ const TERM: &str = "holdfast_raft_term";
 pub struct Places {
     /// The data directory of each node, by its number.
     pub data: Vec<Option<PathBuf>>,
-    /// The backend that all of them see.
+    /// The parent folder of the node disks, or the shared directory.
     pub backend: Option<PathBuf>,
 }
 
@@ -42,7 +48,9 @@ pub struct Leader {
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
-    mesh: Mesh,
+    router: Router,
+    /// The router's port for each node. Empty without node disks.
+    advertised_ports: Vec<Port>,
     peer_ports: Vec<Port>,
     admin_ports: Vec<Port>,
     /// The folders of the backends that the files name.
@@ -53,7 +61,26 @@ pub struct Cluster {
 impl Cluster {
     /// Three nodes that have founded a cluster and are ready.
     pub async fn start() -> Self {
-        let mut cluster = Self::prepare(3, "").await;
+        Self::start_with(3, "").await
+    }
+
+    /// Nodes that are ready and can use every disk. `extra` is as in [`prepare`](Self::prepare).
+    pub async fn start_with(count: usize, extra: &str) -> Self {
+        let mut cluster = Self::prepare(count, extra).await;
+        cluster.slow_down_idle_jobs();
+        cluster.run_all().await;
+        cluster.until_disks_usable().await;
+        cluster
+    }
+
+    /// Like [`start`](Self::start), on one shared directory.
+    pub async fn start_shared() -> Self {
+        Self::start_shared_with(3, "").await
+    }
+
+    /// Like [`start_with`](Self::start_with), on one shared directory.
+    pub async fn start_shared_with(count: usize, extra: &str) -> Self {
+        let mut cluster = Self::prepare_shared(count, extra).await;
         cluster.run_all().await;
         cluster
     }
@@ -67,13 +94,32 @@ impl Cluster {
 
     /// The same, not started.
     pub async fn prepare_over(count: usize, stores: &[&Store], extra: &str) -> Self {
-        let mut cluster = Self::prepare(count, extra).await;
+        let mut cluster = Self::prepare_shared(count, extra).await;
         cluster.set_stores(stores);
-        // At a node's default, the idle jobs of a debug build take a quarter of a core and starve other tests.
-        for node in &cluster.nodes {
+        cluster.slow_down_idle_jobs();
+        cluster
+    }
+
+    /// At a node's default, the idle jobs of a debug build take a quarter of a core and starve other tests.
+    fn slow_down_idle_jobs(&self) {
+        for node in &self.nodes {
             node.configure("\n  interval: 20ms", "\n  interval: 100ms");
         }
-        cluster
+    }
+
+    /// A node can be ready before it has attached the other nodes' disks.
+    async fn until_disks_usable(&self) {
+        wait::until("disks that every node can use", PATIENCE, || async {
+            let list = self.nodes[0].admin(&["--json", "backends", "list"]).await?;
+            let disks: Vec<Value> = serde_json::from_str(&list).map_err(|error| error.to_string())?;
+            let usable = disks
+                .iter()
+                .filter_map(|disk| disk["usable_from"].as_array())
+                .filter(|nodes| nodes.len() == self.size())
+                .count();
+            (usable == self.size()).then_some(()).ok_or(list)
+        })
+        .await;
     }
 
     /// Names these backends in the file of each node, for its next start or [`reload`](Self::reload).
@@ -84,9 +130,9 @@ impl Cluster {
         self.backends = stores.iter().map(|store| store.folder().to_owned()).collect();
     }
 
-    /// Replaces the shared directory of [`prepare_in`](Self::prepare_in) with a disk on each node, in new subdirectories
-    /// of it. Disks are reached at the advertised addresses, so the [`mesh`](Self::mesh) can no longer isolate a node.
-    pub fn use_node_disks(&mut self) {
+    /// Replaces the shared directory with a disk on each node, in new subdirectories of it. Disks are dialed at the
+    /// advertised addresses and not at those of `cluster.peers`, so the router puts these connections on the mesh.
+    fn use_node_disks(&mut self) {
         let root = self.backends.pop().expect("the shared directory");
         let shared = format!(
             "  - name: disk\n    type: fs\n    shared: true\n    path: {}\n",
@@ -97,16 +143,22 @@ impl Cluster {
             let folder = root.join(&node);
             fs::create_dir(&folder).expect("the folder of a disk");
             disks += &format!(
-                "  - {{name: disk-{node}, type: node, node: {node}, path: {}}}\n",
+                "  - {{name: {node}, type: node, node: {node}, path: {}}}\n",
                 folder.display()
             );
             self.backends.push(folder);
         }
-        for (number, node) in self.nodes.iter().enumerate() {
+        // The new folders must survive a simulated power cut.
+        for folder in self.backends.iter().chain([&root]) {
+            let folder = fs::File::open(folder).expect("a folder");
+            folder.sync_all().expect("a durable folder");
+        }
+        for (number, node) in self.nodes.iter_mut().enumerate() {
+            node.route_as(number, self.router.processes());
             node.configure(&shared, &disks);
             node.configure(
                 &format!("advertise_addr: \"127.0.0.1:{}\"", number + 1),
-                &format!("advertise_addr: \"{}\"", self.peer_ports[number].address()),
+                &format!("advertise_addr: \"{}\"", self.advertised_ports[number].address()),
             );
         }
     }
@@ -144,19 +196,44 @@ impl Cluster {
         }
     }
 
-    /// Nodes with empty data directories that are not started. `extra` is added to the configuration of each.
+    /// Nodes with empty data directories that are not started. `extra` is added to the configuration of each, and
+    /// a section in it replaces that of `init`.
     pub async fn prepare(count: usize, extra: &str) -> Self {
         Self::prepare_in(count, extra, &Places::default()).await
     }
 
     /// The same, with folders that lie elsewhere.
     pub async fn prepare_in(count: usize, extra: &str, places: &Places) -> Self {
+        let extra = format!("{extra}{}", init_settings(count, extra));
+        let advertised_ports = (0..count).map(|_| Port::reserve()).collect();
+        let mut cluster = Self::prepare_founders(count, &extra, places, advertised_ports).await;
+        cluster.use_node_disks();
+        cluster
+    }
+
+    /// Like [`prepare`](Self::prepare), on one shared directory.
+    pub async fn prepare_shared(count: usize, extra: &str) -> Self {
+        Self::prepare_shared_in(count, extra, &Places::default()).await
+    }
+
+    /// Like [`prepare_in`](Self::prepare_in), on one shared directory.
+    pub async fn prepare_shared_in(count: usize, extra: &str, places: &Places) -> Self {
+        Self::prepare_founders(count, extra, places, Vec::new()).await
+    }
+
+    async fn prepare_founders(
+        count: usize,
+        extra: &str,
+        places: &Places,
+        advertised_ports: Vec<Port>,
+    ) -> Self {
         let shared = Folder::make();
         let pki = shared.path().join("pki");
         make(&["pki", "init", "--dir"], &pki);
         let ports: Vec<Port> = (0..count).map(|_| Port::reserve()).collect();
         let targets: Vec<_> = ports.iter().map(Port::address).collect();
-        let mesh = Mesh::open(&targets).await;
+        let advertised: Vec<_> = advertised_ports.iter().map(Port::address).collect();
+        let router = Router::open(&advertised, &targets).await;
         let backend = places
             .backend
             .clone()
@@ -171,7 +248,7 @@ impl Cluster {
                 let address = if peer == own {
                     *listen
                 } else {
-                    mesh.link(own, peer).address()
+                    router.mesh().link(own, peer).address()
                 };
                 format!("{{name: {}, addr: \"{address}\"}}", name(peer))
             });
@@ -201,7 +278,8 @@ impl Cluster {
         }
         Self {
             nodes,
-            mesh,
+            router,
+            advertised_ports,
             peer_ports: ports,
             admin_ports,
             backends: vec![backend],
@@ -209,9 +287,9 @@ impl Cluster {
         }
     }
 
-    /// Nodes with empty data directories that are not started. The first one founds a cluster alone, each of the
+    /// Nodes on one shared directory that are not started. The first one founds a cluster alone, each of the
     /// others joins it through those before it, with the token that [`give_token`](Self::give_token) has given it.
-    pub async fn prepare_growing(count: usize, extra: &str) -> Self {
+    pub async fn prepare_shared_growing(count: usize, extra: &str) -> Self {
         let shared = Folder::make();
         let pki = shared.path().join("pki");
         make(&["pki", "init", "--dir"], &pki);
@@ -245,7 +323,8 @@ impl Cluster {
         }
         Self {
             nodes,
-            mesh: Mesh::open(&[]).await,
+            router: Router::open(&[], &[]).await,
+            advertised_ports: Vec::new(),
             peer_ports: ports,
             admin_ports: Vec::new(),
             backends: vec![backend],
@@ -311,7 +390,7 @@ impl Cluster {
 
     /// The links.
     pub fn mesh(&self) -> &Mesh {
-        &self.mesh
+        self.router.mesh()
     }
 
     /// Waits for a node that leads: of several that believe to, the one of the newest term.
@@ -384,9 +463,70 @@ impl Cluster {
     /// Asserts that nothing lies on a backend that no row refers to.
     pub async fn assert_no_orphans(&self) {
         let leader = self.leader().await;
-        let folders: Vec<&Path> = self.backends.iter().map(PathBuf::as_path).collect();
-        self.nodes[leader].assert_no_orphans_in(&folders).await;
+        self.assert_no_orphans_at(leader).await;
     }
+
+    /// The same by the state of one node, which needs no leader.
+    pub async fn assert_no_orphans_at(&self, number: usize) {
+        let folders = self.backend_folders();
+        self.nodes[number].assert_no_orphans_in(&folders).await;
+    }
+
+    /// A killed node's disk keeps the temporary files of other nodes' writes until the writers' epochs are fenced. If
+    /// there are any, restarts all nodes to fence them. All other files are checked first, so the sweep hides no leak.
+    pub(crate) async fn sweep_interrupted_writes(&mut self) {
+        let interrupted = self.interrupted_writes();
+        if interrupted.is_empty() {
+            return;
+        }
+        let leader = self.leader().await;
+        let folders = self.backend_folders();
+        let is_counted = |file: &Path| interrupted.iter().all(|other| other.as_path() != file);
+        self.nodes[leader].assert_counted(&folders, is_counted).await;
+        self.assert_equal_states().await;
+        self.nodes.iter_mut().for_each(Node::kill);
+        self.run_all().await;
+    }
+
+    /// The temporary files on the disks of nodes that have restarted.
+    fn interrupted_writes(&self) -> Vec<PathBuf> {
+        if self.advertised_ports.is_empty() {
+            return Vec::new();
+        }
+        self.nodes
+            .iter()
+            .zip(&self.backends)
+            .filter(|(node, _)| node.has_restarted())
+            .flat_map(|(_, disk)| backend::attempts(disk))
+            .map(|file| file.path)
+            .filter(|path| path.extension().is_some_and(|extension| extension == "tmp"))
+            .collect()
+    }
+
+    fn backend_folders(&self) -> Vec<&Path> {
+        self.backends.iter().map(PathBuf::as_path).collect()
+    }
+}
+
+/// The sections that `holdfast init` writes, except those that `extra` has.
+///
+/// The audit waits until all garbage is deleted. So there is no restore window, and the intervals of backups, repair and
+/// circuit breaker probes are short.
+fn init_settings(count: usize, extra: &str) -> String {
+    let replication = format!("{{factor: {}, worker_interval: 1s}}", count.min(2));
+    let mut settings = String::new();
+    for (key, value) in [
+        ("replication:", replication.as_str()),
+        ("routing_strategy:", "spread"),
+        ("integrity:", "{enabled: true, scrubber_period: 720h}"),
+        ("backup:", "{enabled: true, copies: 3, log_interval: 1s}"),
+        ("backend_circuit_breaker:", "{open_timeout: 200ms}"),
+    ] {
+        if !extra.lines().any(|line| line.starts_with(key)) {
+            settings += &format!("{key} {value}\n");
+        }
+    }
+    settings
 }
 
 fn name(number: usize) -> String {

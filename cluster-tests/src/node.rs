@@ -19,6 +19,7 @@ use crate::backend;
 use crate::evidence::{self, Folder};
 use crate::hooks::{self, Hooks};
 use crate::port::Port;
+use crate::proxy::Processes;
 use crate::s3::Client;
 use crate::store::Store;
 use crate::wait;
@@ -74,6 +75,9 @@ pub struct Node {
     /// Another one than the binary under test.
     binary: Option<PathBuf>,
     process: Option<Process>,
+    starts: usize,
+    /// Its number in a cluster, and the process table of that cluster's router.
+    routing: Option<(usize, Processes)>,
     http: HttpClient<hyper_util::client::legacy::connect::HttpConnector, Empty<bytes::Bytes>>,
     audit: Arc<AuditDuty>,
 }
@@ -124,6 +128,8 @@ impl Node {
             environment: Vec::new(),
             binary: None,
             process: None,
+            starts: 0,
+            routing: None,
             http,
         }
     }
@@ -151,6 +157,19 @@ impl Node {
             .envs(self.environment.iter().map(|(name, value)| (name, value)));
         let log = self.folder.path().join("holdfast.log");
         self.process = Some(Process::spawn(&mut command, &log).expect("the process"));
+        self.starts += 1;
+        if let Some((number, processes)) = &self.routing {
+            processes.lock().unwrap().insert(*number, self.pid());
+        }
+    }
+
+    /// Registers each future process with a router, as node `number`.
+    pub(crate) fn route_as(&mut self, number: usize, processes: Processes) {
+        self.routing = Some((number, processes));
+    }
+
+    pub(crate) fn has_restarted(&self) -> bool {
+        self.starts > 1
     }
 
     /// Waits until it is ready.
@@ -361,7 +380,7 @@ impl Node {
         &self.data_dir
     }
 
-    /// The folder of its backend.
+    /// The folder of its backend. In a cluster on node disks, the parent folder of all disks.
     pub fn backend(&self) -> &Path {
         &self.backend
     }
@@ -439,7 +458,7 @@ impl Node {
 
     /// As [`Node::assert_no_orphans`], where these folders are all its backends.
     pub async fn assert_no_orphans_in(&self, backends: &[&Path]) {
-        self.assert_counted(backends).await;
+        self.assert_counted(backends, |_| true).await;
         // Earlier versions have no inventory.
         if self.binary.is_none() {
             self.hooks.audit(backends).await;
@@ -453,7 +472,8 @@ impl Node {
         self.audit.discharge();
     }
 
-    async fn assert_counted(&self, backends: &[&Path]) {
+    /// Waits until no garbage is left, and the metrics count exactly the files that pass `is_counted`.
+    pub(crate) async fn assert_counted(&self, backends: &[&Path], is_counted: impl Fn(&Path) -> bool) {
         wait::until("a backend without orphans", PATIENCE, || async {
             let metric = |name| async move { self.metric(name).await.ok_or(format!("no metric {name}")) };
             let replicas = metric("s3o_backend_replicas").await?;
@@ -463,6 +483,7 @@ impl Node {
                 .iter()
                 .flat_map(|folder| [backend::attempts(folder), backend::unfinished(folder)])
                 .flatten()
+                .filter(|file| is_counted(&file.path))
                 .collect();
             let size: u64 = files.iter().map(|file| file.size).sum();
             if garbage == 0.0 && files.len() as f64 == replicas && size as f64 == bytes {

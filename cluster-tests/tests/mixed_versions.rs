@@ -34,7 +34,7 @@ async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_
     let test = "a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load";
     let earlier = std::env::var_os("HOLDFAST_EARLIER_BINARY").map(PathBuf::from);
     let earlier = earlier.expect("`make test-upgrade` names the earlier binary");
-    let mut cluster = Cluster::prepare(3, "").await;
+    let mut cluster = Cluster::prepare_shared(3, "").await;
     for node in 0..cluster.size() {
         cluster.node_mut(node).use_binary(Some(earlier.clone()));
     }

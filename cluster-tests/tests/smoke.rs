@@ -13,7 +13,7 @@ use std::time::Duration;
 use cluster_tests::history::chance::assert_has_copies_and_version_deletes;
 use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed_within};
 use cluster_tests::trial::strike::{LEADER_KILLED, POWER_CUT};
-use cluster_tests::{Cluster, Disk, Node, NodeConfig, Rng, Store, Trial, budget, console, cut};
+use cluster_tests::{Cluster, Disk, Rng, Trial, budget, console, cut};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_versioned_bucket_stays_linearizable_while_leaders_are_killed() {
@@ -48,7 +48,8 @@ async fn aws_cli_uploads_moves_and_downloads() {
     let Some(aws) = find_or_skip(test, "aws") else {
         return;
     };
-    let node = Node::start(&NodeConfig::default()).await;
+    let cluster = Cluster::start().await;
+    let node = cluster.node(0);
     let (home, mut rng) = (node.folder(), Rng::of_test(test));
     fs::create_dir(home.join("in")).unwrap();
     for (name, size) in [("empty", 0), ("a b+ü", 1_000), ("multipart", 9 << 20)] {
@@ -68,13 +69,12 @@ async fn aws_cli_uploads_moves_and_downloads() {
         succeed_within(&mut run, Duration::from_secs(50));
     }
     assert_same_tree(&home.join("in"), &home.join("out"));
-    node.assert_no_orphans().await;
+    cluster.assert_no_orphans().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_uploads_a_file_and_shows_every_section() {
-    let store = Store::fs("first");
-    let cluster = Cluster::start_over(1, &[&store], console::CONFIG).await;
+    let cluster = Cluster::start_with(1, console::CONFIG).await;
     console::walk(
         "the_console_uploads_a_file_and_shows_every_section",
         "smoke",

@@ -17,4 +17,5 @@ pub use counters::{Counters, Traffic};
 pub use flow::{Direction, Flow};
 pub use link::Link;
 pub use mesh::Mesh;
+pub(crate) use router::Processes;
 pub use router::Router;

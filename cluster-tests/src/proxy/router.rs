@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::{Link, Mesh, connection};
 
 /// The process id of each node.
-type Processes = Arc<Mutex<BTreeMap<usize, u32>>>;
+pub(crate) type Processes = Arc<Mutex<BTreeMap<usize, u32>>>;
 
 /// Listens at each node's advertised address, and picks the link by the process that has connected.
 #[derive(Debug)]
@@ -23,7 +23,8 @@ pub struct Router {
 }
 
 impl Router {
-    /// Node `i` is known as `advertised[i]`, and listens at `targets[i]`.
+    /// Node `i` is known as `advertised[i]`, and listens at `targets[i]`. If `advertised` is empty, only the links lead to
+    /// the nodes.
     pub async fn open(advertised: &[SocketAddr], targets: &[SocketAddr]) -> Self {
         let mesh = Arc::new(Mesh::open(targets).await);
         let processes = Processes::default();
@@ -49,6 +50,11 @@ impl Router {
     /// Registers a node's process. Connections of other processes meet no faults.
     pub fn set_process(&self, node: usize, process_id: u32) {
         self.processes.lock().unwrap().insert(node, process_id);
+    }
+
+    /// The process table, for a node that registers itself at each start.
+    pub(crate) fn processes(&self) -> Processes {
+        Arc::clone(&self.processes)
     }
 
     /// The links.

@@ -52,7 +52,12 @@ impl Trial {
         Self::on(test, Cluster::start().await).await
     }
 
-    /// The same with a versioned bucket, so that clients create delete markers and delete versions by id.
+    /// The same on one shared directory.
+    pub async fn start_shared(test: &str) -> Self {
+        Self::on(test, Cluster::start_shared().await).await
+    }
+
+    /// Like [`start`](Self::start) with a versioned bucket, so that clients create delete markers and delete versions by id.
     pub async fn versioned(test: &str) -> Self {
         let trial = Self::start(test).await;
         let enable = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -175,6 +180,7 @@ impl Trial {
         let report = judged.await.expect("a verdict");
         say(&format!("{}: {}: {report}", self.test, self.faults));
         report.assert_faultless(&page.history());
+        self.cluster.sweep_interrupted_writes().await;
         self.cluster.assert_no_orphans().await;
         self.cluster.assert_equal_states().await;
         report

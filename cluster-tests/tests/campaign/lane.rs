@@ -79,7 +79,7 @@ async fn live(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: 
         }
         faults += 1;
         match &disk {
-            None => lane.strike(variant).await,
+            None => lane.strike().await,
             Some(disk) => {
                 let policy = cut::policy(&mut lane.trial.rng);
                 lane.trial.lose_power(disk, policy).await;
@@ -103,17 +103,16 @@ async fn start(variant: Variant, disk: Option<&Disk>) -> Cluster {
     };
     // In memory only, so that the cache cannot hide what a crash has lost.
     let settings = format!("cache: {{enabled: true}}\n{jobs}");
-    let mut cluster = Cluster::prepare_in(3, &settings, &places).await;
+    let mut cluster = match variant {
+        Variant::SharedDirectory => Cluster::prepare_shared_in(3, &settings, &places).await,
+        Variant::NodeDisks => Cluster::prepare_in(3, &settings, &places).await,
+    };
     for node in 0..cluster.size() {
         // Other tests want to see at once what is deleted. Here nobody looks, and processors are scarce.
         cluster.node(node).configure("interval: 20ms", "interval: 200ms");
     }
     if variant == Variant::NodeDisks {
         background::enable_key_rotation(&cluster);
-        cluster.use_node_disks();
-        if let Some(disk) = disk {
-            disk.commit_all().expect("durable folders");
-        }
     }
     cluster.run_all().await;
     cluster
@@ -169,12 +168,11 @@ impl Lane {
     }
 
     /// One fault; nine in ten kill the leader.
-    async fn strike(&mut self, variant: Variant) {
+    async fn strike(&mut self) {
         let trial = &mut self.trial;
         match trial.rng.below(60) {
             0 => trial.kill_all().await,
-            // Nodes with disks can reach each other around the mesh.
-            1 if variant == Variant::SharedDirectory => trial.cut_off_leader().await,
+            1 => trial.cut_off_leader().await,
             2 => trial.pause_leader().await,
             3 => trial.kill_follower().await,
             4 => trial.restart_fast().await,

@@ -177,7 +177,7 @@ async fn aws_cli_syncs_a_tree_through_a_follower_while_the_leader_is_killed() {
     };
     let aws = AwsCli(aws);
     let mut rng = Rng::of_test(test);
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_shared().await;
     cluster.client(0).put("/tree", "").await.expect(200);
     let leader = cluster.leader().await;
     let [asked, witness] = [1, 2].map(|n| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_tests::cut::{Tally, policy};
 use cluster_tests::workload::Writer;
-use cluster_tests::{Disk, Node, Rng, say};
+use cluster_tests::{Cluster, Disk, Node, Rng, say};
 use cluster_tests_powercut::{CutPolicy, Fault, Side};
 
 /// Cuts of the ordinary run. Campaigns ask for more by `HOLDFAST_POWER_CUTS`.
@@ -23,8 +23,9 @@ async fn what_several_clients_were_acknowledged_survives_power_cuts_at_random_sy
     let cuts = std::env::var("HOLDFAST_POWER_CUTS").map_or(CUTS, |number| {
         number.parse().expect("HOLDFAST_POWER_CUTS is a number")
     });
-    let mut node = Node::start(&disk.config()).await;
-    node.client().put("/power", "").await.expect(200);
+    let mut cluster = Cluster::prepare_in(1, "", &disk.places(1)).await;
+    cluster.run_all().await;
+    cluster.client(0).put("/power", "").await.expect(200);
     let mut writers: Vec<Writer> = (0..CLIENTS)
         .map(|n| Writer::new("power", &format!("client-{n}"), Rng::new(rng.draw())))
         .collect();
@@ -37,17 +38,16 @@ async fn what_several_clients_were_acknowledged_survives_power_cuts_at_random_sy
         };
         let boundary = disk.passed() + 1 + rng.below(WINDOW);
         disk.freeze_at(boundary, side).expect("a point of the cut");
-        writers = Writer::all_until_failure(writers, &node).await;
+        writers = Writer::all_until_failure(writers, cluster.node(0)).await;
         let outage = disk
             .wait_off(Duration::ZERO)
             .expect("the cut is why requests failed");
         tally.note(&outage.boundary.expect("the boundary of the cut"), side);
-        let report = disk.lose_power(&mut node, policy(&mut rng));
+        let report = disk.lose_power(cluster.node_mut(0), policy(&mut rng));
         eprintln!("cut {cut}: {report}");
-        node.run();
-        node.ready().await;
-        Writer::assert_all_there(&mut writers, &node).await;
-        node.assert_no_orphans().await;
+        cluster.run_all().await;
+        Writer::assert_all_there(&mut writers, cluster.node(0)).await;
+        cluster.assert_no_orphans().await;
     }
     say(&format!("{test}: {tally}"));
     assert_eq!(u64::from(tally.cuts()), cuts);

@@ -20,7 +20,9 @@ const TRICKLE: NonZeroU64 = NonZeroU64::new(200_000).unwrap();
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_see_one_order_while_leaders_are_cut_off_from_their_peers() {
     let cuts = faults(4);
-    let mut trial = Trial::start("clients_see_one_order_while_leaders_are_cut_off_from_their_peers").await;
+    // On a node disk, an abandoned write could land after its deletion and fail the audit.
+    let mut trial =
+        Trial::start_shared("clients_see_one_order_while_leaders_are_cut_off_from_their_peers").await;
     let mut tried = 0;
     while trial.faults.count(LEADER_CUT_OFF) < cuts {
         tried += 1;
@@ -35,7 +37,8 @@ async fn clients_see_one_order_while_leaders_are_cut_off_from_their_peers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_between_nodes_that_are_reset_let_nothing_happen_twice() {
     let test = "connections_between_nodes_that_are_reset_let_nothing_happen_twice";
-    let mut trial = Trial::start(test).await;
+    // On a node disk, an abandoned write could land after its deletion and fail the audit.
+    let mut trial = Trial::start_shared(test).await;
     let all: Vec<usize> = (0..trial.cluster.size()).collect();
     for round in 0..faults(12) {
         trial.until_busy().await;
@@ -55,7 +58,8 @@ async fn connections_between_nodes_that_are_reset_let_nothing_happen_twice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_that_passes_one_way_only_stops_no_majority() {
     let rounds = faults(4).div_ceil(4);
-    let mut trial = Trial::start("a_link_that_passes_one_way_only_stops_no_majority").await;
+    // On a node disk, an abandoned write could land after its deletion and fail the audit.
+    let mut trial = Trial::start_shared("a_link_that_passes_one_way_only_stops_no_majority").await;
     for round in 0..4 * rounds {
         trial.until_busy().await;
         let leader = trial.cluster.leader().await;

@@ -8,7 +8,9 @@ use crate::faults;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stood_still_answers_nothing_that_was_true_before() {
     let pauses = faults(4);
-    let mut trial = Trial::start("a_leader_that_stood_still_answers_nothing_that_was_true_before").await;
+    // On a node disk, an abandoned write could land after its deletion and fail the audit.
+    let mut trial =
+        Trial::start_shared("a_leader_that_stood_still_answers_nothing_that_was_true_before").await;
     let mut tried = 0;
     while trial.faults.count(LEADER_PAUSED) < pauses {
         tried += 1;

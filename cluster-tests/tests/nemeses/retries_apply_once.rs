@@ -66,7 +66,8 @@ const STORIES: [Story; 3] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn c4_what_was_committed_before_its_answer_was_lost_happens_once() {
-    let mut cluster = Cluster::start().await;
+    // The delayed link must carry the command but no object data.
+    let mut cluster = Cluster::start_shared().await;
     cluster.client(0).put("/stories", "").await.expect(200);
     for story in STORIES {
         let mut tries = 1;
@@ -131,7 +132,8 @@ async fn happens_once(cluster: &mut Cluster, story: Story, path: &str) -> bool {
 /// arrives later: what it names is there as a whole or not at all, and nothing is lost by it.
 #[tokio::test(flavor = "multi_thread")]
 async fn c4_a_command_that_arrives_after_it_was_given_up_harms_nothing() {
-    let cluster = Cluster::start().await;
+    // The delayed link must carry the command but no object data.
+    let cluster = Cluster::start_shared().await;
     cluster.client(0).put("/late", "").await.expect(200);
     let mut tries = 1;
     while !arrives_late(&cluster, &format!("/late/{tries}")).await {

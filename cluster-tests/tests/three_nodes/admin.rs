@@ -236,7 +236,7 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
     let alone = until(cluster.node(asked), &["status"], 4).await;
     assert!(alone.out.contains("no leader with a majority"), "{}", alone.out);
     ask_at(cluster.node(asked), &["backends", "list"]).expect(4);
-    cluster.node(asked).assert_no_orphans().await;
+    cluster.assert_no_orphans_at(asked).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,7 +258,7 @@ async fn addr_skips_a_node_that_is_starting() {
     ask(&way, &["backends", "list"]).expect(4);
     way[1] = format!("{},{}", way[1], cluster.admin_address(leader));
     ask(&way, &["backends", "list"]).expect(0);
-    cluster.node(leader).assert_no_orphans().await;
+    cluster.assert_no_orphans_at(leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

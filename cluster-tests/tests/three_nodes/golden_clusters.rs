@@ -46,7 +46,7 @@ async fn clusters_of_earlier_releases_are_opened_and_hold_what_they_held() {
 
 /// Three nodes that have founded a cluster together.
 async fn founded() -> Cluster {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_shared().await;
     cluster.client(0).put("/golden", "").await.expect(200);
     fill(&cluster).await;
     cluster
@@ -54,7 +54,7 @@ async fn founded() -> Cluster {
 
 /// The second life of a cluster: one node has begun it alone, and two have joined it with a token and by a snapshot.
 async fn renewed() -> Cluster {
-    let mut cluster = Cluster::prepare_growing(NODES, "").await;
+    let mut cluster = Cluster::prepare_shared_growing(NODES, "").await;
     let first = cluster.node_mut(0);
     first.run();
     first.ready().await;
@@ -150,7 +150,7 @@ fn write_golden(mut cluster: Cluster, archive: &Path) {
 }
 
 async fn open_golden(archive: &Path) {
-    let mut cluster = Cluster::prepare(NODES, "").await;
+    let mut cluster = Cluster::prepare_shared(NODES, "").await;
     let shared = shared(&cluster);
     succeed(
         Command::new("tar")

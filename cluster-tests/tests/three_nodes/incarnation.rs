@@ -41,7 +41,8 @@ async fn assert_all_there(s3: &Client, objects: &BTreeMap<String, Vec<u8>>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_back() {
     let mut rng = Rng::of_test("the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_back");
-    let mut cluster = Cluster::start().await;
+    // The survivor must reach every object.
+    let mut cluster = Cluster::start_shared().await;
     cluster.client(0).put("/kept", "").await.expect(200);
     let mut objects = BTreeMap::new();
     for node in 0..cluster.size() {
@@ -239,7 +240,7 @@ async fn put_all_kinds(s3: &Client, bucket: &str, rng: &mut Rng) -> BTreeMap<Str
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_brings_a_cluster_back_that_has_lost_all_nodes_and_what_it_does_not_know_is_kept() {
     let mut rng = Rng::of_test("a_backup_brings_a_cluster_back_that_has_lost_all_nodes");
-    let mut cluster = Cluster::prepare_growing(3, "").await;
+    let mut cluster = Cluster::prepare_shared_growing(3, "").await;
     grow(&mut cluster).await;
     let s3 = cluster.client(1);
     s3.put("/known", "").await.expect(200);
@@ -344,7 +345,7 @@ async fn grow(cluster: &mut Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_with_the_file_of_a_living_node_is_refused_though_that_names_no_other() {
-    let mut cluster = Cluster::prepare_growing(2, "").await;
+    let mut cluster = Cluster::prepare_shared_growing(2, "").await;
     cluster.node_mut(0).run();
     cluster.node_mut(0).ready().await;
     let token = cluster.node(0).admin(&["nodes", "token"]).await.expect("a token");
@@ -395,7 +396,7 @@ async fn a_restore_with_the_file_of_a_living_node_is_refused_though_that_names_n
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lives_and_cannot_be_talked_to_is_not_taken_for_dead() {
-    let mut cluster = Cluster::prepare_growing(2, "").await;
+    let mut cluster = Cluster::prepare_shared_growing(2, "").await;
     grow(&mut cluster).await;
     cluster.node_mut(0).kill();
     let config = cluster.node(0).folder().join("holdfast.yaml");
@@ -431,7 +432,7 @@ async fn a_member_that_lives_and_cannot_be_talked_to_is_not_taken_for_dead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_without_a_section_of_the_cluster_takes_nobody_for_dead() {
-    let mut cluster = Cluster::prepare_growing(2, "").await;
+    let mut cluster = Cluster::prepare_shared_growing(2, "").await;
     grow(&mut cluster).await;
     cluster.node_mut(0).kill();
     let file = cluster.node(0).folder().join("holdfast.yaml");

@@ -14,7 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_write_under_way_at_a_leader_that_is_cut_off_is_answered_in_time() {
-    let cluster = Cluster::start().await;
+    // With node disks, a write may wait for an unreachable disk until `backend_timeout`.
+    let cluster = Cluster::start_shared().await;
     cluster.client(0).put("/bucket", "").await.expect(200);
     let leader = cluster.leader().await;
     let written = watch::Sender::new(0_usize);

@@ -166,7 +166,7 @@ async fn the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_o
 /// The way of `docs/guides/cluster.md`, with the mistake that lies beside it: the secret of `pki init` for the new nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_gets_no_vote() {
-    let mut cluster = Cluster::prepare_growing(3, "").await;
+    let mut cluster = Cluster::prepare_shared_growing(3, "").await;
     let secret = cluster.pki().join("cluster.secret");
     let first = cluster.node_mut(0);
     first.configure(&format!("  secret_file: {}\n", secret.display()), "");
@@ -215,7 +215,7 @@ async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_get
 async fn a_joiner_with_another_master_key_gets_no_vote() {
     let mut rig = Rig::on(
         "a_joiner_with_another_master_key",
-        Cluster::prepare_growing(3, "").await,
+        Cluster::prepare_shared_growing(3, "").await,
     )
     .await;
     rig.until_busy().await;
@@ -257,7 +257,7 @@ struct Rig {
 impl Rig {
     /// One node with its clients; others can join.
     async fn start(test: &str, size: usize, extra: &str) -> Self {
-        Self::on(test, Cluster::prepare_growing(size, extra).await).await
+        Self::on(test, Cluster::prepare_shared_growing(size, extra).await).await
     }
 
     /// The same, of nodes that are prepared.

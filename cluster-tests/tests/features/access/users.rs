@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_tests::admin::{Said, admin, admin_at};
 use cluster_tests::node::binary;
-use cluster_tests::{Client, Cluster, Store, tools, wait};
+use cluster_tests::{Client, Cluster, tools, wait};
 use http::Method;
 
 use crate::operations::admin_api::TOKEN;
@@ -28,8 +28,7 @@ fn client(cluster: &Cluster, node: usize, [id, secret]: &[String; 2]) -> Client 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_hold_on_every_node_at_once_and_survive_a_restart() {
-    let store = Store::fs("first");
-    let mut cluster = Cluster::start_over(3, &[&store], "logging: {level: debug}\n").await;
+    let mut cluster = Cluster::start_with(3, "logging: {level: debug}\n").await;
     let statuses = async |cluster: &Cluster, key| {
         let mut statuses = Vec::new();
         for node in 0..3 {
@@ -100,8 +99,7 @@ async fn changes_hold_on_every_node_at_once_and_survive_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_reaches_only_its_scopes_with_its_actions() {
-    let store = Store::fs("first");
-    let cluster = Cluster::start_over(1, &[&store], "").await;
+    let cluster = Cluster::start_with(1, "").await;
     for path in ["/one", "/two", "/one/in/a", "/one/out", "/two/a"] {
         cluster.client(0).put(path, "").await.expect(200);
     }
@@ -178,8 +176,7 @@ async fn a_key_reaches_only_its_scopes_with_its_actions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_spans_a_users_buckets_and_the_rate_its_keys() {
-    let store = Store::fs("first");
-    let cluster = Cluster::start_over(1, &[&store], "").await;
+    let cluster = Cluster::start_with(1, "").await;
     run(&cluster, "users create ann --create-buckets --quota 10").expect(0);
     let ann = client(&cluster, 0, &key(&cluster, "create ann"));
     for (path, body) in [
@@ -210,8 +207,7 @@ async fn the_quota_spans_a_users_buckets_and_the_rate_its_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_apply_to_certificates_and_to_access_keys_over_http() {
-    let store = Store::fs("first");
-    let cluster = Cluster::start_over(1, &[&store], &format!("admin_api: {{token: {TOKEN}}}\n")).await;
+    let cluster = Cluster::start_with(1, &format!("admin_api: {{token: {TOKEN}}}\n")).await;
     let http = |[id, secret]: &[String; 2], path: &str, body: &str| {
         let mut curl = Command::new("curl");
         curl.args([

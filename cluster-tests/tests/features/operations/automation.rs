@@ -7,7 +7,7 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use bytes::Bytes;
 use cluster_tests::admin::admin_at;
-use cluster_tests::{Cluster, Store, wait};
+use cluster_tests::{Cluster, wait};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
@@ -65,13 +65,13 @@ async fn receiver() -> (Arc<Receiver>, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_and_rules_survive_the_loss_of_the_leader() {
-    let ((hook, url), store) = (receiver().await, Store::fs("disk"));
+    let (hook, url) = receiver().await;
     let settings = format!(
         "notifications: {{endpoints: [{{url: '{url}', events: ['*'], secret: shared}}]}}\n\
          lifecycle: {{interval: 1s, day_length: 1s, rules: [{{prefix: bucket/tmp/, expiration_days: 1}}]}}\n\
          block_public_access: true\n"
     );
-    let mut cluster = Cluster::start_over(3, &[&store], &settings).await;
+    let mut cluster = Cluster::start_with(3, &settings).await;
     let leader = cluster.leader().await;
     let (client, data) = (
         cluster.client((leader + 1) % 3),

@@ -28,12 +28,12 @@ async fn every_page_and_action_works_and_the_overview_follows_a_leader_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn on_its_own_port_the_console_leaves_s3_responses_alone() {
-    let (port, store) = (Port::reserve(), Store::fs("first"));
+    let port = Port::reserve();
     let config = format!(
         "ui: {{enabled: true, path: /my/console, listen_addr: \"{}\"}}\n",
         port.address()
     );
-    let cluster = Cluster::start_over(1, &[&store], &config).await;
+    let cluster = Cluster::start_with(1, &config).await;
     let browser = cluster_tests::Client::new(port.address(), "unused-key", "unused-secret");
     assert_eq!(
         browser.get("/my/console").await.expect(303).header("location"),

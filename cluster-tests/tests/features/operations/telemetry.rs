@@ -140,12 +140,12 @@ async fn a_put_through_a_follower_is_one_trace_over_http() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_collector_that_never_responds_loses_spans_and_no_requests() {
-    let (collector, store) = (TcpListener::bind("127.0.0.1:0").unwrap(), Store::fs("disk"));
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let tracing = format!(
         "telemetry: {{tracing: {{enabled: true, endpoint: 'http://{}'}}}}\n",
         collector.local_addr().unwrap()
     );
-    let cluster = Cluster::start_over(1, &[&store], &tracing).await;
+    let cluster = Cluster::start_with(1, &tracing).await;
     let (node, s3) = (cluster.node(0), cluster.client(0).without_retries());
     wait::until("a counted drop", PATIENCE, || async {
         s3.get("/").await.expect(200);
@@ -162,8 +162,7 @@ async fn a_collector_that_never_responds_loses_spans_and_no_requests() {
 async fn logs_and_metrics_name_the_client_and_the_cause() {
     let extra =
         "rate_limit: {trusted_proxies: [127.0.0.1/32]}\nmetrics: {labels: [bucket], max_label_sets: 1}\n";
-    let store = Store::fs("disk");
-    let mut cluster = Cluster::start_over(1, &[&store], extra).await;
+    let mut cluster = Cluster::start_with(1, extra).await;
     let (node, s3) = (cluster.node(0), cluster.client(0));
     s3.put("/bucket", "").await.expect(200);
     s3.send(

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use cluster_tests::port::Port;
-use cluster_tests::{Client, Cluster, Node, NodeConfig, Store, node, tools, wait};
+use cluster_tests::{Client, Cluster, Node, NodeConfig, node, tools, wait};
 use cluster_tests_kit::process::Process;
 use cluster_tests_provider::{RealServer, ServerKind};
 use http::Method;
@@ -481,8 +481,7 @@ async fn isolated_node_stops_passing_through() {
     let Some(server) = RealServer::start(ServerKind::Minio) else {
         return;
     };
-    let disk = Store::fs("disk");
-    let cluster = Cluster::start_over(3, &[&disk], &passing_store_through(&server)).await;
+    let cluster = Cluster::start_with(3, &passing_store_through(&server)).await;
     let alone = (cluster.leader().await + 1) % 3;
     let client = cluster.client(alone).without_retries();
     client.put("/store/key", "body").await.expect(200);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_tests::{Answer, Client, Cluster, Store, tools, wait};
+use cluster_tests::{Answer, Client, Cluster, tools, wait};
 use cluster_tests_provider::{RealServer, ServerKind};
 use http::Method;
 
@@ -190,8 +190,7 @@ async fn a_minio_is_moved_under_writes() {
         RealServer::ACCESS_KEY,
         RealServer::SECRET_KEY
     );
-    let store = Store::fs("disk");
-    let cluster = Cluster::start_over(1, &[&store], &remotes).await;
+    let cluster = Cluster::start_with(1, &remotes).await;
     let new = cluster.client(0);
 
     let stops = Arc::new(AtomicBool::new(false));
