@@ -1,4 +1,4 @@
-//! What a request says beside its operation's own arguments. It travels with the [`Caller`](crate::port::Caller).
+//! Request data beyond the operation's own arguments. It travels with the [`Caller`](crate::port::Caller).
 
 mod client;
 

@@ -73,17 +73,17 @@ pub use versions::{
     BucketSettings, DeleteVersion, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
 };
 
-/// The object use cases of the node, as the surfaces call them.
+/// The node's object operations, called by the front ends.
 ///
-/// Every operation takes the view after the barrier and the verified caller, authorizes on that view
-/// before it does or reveals anything else, and answers a forbidden request the same whether or not
-/// the thing exists. Any call may be dropped at any point, when its client leaves: what it has begun is
-/// then to be finished or undone by the node, as after an unknown outcome. A call that returns a 4xx kind of [`Error`] has had no effect; after
-/// [`Error::Unavailable`] or [`Error::Internal`] the outcome is unknown and takes effect at most once.
+/// Every operation takes the view after the barrier and the verified caller. It authorizes on that view before doing or
+/// revealing anything, and denies a request the same way whether or not the resource exists. A call may be dropped at
+/// any point if its client disconnects; the node must then finish or undo its work, as after an unknown outcome. A call
+/// that returns a 4xx kind of [`Error`] has had no effect; after [`Error::Unavailable`] or [`Error::Internal`] the
+/// outcome is unknown and the call takes effect at most once.
 ///
 /// A method with a default body is optional: an implementation that lacks it returns [`Error::NotImplemented`].
 pub trait ObjectGateway: Clone + Send + Sync + 'static {
-    /// A barrier on its way, started by [`begin`](Self::begin).
+    /// A pending read barrier, started by [`begin`](Self::begin).
     type Barrier: Send + 'static;
     /// The snapshot after the barrier; every decision of one request is taken on it.
     type View: Send + 'static;
@@ -103,15 +103,15 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         None
     }
 
-    /// The credential this node knew for `access_key` before the barrier: good enough for
-    /// arithmetic, not for a decision. Cheap and local.
+    /// The credential for `access_key` before the barrier. It may be stale: use it to compute the signature early,
+    /// never to decide. Cheap and local.
     fn candidate(&self, access_key: &str) -> Option<Arc<Credential>>;
 
     /// Waits for the barrier, then looks `access_key` up in the snapshot after it. `None` when no
     /// such key is active there.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when no barrier could be had in time.
+    /// [`Error::Unavailable`] if the barrier does not complete in time.
     fn identify(
         &self,
         barrier: Self::Barrier,
@@ -229,16 +229,15 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         request: FindObject,
     ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send;
 
-    /// Opens `range` of what was found. The range lies within the object and is not empty unless the
-    /// object is. Returns once the first bytes are on their way, so that a failure of every replica
-    /// is still an error and not a broken body.
+    /// Opens `range` of a found object. The range is within the object, and is empty only if the object is. Returns
+    /// once data starts to stream, so that failure of all replicas yields an error instead of a truncated body.
     fn read_object(
         &self,
         handle: Self::Handle,
         range: ByteRange,
     ) -> impl Future<Output = Result<Self::ReadBody, Error>> + Send;
 
-    /// Deletes one object; deleting what is not there succeeds.
+    /// Deletes one object. Deleting a missing object succeeds.
     fn delete_object(
         &self,
         view: Self::View,
@@ -299,8 +298,8 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         request: ListUploads,
     ) -> impl Future<Output = Result<UploadPage, Error>> + Send;
 
-    /// Makes the listed parts an object, all at once. A repetition of a completed one answers with
-    /// the first one's result for at least a day.
+    /// Atomically assembles the listed parts into an object. For at least a day, repeating a successful call returns
+    /// the original result.
     fn complete_upload(
         &self,
         view: Self::View,
@@ -308,7 +307,7 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         request: CompleteUpload,
     ) -> impl Future<Output = Result<CompletedObject, Error>> + Send;
 
-    /// Ends an upload without an object. [`Error::NoSuchUpload`] once it was completed or aborted.
+    /// Aborts an upload. [`Error::NoSuchUpload`] once it was completed or aborted.
     fn abort_upload(
         &self,
         view: Self::View,

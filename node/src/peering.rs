@@ -16,10 +16,10 @@ use crate::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy
 use crate::renewal::Renewal;
 use crate::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, WORK_PROTOCOL};
 
-/// Streams that may wait for Raft to take them: several for each node of the largest cluster.
+/// Capacity of the queue of streams for Raft: several for each node of the largest cluster.
 const WAITING_STREAMS: usize = 1024;
 
-/// The certificates and the port of a node that has peers. Dropped, no stream is accepted any more.
+/// A node's peer certificates and listener. Dropping this stops accepting streams.
 #[derive(Debug)]
 pub(crate) struct Peers {
     tls: Arc<PeerTls>,
@@ -30,7 +30,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Listens.
+    /// Starts listening on the peer port.
     ///
     /// # Errors
     /// The port is taken.
@@ -66,7 +66,7 @@ impl Peers {
             cluster_name: cluster.name.clone(),
             address: cluster.advertise_addr.clone(),
             peers: founders(own, cluster),
-            // Known once the data directory was looked at.
+            // Set once the data directory has been inspected.
             join: None,
             witness: None,
             dial: Arc::new(Dialer::new(Arc::clone(&tls))),
@@ -84,13 +84,12 @@ impl Peers {
         Ok((peers, peering))
     }
 
-    /// The certificates, which the port of the admins goes by too. Read anew, they are those of streams that are opened
-    /// from then on.
+    /// The certificates, shared with the admin port. A reload affects only streams opened afterwards.
     pub(crate) fn tls(&self) -> Arc<PeerTls> {
         Arc::clone(&self.tls)
     }
 
-    /// Where it is said whether instances may join the cluster through this node.
+    /// The channel that controls whether instances may join the cluster through this node.
     pub(crate) fn admission(&self) -> watch::Sender<Admission> {
         self.admission.clone()
     }
@@ -138,19 +137,19 @@ async fn route(
     }
 }
 
-/// What a stopped node asks others with. It listens to nobody.
+/// Outbound-only peer networking, with which a stopped node queries other nodes.
 ///
 /// # Errors
-/// A file of its certificate is not what it should be.
+/// A certificate file is invalid.
 pub(crate) fn asking(own: &NodeName, cluster: &ClusterConfig) -> Result<Peering, AssembleError> {
     let tls = Arc::new(PeerTls::load(cluster.tls.clone())?);
     Ok(Peering {
         cluster_name: cluster.name.clone(),
-        // It is reached nowhere now.
+        // A stopped node has no listen address.
         address: String::new(),
         peers: founders(own, cluster),
         join: None,
-        // It founds nothing.
+        // A stopped node creates no cluster.
         witness: None,
         dial: Arc::new(Dialer::new(tls)),
         incoming: mpsc::channel(1).1,

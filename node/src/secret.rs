@@ -11,14 +11,13 @@ use crate::config::NodeConfig;
 
 /// Its file in the data directory.
 const FILE: &str = "cluster.secret";
-/// What the key of list tokens is derived for.
+/// The derivation label of the listing token key.
 const TOKENS: &[u8] = b"continuation tokens";
 
-/// Reads the secret that is configured; without one that of the data directory, which is made where a node
-/// starts for the first time.
+/// Reads the configured secret, or else the one in the data directory, which is generated on the node's first start.
 ///
 /// # Errors
-/// It cannot be made or read, or is not one.
+/// The secret cannot be created or read, or is invalid.
 pub(crate) fn open(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
     let configured = local
         .cluster
@@ -34,15 +33,15 @@ pub(crate) fn open(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
     ClusterSecret::from_file(&path)
 }
 
-/// Reads the secret that the cluster had before, and makes none: another one opens nothing.
+/// Reads the cluster's existing secret. Never generates one, because a new secret could decrypt nothing.
 ///
 /// # Errors
-/// It is not there, or is no secret.
+/// The secret is missing or invalid.
 pub(crate) fn of_earlier_incarnation(local: &NodeConfig) -> Result<ClusterSecret, KeyFileError> {
     ClusterSecret::from_file(&place(local))
 }
 
-/// Where the secret of this node lies.
+/// The path of this node's secret.
 pub(crate) fn place(local: &NodeConfig) -> PathBuf {
     let configured = local.cluster.as_ref();
     let configured = configured.and_then(|cluster| cluster.secret_file.clone());

@@ -10,7 +10,7 @@ use super::wire::backup_piece::Piece;
 use super::wire::{BackupEnd, BackupPiece};
 use crate::port::admin::{Backup, Error};
 
-/// What is sent of a backup.
+/// Encodes a backup as a stream of messages.
 pub(super) fn pieces(
     backup: Backup<impl Stream<Item = Result<Bytes, Error>> + Send + 'static>,
 ) -> impl Stream<Item = Result<BackupPiece, Status>> + Send + 'static {
@@ -30,12 +30,12 @@ pub(super) fn pieces(
     })
 }
 
-/// The bytes of a backup as they come.
+/// An incoming backup stream.
 #[derive(Debug)]
 pub struct BackupPieces {
     messages: Streaming<BackupPiece>,
     length: u64,
-    /// Known once all has come.
+    /// Set once the backup is complete.
     index: Option<u64>,
 }
 

@@ -30,11 +30,11 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for a keepalive response.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Talks to one node, over one stream.
+/// An admin client for one node, over one stream.
 #[derive(Clone, Debug)]
 pub struct AdminClient(Calls<Channel>, Channel);
 
-/// Why a call has no result.
+/// Failure of an admin call.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The node returned an error.
@@ -106,7 +106,7 @@ impl AdminClient {
     /// Promotes or demotes a node.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn set_vote(&mut self, request: SetVote) -> Result<(), CallError> {
         self.0.set_vote(request.encode()).await?;
         Ok(())
@@ -115,7 +115,7 @@ impl AdminClient {
     /// Removes a node from the cluster.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn remove_node(&mut self, request: RemoveNode) -> Result<(), CallError> {
         self.0.remove_node(request.encode()).await?;
         Ok(())
@@ -124,7 +124,7 @@ impl AdminClient {
     /// Replaces a node with another.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn replace_node(&mut self, request: ReplaceNode) -> Result<(), CallError> {
         self.0.replace_node(request.encode()).await?;
         Ok(())
@@ -133,7 +133,7 @@ impl AdminClient {
     /// Transfers leadership and returns the new leader.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn transfer_leadership(&mut self, request: TransferLeadership) -> Result<String, CallError> {
         let leader = self.0.transfer_leadership(request.encode()).await?;
         Ok(leader.into_inner().name)
@@ -142,7 +142,7 @@ impl AdminClient {
     /// Creates a join token.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn issue_token(&mut self, request: IssueToken) -> Result<IssuedToken, CallError> {
         decode_response(self.0.issue_token(request.encode()).await)
     }
@@ -150,7 +150,7 @@ impl AdminClient {
     /// Lists the join tokens.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn tokens(&mut self) -> Result<Vec<Token>, CallError> {
         let list = self.0.list_tokens(wire::ListTokensRequest {}).await?;
         Ok(WireFormat::decode(list.into_inner().tokens))
@@ -159,7 +159,7 @@ impl AdminClient {
     /// Revokes the token with this id.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn revoke_token(&mut self, id: String) -> Result<(), CallError> {
         self.0.revoke_token(wire::RevokeTokenRequest { id }).await?;
         Ok(())
@@ -168,7 +168,7 @@ impl AdminClient {
     /// Begins a backup of the metadata.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn backup(&mut self) -> Result<BackupPieces, CallError> {
         let messages = self.0.backup(wire::BackupRequest {}).await?;
         Ok(BackupPieces::new(messages.into_inner()))
@@ -177,7 +177,8 @@ impl AdminClient {
     /// Confirms that a completely received backup is safely stored.
     ///
     /// # Errors
-    /// As every call. The backup is still valid, but the cluster may delete the data it refers to sooner.
+    /// The node returned an error, or the transport failed. The backup is still valid, but the cluster may delete the
+    /// data it refers to sooner.
     pub async fn confirm_backup(&mut self, pieces: &BackupPieces) -> Result<(), CallError> {
         let index = pieces
             .index()
@@ -191,7 +192,7 @@ impl AdminClient {
     /// Every backend that was ever attached.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn backends(&mut self) -> Result<Vec<Backend>, CallError> {
         let list = self.0.list_backends(wire::ListBackendsRequest {}).await?;
         Ok(WireFormat::decode(list.into_inner().backends))
@@ -200,7 +201,7 @@ impl AdminClient {
     /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn change_backend(&mut self, request: ChangeBackend) -> Result<(), CallError> {
         self.0.change_backend(request.encode()).await?;
         Ok(())
@@ -209,7 +210,7 @@ impl AdminClient {
     /// Returns the progress of each drain.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn drains(&mut self) -> Result<Vec<Drain>, CallError> {
         let list = self.0.list_drains(wire::ListDrainsRequest {}).await?;
         Ok(WireFormat::decode(list.into_inner().drains))
@@ -218,7 +219,7 @@ impl AdminClient {
     /// Lists objects and uploads that are unreadable, or would be without a given backend.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn losses(&mut self, request: ListLosses) -> Result<LossPage, CallError> {
         decode_response(self.0.list_losses(request.encode()).await)
     }
@@ -226,7 +227,7 @@ impl AdminClient {
     /// Detects the capabilities of a backend's provider.
     ///
     /// # Errors
-    /// The call has failed, or the probe.
+    /// The call or the probe failed.
     pub async fn probe_backend(&mut self, backend: String) -> Result<Probe, CallError> {
         decode_response(self.0.probe_backend(wire::ProbeBackendRequest { backend }).await)
     }
@@ -234,7 +235,7 @@ impl AdminClient {
     /// Lists the background jobs and their deferred work.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn jobs(&mut self) -> Result<Vec<Job>, CallError> {
         let list = self.0.list_jobs(wire::ListJobsRequest {}).await?;
         Ok(WireFormat::decode(list.into_inner().jobs))
@@ -243,7 +244,7 @@ impl AdminClient {
     /// Pauses, resumes or triggers a job.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn control_job(&mut self, request: ControlJob) -> Result<(), CallError> {
         self.0.control_job(request.encode()).await?;
         Ok(())
@@ -252,7 +253,7 @@ impl AdminClient {
     /// Returns pending deletions and sweeps, and what blocks them.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn garbage(&mut self) -> Result<Garbage, CallError> {
         decode_response(self.0.get_garbage(wire::GetGarbageRequest {}).await)
     }
@@ -260,7 +261,7 @@ impl AdminClient {
     /// The cluster-wide settings, without their secrets.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn settings(&mut self) -> Result<Settings, CallError> {
         decode_response(self.0.get_settings(wire::GetSettingsRequest {}).await)
     }
@@ -268,7 +269,7 @@ impl AdminClient {
     /// Replaces the settings, or previews the changes.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn apply_settings(&mut self, request: ApplySettings) -> Result<SettingsApplied, CallError> {
         decode_response(self.0.apply_settings(request.encode()).await)
     }
@@ -287,7 +288,7 @@ impl AdminClient {
     /// Returns the active feature level and the levels that each node supports.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn upgrade(&mut self) -> Result<Upgrade, CallError> {
         decode_response(self.0.get_upgrade(wire::GetUpgradeRequest {}).await)
     }
@@ -295,7 +296,7 @@ impl AdminClient {
     /// Activates the newest feature level that all nodes support.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn finalize_upgrade(&mut self) -> Result<Upgrade, CallError> {
         decode_response(self.0.finalize_upgrade(wire::FinalizeUpgradeRequest {}).await)
     }
@@ -303,7 +304,7 @@ impl AdminClient {
     /// Lists earlier incarnations that are quarantined or still being swept.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn quarantines(&mut self) -> Result<Vec<Quarantine>, CallError> {
         let list = self.0.list_quarantines(wire::ListQuarantinesRequest {}).await?;
         Ok(WireFormat::decode(list.into_inner().quarantines))
@@ -312,7 +313,7 @@ impl AdminClient {
     /// Ends the quarantine of an incarnation, so that its unreferenced data is deleted.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn end_quarantine(&mut self, incarnation: u32) -> Result<Quarantine, CallError> {
         let request = wire::EndQuarantineRequest { incarnation };
         decode_response(self.0.end_quarantine(request).await)
@@ -321,7 +322,7 @@ impl AdminClient {
     /// The last rebuild of the metadata from the backends.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn rebuild(&mut self) -> Result<Rebuild, CallError> {
         decode_response(self.0.get_rebuild(wire::GetRebuildRequest {}).await)
     }
@@ -329,7 +330,7 @@ impl AdminClient {
     /// Returns a page of the rebuild report. An empty page marks the end.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn findings(&mut self, request: ListFindings) -> Result<Vec<Finding>, CallError> {
         let list = self.0.list_findings(request.encode()).await?;
         Ok(WireFormat::decode(list.into_inner().findings))
@@ -338,7 +339,7 @@ impl AdminClient {
     /// Accepts the rebuild, enabling writes and garbage collection.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn accept_rebuild(&mut self) -> Result<Rebuild, CallError> {
         decode_response(self.0.accept_rebuild(wire::AcceptRebuildRequest {}).await)
     }
@@ -346,7 +347,7 @@ impl AdminClient {
     /// Deletes an accepted rebuild and its report from the metadata. Returns the deleted record.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn forget_rebuild(&mut self) -> Result<Rebuild, CallError> {
         decode_response(self.0.forget_rebuild(wire::ForgetRebuildRequest {}).await)
     }
@@ -354,7 +355,7 @@ impl AdminClient {
     /// Lists recorded invariant violations, oldest first.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn incidents(&mut self) -> Result<Vec<Incident>, CallError> {
         let list = self.0.list_incidents(wire::ListIncidentsRequest {}).await?;
         Ok(WireFormat::decode(list.into_inner().incidents))
@@ -363,7 +364,7 @@ impl AdminClient {
     /// Deletes an incident record.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn dismiss_incident(&mut self, id: String) -> Result<Incident, CallError> {
         decode_response(self.0.dismiss_incident(wire::DismissIncidentRequest { id }).await)
     }
@@ -371,7 +372,7 @@ impl AdminClient {
     /// Returns an object's metadata and replica locations.
     ///
     /// # Errors
-    /// As every call.
+    /// The node returned an error, or the transport failed.
     pub async fn stat_object(&mut self, request: StatObject) -> Result<ObjectStat, CallError> {
         decode_response(self.0.stat_object(request.encode()).await)
     }

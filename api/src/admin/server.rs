@@ -15,7 +15,7 @@ use super::service::AdminService;
 use super::wire::admin_server::AdminServer;
 use crate::port::admin::{Admin, AdminGateway};
 
-/// Calls of one connection at a time. An admin makes one.
+/// Maximum concurrent calls per connection. An admin makes one at a time.
 const CALLS_PER_CONNECTION: u32 = 16;
 /// Interval between keepalive pings to a silent client.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
@@ -25,13 +25,13 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A stream whose peer is an authenticated admin.
 #[derive(Debug)]
 pub struct AdminStream<S> {
-    /// Who.
+    /// The authenticated admin.
     pub admin: Admin,
     /// The stream.
     pub io: S,
 }
 
-/// Answers the calls of `streams` until `stopped` resolves; then lets those that are under way finish.
+/// Serves calls on `streams` until `stopped` resolves, then lets in-flight calls finish.
 pub async fn serve<G, S>(
     gateway: G,
     streams: impl Stream<Item = AdminStream<S>> + Send,

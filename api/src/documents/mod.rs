@@ -65,11 +65,11 @@ fn invalid<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Invalid>
     })
 }
 
-/// The most bytes of a policy.
+/// Maximum size in bytes of a policy.
 pub const MAX_POLICY_BYTES: u64 = 20 << 10;
-/// The most bytes of a CORS configuration.
+/// Maximum size in bytes of a CORS configuration.
 pub const MAX_CORS_BYTES: u64 = 64 << 10;
-/// The most bytes of a lifecycle configuration.
+/// Maximum size in bytes of a lifecycle configuration.
 pub const MAX_LIFECYCLE_BYTES: u64 = 192 << 10;
 
 /// The documents of one bucket. The default has none.

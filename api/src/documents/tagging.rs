@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::{Invalid, invalid, xml};
 use crate::code::ErrorCode;
 
-/// Most tags of an object.
+/// Maximum number of tags of an object.
 pub const MAX_OBJECT_TAGS: usize = 10;
-/// Most tags of a bucket.
+/// Maximum number of tags of a bucket.
 pub const MAX_BUCKET_TAGS: usize = 50;
 
 #[derive(Serialize, Deserialize)]

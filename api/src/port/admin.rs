@@ -142,7 +142,7 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
     /// Revokes the token with this id.
     fn revoke_token(&self, admin: Admin, id: String) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Every backend that was ever attached, in the order in which they were.
+    /// Lists every backend that was ever attached, in attachment order.
     fn backends(&self) -> impl Future<Output = Result<Vec<Backend>, Error>> + Send;
 
     /// Starts a backend lifecycle action. Returns once it is committed; the leader carries it out.
@@ -234,7 +234,7 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
         id: String,
     ) -> impl Future<Output = Result<Incident, Error>> + Send;
 
-    /// What is known of an object, and where its bytes are.
+    /// Returns an object's metadata and replica locations.
     fn stat_object(&self, request: StatObject) -> impl Future<Output = Result<ObjectStat, Error>> + Send;
 
     /// Like [`stat_object`](Self::stat_object), with the caller for the audit log.

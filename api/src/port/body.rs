@@ -26,7 +26,7 @@ pub trait VerifiedBody: Send + 'static {
     /// The next piece, `None` at the end. Never an empty piece; cancel-safe.
     ///
     /// # Errors
-    /// What is wrong with the body; it yields nothing afterwards.
+    /// The body is invalid. It yields nothing afterwards.
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, BodyError>> + Send;
 
     /// Ends the body.
@@ -36,7 +36,7 @@ pub trait VerifiedBody: Send + 'static {
     fn finish(self) -> impl Future<Output = Result<Digests, BodyError>> + Send;
 }
 
-/// What a verified body turned out to be.
+/// The length and digests of a verified body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Digests {
     /// Bytes of decoded payload.
@@ -48,7 +48,7 @@ pub struct Digests {
     pub checksum: Option<Checksum>,
 }
 
-/// Why a body was not accepted. Nothing of it may stay anywhere.
+/// Why a body was rejected. None of its data may be kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
     /// The connection ended, or broke, before the body did.
@@ -81,7 +81,7 @@ pub enum BodyError {
     /// The signature of a chunk or of the trailer does not match.
     #[error("the signature of a chunk does not match")]
     ChunkSignatureMismatch,
-    /// A trailer is malformed, missing, not announced, or there twice.
+    /// A trailer is malformed, missing, not announced, or duplicated.
     #[error("the trailer is malformed or not the one announced")]
     MalformedTrailer,
     /// The body was dropped before its end was read.

@@ -15,10 +15,10 @@ pub struct ListBuckets {
     pub limit: u32,
 }
 
-/// The answer to [`ListBuckets`].
+/// The response to [`ListBuckets`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketList {
-    /// Who asked, as an owner.
+    /// The caller, as an S3 owner.
     pub owner: Owner,
     /// By name, ascending.
     pub buckets: Vec<BucketInfo>,

@@ -26,7 +26,7 @@ pub struct ReadConditions {
     pub if_unmodified_since: Option<UnixMillis>,
 }
 
-/// What the conditions of a read say of an object that exists.
+/// The result of evaluating a read's conditions against an existing object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadVerdict {
     /// Send it.
@@ -37,7 +37,7 @@ pub enum ReadVerdict {
     Failed(Condition),
 }
 
-/// The conditions of a write, decided where it is applied and nowhere before.
+/// The conditions of a write, evaluated only when the write is applied.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WriteConditions {
     /// `If-Match`: the current version must be this one. Without a current version a PUT or Complete
@@ -81,7 +81,7 @@ impl ReadConditions {
 }
 
 impl WriteConditions {
-    /// Whether there is nothing to decide.
+    /// Whether there are no conditions.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.if_match.is_none() && self.if_none_match.is_none()

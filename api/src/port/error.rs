@@ -6,8 +6,7 @@ use super::body::BodyError;
 use super::name::{PartNumber, VersionId};
 use crate::time::UnixMillis;
 
-/// Every way in which an operation can fail. Closed: each surface says what each one is in its
-/// protocol.
+/// Failure of a gateway operation. The enum is closed, so that each front end maps every variant to its protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The caller may not do this, or may not know whether it could.
@@ -25,10 +24,10 @@ pub enum Error {
     /// The bucket still holds objects, versions or uploads.
     #[error("the bucket is not empty")]
     BucketNotEmpty,
-    /// A name that this node keeps for itself.
+    /// The bucket name is reserved by this node.
     #[error("the name of the bucket is reserved")]
     ReservedBucketName,
-    /// The caller has as many buckets as it may have.
+    /// The caller has reached its bucket limit.
     #[error("too many buckets")]
     TooManyBuckets,
     /// The object does not exist.
@@ -56,28 +55,28 @@ pub enum Error {
     /// The object has no part of this number.
     #[error("the object has no part {}", .0.get())]
     NoSuchPart(PartNumber),
-    /// The object or part is larger than any may be.
+    /// The object or part exceeds the size limit.
     #[error("larger than {maximum} bytes")]
     TooLarge {
-        /// The most bytes.
+        /// The limit in bytes.
         maximum: u64,
     },
     /// The upload was begun with another checksum algorithm or type, or lacks one here.
     #[error("the checksum is not of the kind that the upload was begun with")]
     ChecksumKindMismatch,
-    /// The checksum expected of a completed object is not its own.
+    /// The completed object does not have the expected checksum.
     #[error("the checksum of the object is another")]
     ChecksumMismatch,
-    /// The size expected of a completed object is not its own.
+    /// The completed object does not have the expected size.
     #[error("the object has another size than expected")]
     SizeMismatch,
     /// A condition does not hold.
     #[error("the condition {} does not hold", .0.header())]
     PreconditionFailed(Condition),
-    /// Another write of the key was decided while this one was under way; to be tried again.
+    /// A concurrent write to the key was decided first. The client should retry.
     #[error("a conflicting conditional write is under way")]
     ConditionalConflict,
-    /// Another operation on the same thing is under way; to be tried again.
+    /// Another operation on the same resource is in progress. The client should retry.
     #[error("a conflicting operation is under way")]
     OperationAborted,
     /// The quota of the bucket, the user or all backends is exhausted.
@@ -86,7 +85,7 @@ pub enum Error {
     /// The body was refused; nothing of it is kept.
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// The client asks faster than it may.
+    /// The client has exceeded its rate limit.
     #[error("too many requests")]
     SlowDown {
         /// When to try again.
@@ -98,10 +97,10 @@ pub enum Error {
         /// When to try again.
         retry_after: Duration,
     },
-    /// The cluster takes no writes until an operator says so. Nothing was changed.
+    /// The cluster is read-only until an operator enables writes. Nothing was changed.
     #[error("the cluster is read-only")]
     ReadOnly,
-    /// Something that should not happen did; logged where it did. The outcome of a write is unknown.
+    /// An unexpected error, logged at its source. The outcome of a write is unknown.
     #[error("internal error")]
     Internal,
     /// The key has no such version.

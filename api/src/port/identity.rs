@@ -11,7 +11,7 @@ use super::session::{Session, SessionParent};
 use crate::context::RequestContext;
 use crate::documents::SessionPolicy;
 
-/// What an access key stands for.
+/// An access key with its user and secret.
 #[derive(Debug)]
 pub struct Credential {
     /// The access key, public.
@@ -52,7 +52,7 @@ pub struct Owner {
     pub display_name: Arc<str>,
 }
 
-/// The id of one request: on its answer, in its log lines, in its error. 16 upper-case hex digits.
+/// The id of one request: on its response, in its log lines, in its error. 16 upper-case hex digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RequestId(u64);
 
@@ -61,12 +61,12 @@ pub struct RequestId(u64);
 pub struct RequestInfo {
     /// Its id.
     pub id: RequestId,
-    /// What it asks for.
+    /// The requested operation.
     pub operation: Operation,
 }
 
 impl SecretKey {
-    /// Takes a secret over.
+    /// Takes ownership of a secret.
     #[must_use]
     pub fn new(secret: String) -> Self {
         Self(Zeroizing::new(secret))
@@ -92,8 +92,8 @@ impl fmt::Debug for SecretKey {
 }
 
 impl Caller {
-    /// A caller proved by a signature made with `credential`, the one of the view after the barrier.
-    /// Surfaces call this once the proof was checked; nobody else has a reason to.
+    /// A caller whose signature was verified with `credential`, taken from the view after the barrier. Only front ends
+    /// should call this, after verification.
     #[must_use]
     pub fn verified(credential: Arc<Credential>) -> Self {
         Self {

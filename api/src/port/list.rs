@@ -18,18 +18,18 @@ pub struct ListObjects {
     pub prefix: String,
     /// Groups keys; never empty.
     pub delimiter: Option<String>,
-    /// Where to go on.
+    /// The cursor to resume after.
     pub after: Option<ListCursor>,
     /// At most this many items, 0 to 1,000. With 0 the page is empty and not truncated.
     pub limit: u32,
 }
 
-/// An item of a listing after which to go on: the last key or common prefix of a page, or what a
-/// client gave as marker, which need not exist.
+/// The item after which a listing resumes: the last key or common prefix of a page, or what a client gave as marker,
+/// which need not exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListCursor(pub String);
 
-/// The answer to [`ListObjects`].
+/// The response to [`ListObjects`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListPage {
     /// The owner of the bucket and of all in it.

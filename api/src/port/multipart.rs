@@ -12,9 +12,9 @@ use crate::time::UnixMillis;
 pub struct CreateUpload {
     /// The bucket.
     pub bucket: BucketName,
-    /// The key of the object to be.
+    /// The key of the resulting object.
     pub key: ObjectKey,
-    /// The metadata of the object to be.
+    /// The metadata of the resulting object.
     pub metadata: ObjectMetadata,
     /// The checksum that its parts carry, and what the object's will cover.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
@@ -60,7 +60,7 @@ pub struct ListParts {
     pub limit: u32,
 }
 
-/// The answer to [`ListParts`].
+/// The response to [`ListParts`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartPage {
     /// The owner of the bucket.
@@ -100,14 +100,14 @@ pub struct ListUploads {
     pub prefix: String,
     /// Groups keys; never empty.
     pub delimiter: Option<String>,
-    /// Where to go on.
+    /// The cursor to resume after.
     pub after: Option<UploadCursor>,
     /// At most this many items, 0 to 1,000.
     pub limit: u32,
 }
 
-/// Where a listing of uploads goes on: after this upload of this key, or, without one, after all of
-/// this key or common prefix.
+/// Where a listing of uploads resumes: after this upload of this key, or, without one, after all of this key or common
+/// prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadCursor {
     /// The key or common prefix.
@@ -116,7 +116,7 @@ pub struct UploadCursor {
     pub upload: Option<UploadId>,
 }
 
-/// The answer to [`ListUploads`].
+/// The response to [`ListUploads`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadPage {
     /// The owner of the bucket.
@@ -138,7 +138,7 @@ pub struct UploadInfo {
     pub upload: UploadId,
     /// Who began it.
     pub initiator: Owner,
-    /// When.
+    /// When the upload was created.
     pub initiated: UnixMillis,
     /// The checksum that it was begun with.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
@@ -151,11 +151,11 @@ pub struct CompleteUpload {
     pub upload: UploadRef,
     /// 1 to 10,000 parts, their numbers strictly ascending.
     pub parts: Vec<CompletedPart>,
-    /// Decided where the object is committed.
+    /// Evaluated when the object is committed.
     pub conditions: WriteConditions,
     /// The checksum that the client expects of the whole object; refused when it differs.
     pub checksum: Option<Checksum>,
-    /// What the client says that checksum covers; refused when the upload was begun otherwise.
+    /// The declared checksum type; rejected if the upload was created with another.
     pub checksum_type: Option<ChecksumType>,
     /// The size that the client expects of the whole object in bytes; refused when it differs.
     pub size: Option<u64>,
@@ -168,7 +168,7 @@ pub struct CompletedPart {
     pub number: PartNumber,
     /// Its ETag.
     pub etag: ETag,
-    /// Its checksum, when the client says one.
+    /// Its checksum, if the client sent one.
     pub checksum: Option<Checksum>,
 }
 

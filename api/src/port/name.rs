@@ -34,7 +34,7 @@ pub enum InvalidName {
     /// Not the name of a bucket.
     #[error("the name of a bucket is 3 to 63 lower-case letters, digits, dots and hyphens")]
     Bucket,
-    /// A key of no bytes.
+    /// An empty key.
     #[error("a key has at least one byte")]
     EmptyKey,
     /// A key of more than 1,024 bytes.
@@ -48,7 +48,7 @@ impl BucketName {
     /// Longest name, in bytes.
     pub const MAX_BYTES: usize = 63;
 
-    /// Prefixes and suffixes that S3 keeps for itself.
+    /// Prefixes and suffixes that S3 reserves.
     const RESERVED_PREFIXES: [&'static str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
     const RESERVED_SUFFIXES: [&'static str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
 
@@ -98,7 +98,7 @@ impl BucketName {
     }
 }
 
-/// Four groups of digits, also those no address can have (`999.1.1.1`).
+/// Whether the name is four groups of digits, even if not a valid IP address (`999.1.1.1`).
 fn looks_like_an_address(name: &str) -> bool {
     name.split('.').count() == 4
         && name
@@ -155,7 +155,7 @@ impl ETag {
 }
 
 impl UploadId {
-    /// The id with this value; whether it exists is the node's to say.
+    /// Wraps an id. The node checks whether the upload exists.
     #[must_use]
     pub fn new(value: &str) -> Self {
         Self(value.into())

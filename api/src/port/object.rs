@@ -28,9 +28,9 @@ pub struct ObjectMetadata {
 /// Whether bytes are encrypted by the cluster before they leave the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encryption {
-    /// They are not.
+    /// Not encrypted.
     None,
-    /// They are, with keys of the cluster; shown as `x-amz-server-side-encryption: AES256`.
+    /// Encrypted with the cluster's keys; shown as `x-amz-server-side-encryption: AES256`.
     ServerManaged,
 }
 
@@ -43,7 +43,7 @@ pub struct PutObject {
     pub key: ObjectKey,
     /// What is stored beside the bytes.
     pub metadata: ObjectMetadata,
-    /// Decided where the write is applied.
+    /// Evaluated when the write is applied.
     pub conditions: WriteConditions,
 }
 
@@ -60,7 +60,7 @@ pub struct StoredObject {
     pub encryption: Encryption,
 }
 
-/// An upload begun.
+/// A newly created upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedUpload {
     /// Its id.
@@ -83,9 +83,9 @@ pub struct FindObject {
 /// An object found.
 #[derive(Debug)]
 pub struct Found<H> {
-    /// What is known of it.
+    /// The object's metadata.
     pub info: ObjectInfo,
-    /// Opens it.
+    /// The handle for reading its content.
     pub handle: H,
 }
 
@@ -121,12 +121,12 @@ pub struct PartSpan {
     pub checksum: Option<super::Checksum>,
 }
 
-/// Some bytes of an object.
+/// A byte range of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ByteRange {
     /// The first byte, counted from 0.
     pub offset: u64,
-    /// How many.
+    /// The length in bytes.
     pub length: u64,
 }
 
@@ -137,8 +137,8 @@ pub struct DeleteObject {
     pub bucket: BucketName,
     /// The key.
     pub key: ObjectKey,
-    /// Decided where the delete is applied. With `If-Match` a key that is not there is
-    /// [`NoSuchKey`](super::Error::NoSuchKey); without, its deletion succeeds.
+    /// Evaluated when the delete is applied. With `If-Match`, a missing key fails with
+    /// [`NoSuchKey`](super::Error::NoSuchKey); otherwise deleting it succeeds.
     pub conditions: WriteConditions,
 }
 

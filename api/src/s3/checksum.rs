@@ -20,7 +20,7 @@ pub(crate) fn encode_object(checksum: &ObjectChecksum) -> String {
     text
 }
 
-/// The checksum that `text` says; `None` when it says none of this algorithm.
+/// Decodes `text`; `None` if it is not a valid checksum of this algorithm.
 pub(crate) fn decode(algorithm: ChecksumAlgorithm, text: &str) -> Option<Checksum> {
     // The longest is the Base64 of 64 bytes.
     if text.len() > 88 {

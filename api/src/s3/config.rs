@@ -23,7 +23,7 @@ pub struct S3Config {
     pub token_key: TokenKey,
     /// Whether every stored byte is encrypted by the cluster, which lets clients ask for that.
     pub encryption: ServerSideEncryption,
-    /// Bounds of time and memory.
+    /// Time and memory limits.
     pub limits: Limits,
 }
 
@@ -55,16 +55,16 @@ pub enum ServerSideEncryption {
     NotAlways,
 }
 
-/// Bounds of time and memory.
+/// Time and memory limits.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Most bytes of one PUT or part.
+    /// Maximum size of one PUT or part, in bytes.
     pub max_put: u64,
     /// Bytes of XML documents that all requests together may hold in memory; those of 64 KiB and less
     /// do not count.
     pub document_memory: usize,
-    /// How long a completion or copy may take before its answer begins, with white space to keep the
-    /// connection alive, and how often more of that is sent. Clients wait 60 seconds.
+    /// How long a completion or copy may run before its response starts with keep-alive white space, and the interval
+    /// at which more is sent. Clients time out after 60 seconds.
     pub keep_alive: Duration,
 }
 
@@ -86,7 +86,7 @@ impl S3Config {
         self.region.as_deref().unwrap_or("us-east-1")
     }
 
-    /// What signatures must show.
+    /// The settings for signature verification.
     pub(crate) fn auth(&self) -> AuthConfig {
         AuthConfig {
             region: self.region.as_deref().map(Box::from),

@@ -23,17 +23,17 @@ pub(crate) struct S3Error {
     framing: Framing,
 }
 
-/// Whether it is still known where the next request on the connection begins.
+/// Whether the start of the next request on the connection is still known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Framing {
-    /// It is, once the body was read.
+    /// Known once the body has been read.
     Sound,
-    /// It may not be: the connection is closed after the answer.
+    /// Possibly unknown, so the connection is closed after the response.
     Doubtful,
 }
 
 impl S3Error {
-    /// An error that says what its code says.
+    /// An error with the code's default message.
     #[must_use]
     pub(crate) fn new(code: ErrorCode) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl S3Error {
             .detail("ArgumentValue", value)
     }
 
-    /// 501 for a header that means something that is not built.
+    /// 501 for a header that requests an unimplemented feature.
     #[must_use]
     pub(crate) fn header_not_implemented(name: &str) -> Self {
         Self::with_message(
@@ -81,7 +81,7 @@ impl S3Error {
         .detail("Header", name)
     }
 
-    /// 501 for a query parameter that means something that is not built.
+    /// 501 for a query parameter that requests an unimplemented feature.
     #[must_use]
     pub(crate) fn query_not_implemented(name: &str) -> Self {
         Self::with_message(
@@ -98,14 +98,14 @@ impl S3Error {
         self
     }
 
-    /// Adds a header to the answer.
+    /// Adds a header to the response.
     #[must_use]
     pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.push((name, value));
         self
     }
 
-    /// Has the connection closed after the answer.
+    /// Closes the connection after the response.
     #[must_use]
     pub(crate) fn close(mut self) -> Self {
         self.framing = Framing::Doubtful;
@@ -334,7 +334,7 @@ impl S3Error {
     }
 
     fn retry_after(self, after: std::time::Duration) -> Self {
-        // Whole seconds, rounded up: a client that comes back early finds nothing changed.
+        // Round up to whole seconds, because an early retry would fail again.
         let seconds = after.as_secs() + u64::from(after.subsec_nanos() > 0);
         self.header(header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
     }

@@ -20,13 +20,13 @@ pub(crate) struct Tracked<B> {
     progress: Option<Arc<Progress>>,
 }
 
-/// A request body and how it proves itself.
+/// A request body and its verification mode.
 pub(crate) struct Payload<B> {
     pub(crate) body: Tracked<B>,
     pub(crate) mode: PayloadMode,
 }
 
-/// SHA-256 of nothing: what a signed request without a body may declare.
+/// SHA-256 of the empty string, which a signed request without a body may declare.
 const EMPTY_SHA256: [u8; 32] = [
     0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9, 0x24, 0x27,
     0xae, 0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52, 0xb8, 0x55,
@@ -40,7 +40,7 @@ pub(crate) struct Progress {
 }
 
 impl<B: Body> Tracked<B> {
-    /// Follows `body`; what is returned tells how far it was read, unless there is nothing to read.
+    /// Wraps `body`. Also returns a handle to its read progress, unless the body is empty.
     pub(crate) fn new(body: B) -> (Self, Option<Arc<Progress>>) {
         let progress = (!body.is_end_stream()).then(Arc::<Progress>::default);
         (
@@ -54,7 +54,7 @@ impl<B: Body> Tracked<B> {
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Payload<B> {
-    /// Refuses a body where none has a meaning, and one that was signed and is not there.
+    /// Rejects an unexpected body, or a missing body whose hash was signed.
     pub(crate) fn expect_none(&self) -> Result<(), S3Error> {
         let refuse = |message| S3Error::with_message(ErrorCode::InvalidRequest, message);
         if !self.body.is_end_stream() {

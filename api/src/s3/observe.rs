@@ -18,7 +18,7 @@ use crate::port::{BucketName, ObjectKey, Operation, RequestId, current};
 ///
 /// Called on the connection's task: must not block.
 pub trait RequestObserver: Send + Sync + 'static {
-    /// A request was answered to its end, or its client went away.
+    /// Called when the response is complete or the client has disconnected.
     fn finished(&self, record: &RequestRecord);
 
     /// Called instead of [`finished`](Self::finished), inside the request's span.
@@ -113,12 +113,12 @@ fn without_secrets(canonical_request: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// One request, from its head to the last byte of its answer.
+/// One request, from its head to the last byte of its response.
 #[derive(Debug, Clone)]
 pub struct RequestRecord {
     /// Its id, as the client sees it.
     pub id: RequestId,
-    /// What it asked for; `None` when that could not be told.
+    /// The operation; `None` if it could not be determined.
     pub operation: Option<Operation>,
     /// Its method.
     pub method: Method,
@@ -130,18 +130,18 @@ pub struct RequestRecord {
     pub access_key: Option<Arc<str>>,
     /// Its user.
     pub user: Option<Arc<str>>,
-    /// The status answered; `None` when the client left before. A completion that failed after its
-    /// answer began has 200 and an error.
+    /// The response status; `None` if the client disconnected first. A completion that fails after its response has
+    /// started has both 200 and an error.
     pub status: Option<StatusCode>,
-    /// The error answered.
+    /// The error code of the response.
     pub error: Option<ErrorCode>,
     /// Why the signature was not accepted; a label.
     pub unauthenticated: Option<&'static str>,
     /// Bytes read of the body, framing included.
     pub bytes_in: u64,
-    /// Bytes of the answer's body.
+    /// Bytes of the response's body.
     pub bytes_out: u64,
-    /// Until the first byte of the answer's body, or its end when it has none.
+    /// Until the first byte of the response's body, or its end when it has none.
     pub first_byte: Duration,
     /// Until the last byte.
     pub duration: Duration,
@@ -152,13 +152,13 @@ pub struct RequestRecord {
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// The answer was handed over to its last byte.
+    /// The whole response was passed to the connection.
     Complete,
-    /// The answer broke off: the client left, or the bytes could not be read.
+    /// The response was cut short: the client disconnected, or the data could not be read.
     Aborted,
 }
 
-/// A request that is not over; tells the observer when it is dropped.
+/// Tracks an in-flight request, and notifies the observer when dropped.
 pub(crate) struct Watch {
     observer: Arc<dyn RequestObserver>,
     record: RequestRecord,
@@ -208,7 +208,7 @@ impl Watch {
         }
     }
 
-    /// What is told.
+    /// The record that the observer will receive.
     pub(crate) fn record(&mut self) -> &mut RequestRecord {
         &mut self.record
     }
@@ -242,13 +242,13 @@ impl Watch {
         self.body.is_some()
     }
 
-    /// Bytes of the answer were handed over.
+    /// Counts response bytes passed to the connection.
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.first_byte.get_or_insert_with(|| self.started.elapsed());
         self.record.bytes_out += bytes as u64;
     }
 
-    /// The answer is complete.
+    /// The response is complete.
     pub(crate) fn complete(&mut self) {
         self.record.ending = Ending::Complete;
     }

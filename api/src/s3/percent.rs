@@ -13,7 +13,7 @@ pub(crate) enum Plus {
     Space,
 }
 
-/// An escape that is none, or bytes that are not UTF-8.
+/// An invalid escape or invalid UTF-8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Malformed;
 

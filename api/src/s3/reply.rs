@@ -17,14 +17,14 @@ use super::observe::Watch;
 use super::xml::DECLARATION;
 use crate::port;
 
-/// An answer before it has its common headers.
+/// A response before the common headers are added.
 pub(crate) struct Reply<R> {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) content: Content<R>,
 }
 
-/// The body of an answer.
+/// The body of a response.
 pub(crate) enum Content<R> {
     /// None, whatever the headers say.
     Empty,
@@ -32,9 +32,9 @@ pub(crate) enum Content<R> {
     Whole(Bytes),
     /// Bytes of an object.
     Stream {
-        /// Them.
+        /// The byte stream.
         stream: R,
-        /// How many are still to come.
+        /// Bytes left to send.
         remaining: u64,
     },
     /// Bytes of unknown length.
@@ -43,10 +43,10 @@ pub(crate) enum Content<R> {
     KeepAlive(KeepAlive),
 }
 
-/// What a long operation comes to: the document that ends its answer, and the error it tells.
+/// The result of a slow operation: the final document, and its error code if it failed.
 pub(crate) type Late = (String, Option<ErrorCode>);
 
-/// A document that is preceded by white space, so that the connection lives until it is there.
+/// A pending document, preceded by white space that keeps the connection alive until it is ready.
 pub(crate) struct KeepAlive {
     operation: Pin<Box<dyn Future<Output = Late> + Send>>,
     ticks: Interval,
@@ -54,17 +54,17 @@ pub(crate) struct KeepAlive {
     ended: bool,
 }
 
-/// The body of an answer as hyper sends it. An error breaks the connection.
+/// The body of a response as hyper sends it. An error breaks the connection.
 pub struct ReplyBody<R> {
     content: Content<R>,
     watch: Option<Watch>,
 }
 
-/// As many headers as most answers have, so that the map does not grow while they are set.
+/// Initial header capacity, enough for most responses to avoid reallocation.
 const USUAL_HEADERS: usize = 10;
 
 impl<R> Reply<R> {
-    /// An answer without a body.
+    /// A response without a body.
     pub(crate) fn empty(status: StatusCode) -> Self {
         Self {
             status,
@@ -109,7 +109,7 @@ impl<R> Reply<R> {
         *response.headers_mut() = self.headers;
         let body = response.body_mut();
         let length = match &body.content {
-            // A HEAD says the length of what it does not send.
+            // A HEAD response reports the length of the body that it omits.
             Content::Empty | Content::Unsized(_) | Content::KeepAlive(_) => None,
             Content::Whole(bytes) => Some(bytes.len() as u64),
             Content::Stream { remaining, .. } => Some(*remaining),
@@ -130,7 +130,7 @@ impl<R> Reply<R> {
 const XML: HeaderValue = HeaderValue::from_static("application/xml");
 
 impl<R> ReplyBody<R> {
-    /// Everything was handed over.
+    /// Marks the body as completely sent.
     fn end(&mut self) {
         self.content = Content::Empty;
         if let Some(mut watch) = self.watch.take() {
@@ -164,7 +164,7 @@ where
             }
             Some(Ok(next)) => next,
             Some(Err(error)) => {
-                // Dropping the watch unfinished tells that the answer broke off.
+                // Dropping the unfinished watch reports the response as aborted.
                 this.content = Content::Empty;
                 this.watch = None;
                 return Poll::Ready(Some(Err(error)));
@@ -200,7 +200,7 @@ where
     }
 }
 
-/// A piece of an answer, with the error that it tells.
+/// A piece of a response, with the error code that it reports, if any.
 type Piece = (Bytes, Option<ErrorCode>);
 
 impl<R> Content<R>
@@ -222,8 +222,8 @@ where
     }
 }
 
-/// The next piece of a stream that still owes `remaining` bytes. One that ends early or goes on too
-/// long is an error: the length was promised.
+/// The next piece of a stream with `remaining` bytes left. A shorter or longer stream is an error, because the length
+/// was already declared.
 fn take(next: Option<Result<Bytes, port::Error>>, remaining: &mut u64) -> Result<Bytes, port::Error> {
     let Some(next) = next else {
         tracing::error!(remaining, "response body is shorter than its declared length");
@@ -243,7 +243,7 @@ fn take(next: Option<Result<Bytes, port::Error>>, remaining: &mut u64) -> Result
 }
 
 impl KeepAlive {
-    /// The next piece, with the error that the last one tells.
+    /// The next piece. The last one carries the error code, if any.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Piece> {
         if !std::mem::replace(&mut self.begun, true) {
             return Poll::Ready((Bytes::from_static(DECLARATION.as_bytes()), None));

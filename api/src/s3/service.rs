@@ -66,7 +66,7 @@ pub(crate) struct Inner<G> {
 #[derive(Clone)]
 struct Authenticated(Caller);
 
-/// What the body of an answer of `G` is.
+/// The response type for gateway `G`.
 pub type Answer<G> = Response<ReplyBody<<G as ObjectGateway>::ReadBody>>;
 
 impl<G> Clone for S3Service<G> {
@@ -86,7 +86,7 @@ impl<G> std::fmt::Debug for S3Service<G> {
 }
 
 impl<G: ObjectGateway> S3Service<G> {
-    /// A front end before `gateway`. `bodies` is shared by all of a process.
+    /// Creates a front end for `gateway`. `bodies` is shared across the process.
     #[must_use]
     pub fn new(
         gateway: G,
@@ -486,7 +486,7 @@ pub(super) fn finish<R>(
     reply.into_response(watch)
 }
 
-/// The answer that tells an error.
+/// Builds an error response.
 fn refusal<R>(parts: &Parts, error: &S3Error, watch: &mut Watch, host_id: &str) -> Reply<R> {
     let mut reply = Reply::empty(error.code().status());
     for (name, value) in error.headers() {
@@ -526,9 +526,8 @@ fn id_header(id: RequestId) -> HeaderValue {
     HeaderValue::from_bytes(&id.digits()).unwrap_or(HeaderValue::from_static("-"))
 }
 
-/// Whether the client waits for `100 Continue`. Before an empty body it never comes, and after a final
-/// answer in its place aws-cli misreads the next answer on the connection, for which it then waits a
-/// minute: such a connection is ended.
+/// Whether the client waits for `100 Continue`. None is sent for an empty body. After getting a final response instead,
+/// aws-cli misreads the next response on the connection and hangs for a minute, so such a connection is closed.
 fn expects_continue(parts: &Parts) -> bool {
     parts
         .headers
@@ -541,8 +540,8 @@ pub(super) fn refused(error: &AuthError, record: &mut RequestRecord) -> S3Error 
     error.into()
 }
 
-/// Ids of requests: distinct within a process, and most likely among all. A listener that draws them
-/// itself hands each on as an extension of its request.
+/// Generates request ids: unique within a process, and very likely across processes. A listener that generates the ids
+/// itself passes each one as a request extension.
 #[derive(Debug)]
 pub struct RequestIds {
     seed: u64,
@@ -556,17 +555,17 @@ impl Default for RequestIds {
 }
 
 impl RequestIds {
-    /// Begins with a number drawn at random.
+    /// Starts from a random number.
     #[must_use]
     pub fn new() -> Self {
-        // Without randomness ids would repeat from boot to boot, which only confuses who reads logs.
+        // Without randomness, ids repeat across restarts, which only makes logs confusing.
         Self {
             seed: getrandom::u64().unwrap_or_default(),
             count: AtomicU64::new(0),
         }
     }
 
-    /// A permutation of all numbers (the finaliser of SplitMix64), so that none comes twice.
+    /// Applies a bijection (the SplitMix64 finaliser), so ids never repeat.
     pub fn next(&self) -> RequestId {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let mut mixed = self.seed.wrapping_add(count.wrapping_mul(0x9E37_79B9_7F4A_7C15));

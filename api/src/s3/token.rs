@@ -12,7 +12,7 @@ use subtle::ConstantTimeEq as _;
 #[derive(Clone)]
 pub struct TokenKey(hmac::Key);
 
-/// Separates these MACs from all others made under a key that was, by mistake, used twice.
+/// Domain separation, in case the key is accidentally reused for other MACs.
 const LABEL: &[u8] = b"holdfast/s3 list token 1";
 /// Bytes of MAC in a token. A forged one only makes a listing begin elsewhere, so 128 bits are plenty.
 const MAC: usize = 16;
@@ -26,7 +26,7 @@ impl TokenKey {
         Self(hmac::Key::new(hmac::HMAC_SHA256, bytes))
     }
 
-    /// The token for going on after `cursor` in the listing that `scope` describes.
+    /// The token for resuming after `cursor` in the listing that `scope` describes.
     pub(crate) fn seal(&self, scope: &[&str], cursor: &str) -> String {
         let mut token = Vec::with_capacity(MAC + cursor.len());
         token.extend_from_slice(&self.mac(scope, cursor));
@@ -51,7 +51,7 @@ impl TokenKey {
     fn mac(&self, scope: &[&str], cursor: &str) -> [u8; MAC] {
         let mut context = hmac::Context::with_key(&self.0);
         context.update(LABEL);
-        // Each with its length, so that no two lists of texts are the same bytes.
+        // Include each length, so that the encoding is unambiguous.
         for text in scope.iter().chain([&cursor]) {
             context.update(&(text.len() as u64).to_be_bytes());
             context.update(text.as_bytes());

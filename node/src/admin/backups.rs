@@ -38,7 +38,7 @@ impl AdminService {
         })
     }
 
-    /// Has the leader write a snapshot of the automatic backups.
+    /// Requests that the leader write a snapshot of the automatic backups.
     pub(super) async fn request_snapshot(&self, admin: &Admin, action: JobAction) -> Result<(), Error> {
         if action != JobAction::Run || !self.config.lock().node.backup.enabled {
             return Err(Error::Refused(

@@ -35,7 +35,7 @@ fn drains(tables: &impl ReadTables, moving: &[Hold], ending: &[Hold]) -> Result<
             backend,
             removes: row.is_to_be_removed(),
             abandons: row.is_abandoned(),
-            // Uploads that were under way may have brought more.
+            // In-flight uploads may have added replicas since the drain started.
             replicas: drain.replicas.max(left.replicas),
             replicas_left: left.replicas,
             bytes: drain.stored_bytes.max(left.stored_bytes),

@@ -21,7 +21,7 @@ use crate::jobs::JobId;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Administrator {
     service: Arc<OnceLock<AdminService>>,
-    /// What is known to be wrong until the node has started.
+    /// The problems to report until the node has started.
     pub(super) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
 }
 

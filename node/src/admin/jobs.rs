@@ -73,7 +73,7 @@ impl AdminService {
             .await?
             .paused;
         match (action, self.held_jobs(&self.metadata.local())?.get(name.as_str())) {
-            // Ending a pause is no consent to the held work.
+            // Resuming a paused job does not approve its held work.
             (JobAction::Resume, Some(_)) if !is_paused => {
                 self.resume_held(admin, std::slice::from_ref(&name)).await?;
                 if JobId::ALL.iter().all(|job| job.name() != name) {

@@ -12,16 +12,16 @@ use api::port::admin::Admin;
 use futures_util::{Stream, stream};
 use tokio::net::{UnixListener, UnixStream};
 
-/// Its name in the data directory.
+/// The socket's file name in the data directory.
 const NAME: &str = "admin.sock";
 /// Temporary name, used until the permissions are restricted.
 const NEW: &str = "admin.sock.new";
-/// Its owner may connect, and root.
+/// Only the socket's owner and root may connect.
 const MODE: u32 = 0o600;
 /// Backoff after a failed `accept`.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
-/// The socket. Gone from the folder once this is dropped.
+/// The listening socket. Its file is removed on drop.
 #[derive(Debug)]
 pub(super) struct LocalSocket {
     path: PathBuf,
@@ -58,7 +58,7 @@ impl LocalSocket {
 
 impl Drop for LocalSocket {
     fn drop(&mut self) {
-        // One that stays refuses connections, and the next start replaces it.
+        // A leftover socket file refuses connections, and the next start replaces it.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -78,7 +78,7 @@ async fn accept(listener: &UnixListener) -> UnixStream {
 /// Connects to the node that runs on `data_dir`.
 ///
 /// # Errors
-/// None does, or this user may not.
+/// No node is running there, or this user lacks permission.
 pub(crate) async fn connect(data_dir: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(Folder::open(data_dir)?.short(NAME)).await
 }

@@ -168,7 +168,7 @@ impl AdminService {
         Ok(IssuedToken {
             token: token.reveal(),
             id: token.id.to_string(),
-            // Gone already where it was used up or revoked at once.
+            // The token is already gone if it was used up or revoked immediately.
             expires_ms: issued.map_or(0, |issued| issued.expires_ms),
         })
     }
@@ -233,7 +233,7 @@ impl AdminService {
         })
     }
 
-    /// The node of a name.
+    /// Looks up a node by name.
     async fn named(&self, name: &str) -> Result<NodeId, Error> {
         let name = NodeName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         self.query(move |tables| {

@@ -46,7 +46,7 @@ impl AdminService {
     }
 
     pub(super) async fn accept_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
-        // Where there is a rebuild, the feature level is one that knows the command.
+        // If a rebuild exists, the feature level supports this command.
         self.rebuild().await?;
         let accepted = self
             .metadata

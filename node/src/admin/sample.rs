@@ -25,10 +25,10 @@ const PAGE: usize = 1_000;
 const PAGES: usize = 1_000;
 /// Requests at once, so that a distant provider takes seconds and does not throttle.
 const AT_ONCE: usize = 16;
-/// How long all requests may take. An admin waits meanwhile.
+/// Timeout for all requests together. An admin is waiting for the result.
 const LONGEST_LOOK: Duration = Duration::from_secs(30);
 
-/// What was found of some copies that count as present.
+/// The result of checking a sample of the replicas recorded as present.
 #[derive(Debug, Default)]
 pub(super) struct Sample {
     pub(super) size: usize,
@@ -58,7 +58,7 @@ impl AdminService {
     }
 }
 
-/// The ids of blobs are random, so the first rows are of every age.
+/// Blob ids are random, so the first rows sample blobs of all ages.
 fn draw(
     tables: &impl ReadTables,
     cluster: ClusterId,

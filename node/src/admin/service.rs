@@ -86,7 +86,7 @@ impl AdminService {
     }
 }
 
-/// The reports of the sessions that the nodes have now.
+/// The reports from each node's current session.
 pub(super) fn by_node(
     nodes: &[(NodeId, NodeRecord)],
     reports: &[Report],
@@ -124,7 +124,7 @@ fn level_needed(level: raft_types::FeatureLevel) -> Error {
     ))
 }
 
-/// The backend that bears a name now.
+/// Looks up the backend that currently has this name.
 pub(super) fn backend_named(
     tables: &impl ReadTables,
     name: &str,
@@ -134,7 +134,7 @@ pub(super) fn backend_named(
     found.ok_or_else(|| Error::NotFound(format!("there is no backend {name}, or it was removed")))
 }
 
-/// The name of a node, also of one that is gone.
+/// The name of a node, even a removed one.
 pub(super) fn name_of(tables: &impl ReadTables, node: NodeId) -> Result<String, Error> {
     let record = queries::node(tables, node).map_err(fault)?;
     Ok(record.map_or_else(

@@ -80,7 +80,7 @@ impl AdminService {
         Ok(applied)
     }
 
-    /// The settings that `yaml` makes of `old`.
+    /// The result of applying `yaml` to `old`.
     pub(super) fn revised(&self, old: &ClusterSettings, yaml: &str) -> Result<ClusterSettings, Error> {
         let stores_credentials = self.config.lock().cluster.file.is_managed() || !old.credentials.is_empty();
         old.revised(yaml, stores_credentials)

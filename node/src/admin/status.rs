@@ -133,7 +133,7 @@ impl AdminService {
         Ok((status, findings.health))
     }
 
-    /// Puts what the nodes know of themselves and their links before the symptoms.
+    /// Lists the nodes' self-reported problems and link problems before their symptoms.
     async fn add_causes(&self, facts: &Facts<'_>, status: &mut ClusterStatus) {
         let is_silent = |id: &NodeId| {
             *id != facts.own.0 && !facts.received.get(id).is_some_and(|report| is_recent(report.age))
@@ -152,20 +152,20 @@ impl AdminService {
     }
 }
 
-/// Everything that a status is made from.
+/// The inputs of a status report.
 pub(super) struct Facts<'a> {
     pub(super) identity: &'a Identity,
     pub(super) leadership: Leadership,
-    /// The node that answers, and how it is.
+    /// The responding node and its status.
     pub(super) own: (NodeId, About),
-    /// `None` where no leader answers.
+    /// `None` if no leader responds.
     pub(super) overview: Option<Overview>,
-    /// What the nodes have said to the leader.
+    /// The node reports that the leader has received.
     pub(super) received: BTreeMap<NodeId, ReceivedReport>,
     pub(super) nodes: Vec<(NodeId, NodeRecord)>,
     pub(super) backends: Vec<(BackendId, BackendRecord)>,
     pub(super) incidents: u32,
-    /// The wall clock of the node that answers.
+    /// The wall clock of the responding node.
     pub(super) now_ms: u64,
 }
 
@@ -248,7 +248,7 @@ impl Facts<'_> {
             Some(MemberRole::Voter) => Role::Follower,
             Some(MemberRole::Promoting) => Role::Promoting,
             Some(MemberRole::Learner) => Role::Learner,
-            // Without a leader each node knows of itself alone.
+            // Without a leader, a node knows only its own status.
             None if id == self.own.0 && self.leadership.role == raft::Role::Learner => Role::Learner,
             None if id == self.own.0 => Role::Follower,
             None => Role::Unknown,
@@ -265,7 +265,7 @@ impl Facts<'_> {
             uptime_ms: about.uptime_ms,
             disk_free: about.disk_free,
             disk_total: about.disk_total,
-            // Both are times of this century.
+            // Both are present-day timestamps, so they fit in an `i64`.
             clock_offset_ms: i64::try_from(about.clock_ms).unwrap_or(i64::MAX)
                 - i64::try_from(then).unwrap_or(i64::MAX),
             s3_address: about.s3_address.clone(),

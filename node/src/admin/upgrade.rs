@@ -22,7 +22,7 @@ impl AdminService {
         Ok(self.levels().await?.upgrade())
     }
 
-    /// Raises the level to the newest that any node knows, once all know it.
+    /// Raises the feature level to the newest that any node supports, provided that all support it.
     pub(super) async fn finalize_upgrade(&self, admin: &Admin) -> Result<Upgrade, Error> {
         let mut levels = self.levels().await?;
         // Give nodes that have just started time to report.
@@ -96,23 +96,23 @@ impl AdminService {
     }
 }
 
-/// What is known of the levels of a cluster.
+/// The cluster's active and supported feature levels.
 pub(super) struct Levels {
-    /// What is switched on.
+    /// The active feature level.
     pub(super) present: FeatureLevel,
     pub(super) nodes: Vec<(NodeId, NodeRecord)>,
-    /// What the nodes have said to the leader.
+    /// The node reports that the leader has received.
     pub(super) received: BTreeMap<NodeId, ReceivedReport>,
 }
 
 impl Levels {
-    /// The newest level that any node knows.
+    /// The newest level that any node supports.
     pub(super) fn newest(&self) -> FeatureLevel {
         let known = self.received.values().map(known_level);
         known.max().unwrap_or_default().max(self.present)
     }
 
-    /// Whether the leader does not hear of a node.
+    /// Whether any node is not reporting to the leader.
     fn has_silent(&self) -> bool {
         self.nodes.iter().any(|(id, _)| self.recent(*id).is_none())
     }
@@ -159,7 +159,7 @@ impl Levels {
         }
     }
 
-    /// Why the level cannot be raised because of a node.
+    /// Why this node blocks raising the level.
     fn holds_back(&self, node: NodeId) -> Option<String> {
         if self.newest() <= self.present {
             return None;

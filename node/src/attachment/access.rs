@@ -76,7 +76,7 @@ impl BackendAccess {
         })
     }
 
-    /// Takes over the cluster's nodes and their addresses.
+    /// Loads the cluster's nodes and their addresses.
     pub(crate) fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
         let nodes: Vec<_> = queries::nodes(tables)?
             .into_iter()

@@ -30,9 +30,9 @@ const LARGEST_FILE: u64 = 256 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
     pub(super) incarnation: u32,
-    /// Of the snapshot, or of the first entry.
+    /// The log index of the snapshot, or of the segment's first entry.
     pub(super) index: u64,
-    /// Of a snapshot the cluster time in milliseconds; of a log segment the index of its last entry.
+    /// For a snapshot, the cluster time in milliseconds; for a log segment, the index of its last entry.
     pub(super) end: u64,
     pub(super) number: u32,
     pub(super) kind: Kind,
@@ -115,7 +115,8 @@ impl Name {
     }
 }
 
-/// Where a cluster's files are on a backend with this prefix. A backend that another cluster has used may still hold its.
+/// Where a cluster's files are on a backend with this prefix. A backend that another cluster has used may still hold
+/// that cluster's files.
 pub(super) fn folder(prefix: &KeyPrefix, cluster: raft_types::ClusterId) -> Result<KeyPrefix, Error> {
     Ok(KeyPrefix::parse(&format!("{}{FOLDER}/{cluster}", prefix.home()))?)
 }

@@ -10,7 +10,7 @@ use super::position::Position;
 use super::shipper::Shipper;
 use crate::lifecycle::chain;
 
-/// Of the encoding, in bytes.
+/// The encoded length in bytes.
 const LENGTH: u64 = 49;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

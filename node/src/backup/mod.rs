@@ -60,13 +60,13 @@ pub enum InvalidBackup {
          was taken from"
     )]
     OtherSecret,
-    /// Some of its bytes are not those that were written.
+    /// The backup is corrupt.
     #[error("the backup is damaged: {0}")]
     Damaged(String),
-    /// It ends early.
+    /// The backup is truncated.
     #[error("the backup is truncated: it ends within or before piece {0}")]
     CutShort(u64),
-    /// It goes on after its last piece.
+    /// Data follows the last piece.
     #[error("the backup has trailing data after its last piece")]
     Trailing,
 }

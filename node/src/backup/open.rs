@@ -8,24 +8,24 @@ use zeroize::Zeroizing;
 use super::prologue::{Kind, PROLOGUE_LEN, Prologue};
 use super::{InvalidBackup, PIECE_BYTES};
 
-/// Reads what a backup holds. Hands out nothing that was not verified; errors are [`InvalidBackup`] within an
-/// [`io::Error`], or those of the source.
+/// Reads a backup's plaintext. Returns only verified bytes; errors are [`InvalidBackup`] within an [`io::Error`], or
+/// those of the source.
 pub struct SealedReader<'a, R> {
     source: R,
     secret: &'a ClusterSecret,
     prologue: Prologue,
     number: u64,
     piece: Zeroizing<Vec<u8>>,
-    /// How much of the piece was handed out.
+    /// Bytes of the current piece already returned.
     taken: usize,
     ended: bool,
 }
 
 impl<'a, R: Read> SealedReader<'a, R> {
-    /// Looks at the beginning of a backup.
+    /// Reads and verifies the backup's prologue.
     ///
     /// # Errors
-    /// It is none, or of another cluster's secret.
+    /// The source is not a backup, or was encrypted with another cluster's secret.
     pub fn new(mut source: R, secret: &'a ClusterSecret) -> io::Result<Self> {
         let mut first = [0; PROLOGUE_LEN];
         source

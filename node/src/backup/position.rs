@@ -16,7 +16,7 @@ pub(crate) const JOB: &str = "backup";
 /// More would not fit the row.
 const LOST_SNAPSHOTS: usize = 32;
 
-/// What is on the backends.
+/// The state of the backups stored on the backends.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Position {
     #[prost(uint32, tag = "1")]
@@ -31,7 +31,7 @@ pub(crate) struct Position {
     pub(crate) snapshot_ms: u64,
     #[prost(uint64, tag = "5")]
     pub(crate) snapshot_bytes: u64,
-    /// Of the log since the snapshot.
+    /// Size of the log since the snapshot, in bytes.
     #[prost(uint64, tag = "6")]
     pub(crate) log_bytes: u64,
     /// The backends that hold the snapshot or that log.
@@ -110,7 +110,7 @@ impl Position {
             }
     }
 
-    /// If another leader has saved its position meanwhile, the next step goes on from that.
+    /// If another leader has saved its position meanwhile, the next step resumes from there.
     pub(crate) async fn save(&self, metadata: &Metadata) -> Result<(), Error> {
         let from = queries::job(&metadata.local(), JOB)?.cursor;
         let to = self.encode_to_vec().into();

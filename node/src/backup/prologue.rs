@@ -8,12 +8,12 @@ const MAGIC: &[u8; 8] = b"HFBACKUP";
 /// The format that this release writes, and the newest that it reads.
 const FORMAT: u32 = 1;
 const ID_LEN: usize = 16;
-/// Up to here the format is the same for ever.
+/// Length of the prefix whose layout is the same in every format version.
 const FIXED_LEN: usize = 12;
 const CODE_AT: usize = FIXED_LEN + ID_LEN;
 const CHECK_AT: usize = CODE_AT + MAC_LEN;
 
-/// Length of all of it.
+/// Total length of the prologue.
 pub(super) const PROLOGUE_LEN: usize = CHECK_AT + 8;
 
 /// The prologue, to which every piece is bound.
@@ -34,7 +34,7 @@ impl Prologue {
         Self(prologue)
     }
 
-    /// Looks at the first bytes of what may be a backup.
+    /// Parses and verifies a prologue.
     pub(super) fn read(bytes: [u8; PROLOGUE_LEN], secret: &ClusterSecret) -> Result<Self, InvalidBackup> {
         let (fixed, rest) = bytes.split_at(FIXED_LEN);
         let format = fixed
@@ -63,7 +63,7 @@ impl Prologue {
         &self.0
     }
 
-    /// What piece `number` of this kind is bound to.
+    /// The associated data for piece `number` of this kind.
     pub(super) fn binding(&self, number: u64, kind: Kind) -> Vec<u8> {
         let mut binding = self.0.to_vec();
         binding.extend_from_slice(&number.to_le_bytes());

@@ -14,7 +14,7 @@ pub(super) struct SealedPieces<R> {
     source: R,
     secret: Arc<ClusterSecret>,
     prologue: Prologue,
-    /// Read ahead, so that the last piece is known as such.
+    /// Read-ahead, to detect the last piece.
     ahead: Option<Vec<u8>>,
     number: u64,
     state: State,
@@ -60,7 +60,7 @@ impl<R: Read> SealedPieces<R> {
         let sealed = sealed.map_err(io::Error::other)?;
         let mut bytes = Vec::with_capacity(5 + sealed.len());
         bytes.push(kind as u8);
-        // A piece and what sealing adds.
+        // The length is bounded by one piece plus the encryption overhead.
         bytes.extend_from_slice(&(sealed.len() as u32).to_le_bytes());
         bytes.extend_from_slice(&sealed);
         self.number += 1;

@@ -29,16 +29,16 @@ pub enum BackupError {
     /// The backup command could not be committed.
     #[error("cannot register the backup with the cluster")]
     Announce(#[from] ExecuteError),
-    /// The cluster answered otherwise than expected.
+    /// The cluster returned an unexpected outcome.
     #[error("unexpected outcome of registering the backup: {0:?}")]
     Refused(raft_types::Outcome),
-    /// None was made.
+    /// No such backup was taken.
     #[error("no backup can contain log entry {0}: the cluster has not reached that index")]
     Unknown(u64),
     /// The state could not be copied.
     #[error("the state could not be copied")]
     Copy(#[from] raft::Error),
-    /// No randomness.
+    /// The random number generator failed.
     #[error("cannot get random bytes from the operating system: {0}")]
     Random(getrandom::Error),
 }
@@ -55,12 +55,11 @@ impl Backup {
         Self { metadata, secret }
     }
 
-    /// Begins a backup. Everything that was acknowledged before, by any node, is in it; requests go on
-    /// meanwhile. A stream that is dropped before its end leaves nothing behind. One that was taken to its end is a
-    /// backup once it is kept somewhere: then [`confirm`](Self::confirm) it.
+    /// Starts a backup that includes every write acknowledged so far by any node, without blocking requests. Dropping
+    /// the stream early leaves nothing behind. Once the whole stream is stored, [`confirm`](Self::confirm) it.
     ///
     /// # Errors
-    /// Nobody leads, or the disk of the metadata is full or fails.
+    /// There is no leader, or the disk of the metadata is full or fails.
     pub async fn stream(&self) -> Result<BackupStream, BackupError> {
         // Register the backup first, so that data deleted from now on is retained until its outcome is known.
         match self
@@ -82,14 +81,14 @@ impl Backup {
         getrandom::fill(&mut id).map_err(BackupError::Random)?;
         let pieces = SealedPieces::new(copy, Arc::clone(&self.secret), id);
         let (sender, receiver) = mpsc::channel(PIECES_WAITING);
-        // Ends with the stream: then nobody takes the next piece.
+        // The task exits when the stream is dropped, because its next send fails.
         tokio::task::spawn_blocking(move || {
             for piece in pieces {
                 if sender.blocking_send(piece.map(Some)).is_err() {
                     return;
                 }
             }
-            // Whoever is gone by now has what it wanted.
+            // A receiver that is already gone needs no end marker.
             let _ = sender.blocking_send(Ok(None));
         });
         let pieces = stream::unfold(Some(receiver), next_piece).boxed();
@@ -100,7 +99,7 @@ impl Backup {
     /// earlier backup refers to is retained. Idempotent.
     ///
     /// # Errors
-    /// Nobody leads, or there can be no such backup.
+    /// There is no leader, or no backup with this index can exist.
     pub async fn confirm(&self, index: u64) -> Result<(), BackupError> {
         let complete = Command::CompleteBackup(CompleteBackup { index });
         match self.metadata.execute(complete).await? {
@@ -111,7 +110,7 @@ impl Backup {
     }
 }
 
-/// Hands out what the sealing thread has sent. That says `None` after the last piece.
+/// Receives the next piece from the sealing thread, which sends `None` after the last one.
 async fn next_piece(pieces: Option<Pieces>) -> Option<(io::Result<Bytes>, Option<Pieces>)> {
     let mut pieces = pieces?;
     match pieces.recv().await {
@@ -132,7 +131,7 @@ pub struct BackupStream {
 }
 
 impl BackupStream {
-    /// Whose state it is, of which moment, and how long it is, but for what sealing adds.
+    /// The backup's cluster, point in time and length, excluding encryption overhead.
     #[must_use]
     pub fn about(&self) -> &CopyAbout {
         &self.about

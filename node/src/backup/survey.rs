@@ -176,7 +176,7 @@ impl Shipper {
                         self.put_copies(name, bytes).await?;
                         after = next;
                     }
-                    // The next survey finds out what this costs of the span.
+                    // The next survey determines how much this shortens the restorable span.
                     Err(CopyFault::Damaged(_)) => {
                         progress.has_scrubbed = false;
                         break;
@@ -261,7 +261,7 @@ impl Holder {
         Ok(())
     }
 
-    /// What fails is left for the next survey.
+    /// Failed deletions are left for the next survey.
     async fn delete(&self, is_unneeded: impl Fn(&Name) -> bool) {
         let unneeded: Vec<_> = self
             .targets

@@ -136,14 +136,14 @@ async fn a_running_node_is_backed_up_and_keeps_what_the_backup_needs() {
     let pieces: Vec<_> = stream.try_collect().await.unwrap();
     let mut opened = SealedReader::new(io::Cursor::new(pieces.concat()), &own).unwrap();
     assert_eq!(raft::check_copy(&mut opened).unwrap(), about);
-    // Whoever has taken it may have no room for it.
+    // The backup does not count yet: the client may lack the space to store it.
     assert_eq!(queries::backups(&world.metadata.local()).unwrap(), known);
     backup.confirm(about.index).await.unwrap();
     let known = queries::backups(&world.metadata.local()).unwrap();
     assert_eq!(known.completed.map(|mark| mark.index), Some(about.index));
     assert!(known.begun.is_empty());
 
-    // One that nobody takes to its end was not made.
+    // A stream that is dropped early does not count as a backup.
     drop(backup.stream().await.unwrap());
     let after = queries::backups(&world.metadata.local()).unwrap();
     assert_eq!((after.completed, after.begun.len()), (known.completed, 1));
@@ -170,7 +170,7 @@ async fn c3_a_restore_finds_every_byte_and_what_it_does_not_know_stays() {
     for (seed, key) in (0..).zip(["kept", "overwritten", "deleted"]) {
         old.put(key, &body(seed)).await.unwrap();
     }
-    // Clients go on while the backup is made.
+    // Client requests continue during the backup.
     let load = async {
         for seed in 100..140 {
             old.put(&format!("meanwhile-{seed}"), &body(seed)).await.unwrap();
@@ -195,7 +195,7 @@ async fn c3_a_restore_finds_every_byte_and_what_it_does_not_know_stays() {
     }
     assert!(new.get("later").await.is_err());
 
-    // The earlier life goes on somewhere: it deletes nothing any more.
+    // The earlier incarnation is still running, but no longer deletes any data.
     old.delete("kept").await.unwrap();
     old.epochs.rotate();
     old.jobs.release().await;
@@ -203,7 +203,7 @@ async fn c3_a_restore_finds_every_byte_and_what_it_does_not_know_stays() {
     old.jobs.sweep().await;
     assert_eq!(new.get("kept").await.unwrap(), body(0));
 
-    // The new one deletes what dies in it, and nothing that it only does not know.
+    // The new incarnation collects its own garbage, but keeps data that it has no record of.
     let before = new.attempts_on(0);
     new.delete("kept").await.unwrap();
     new.put("new", &body(12)).await.unwrap();
@@ -234,7 +234,7 @@ async fn c3_the_end_of_a_quarantine_deletes_what_the_restored_state_has_never_he
         .unwrap();
     old.epochs.rotate();
     old.put("in a later one", &bytes(3, 5_000)).await.unwrap();
-    // The backup was restored before, and what came of that was lost as well.
+    // The backup was restored before, and that incarnation was lost too.
     let restore = async |above| {
         let mut copy = SealedReader::new(&backup[..], &secret).unwrap();
         let options = crate::testing::Options::default();

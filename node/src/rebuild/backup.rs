@@ -24,7 +24,7 @@ pub(crate) struct Backup {
     pub(crate) incarnation: IncarnationCounter,
 }
 
-/// What the backup says of an attempt.
+/// The status of an attempt in the backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AttemptInBackup {
     /// A replica of one of its blobs.
@@ -131,7 +131,7 @@ impl Backup {
     }
 }
 
-/// Follows what repair and drain have done to the backup's blobs since.
+/// Applies the changes that repair and drain have made to the backup's blobs since it was taken.
 pub(super) fn update_replicas(
     draft: &mut Draft,
     catalog: &Catalog,
@@ -153,7 +153,7 @@ pub(super) fn later_replicas(
     catalog.blob(blob, |copy| is_same_blob(record, copy))
 }
 
-/// The same for its shards.
+/// The verified shards of a blob that its record lacks.
 pub(crate) fn later_shards(
     catalog: &Catalog,
     blob: BlobId,
@@ -234,7 +234,7 @@ fn update_blob(
             replica,
             stored,
         }))? {
-            // A second one on its backend stays in quarantine.
+            // A second replica on the same backend stays in quarantine.
             Ok(()) | Err(Rejection::ReplicaExists) => {}
             Err(rejection) => {
                 let what = format!("a copy of blob {blob}");
@@ -256,7 +256,7 @@ pub(crate) fn is_readable(
 
 pub(crate) fn blobs_of(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Vec<BlobId>, Fault> {
     if let Content::Blob(blob) = object.content {
-        // Also that of an empty object, which no range leads to.
+        // Includes the blob of an empty object, which a range lookup would miss.
         return Ok(vec![blob]);
     }
     if matches!(object.content, Content::External(_)) {

@@ -13,7 +13,7 @@ use crate::config::OPERATOR;
 use crate::keys::{WrappedBucketKey, read_contents};
 use crate::lifecycle::chain;
 
-/// Enters what the keyring knows beyond the backup.
+/// Adds the keyring's buckets and keys that the backup lacks.
 pub(super) fn adopt_keyring(
     draft: &mut Draft,
     keyring: &KeyringContents,
@@ -21,7 +21,7 @@ pub(super) fn adopt_keyring(
     choices: &Choices,
 ) -> Result<(), RebuildError> {
     if backup.is_older_than(keyring)? {
-        // As they were created: the state takes no id below one that it has seen.
+        // Use creation order: the state rejects an id lower than one it has seen.
         let mut buckets: Vec<_> = keyring.buckets.iter().collect();
         buckets.sort_by_key(|entry| entry.bucket);
         for entry in buckets {
@@ -43,7 +43,7 @@ pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyrin
     locked.map_or(Ok(keyring), |(key, _)| Err(RebuildError::Locked(key)))
 }
 
-/// The bucket of a name, which is entered if there is none. No key binds a blob in clear to an id.
+/// Finds or creates the bucket with this name. An unencrypted blob has no key that binds it to a bucket id.
 pub(super) fn named(
     draft: &mut Draft,
     name: &BucketName,
@@ -154,7 +154,7 @@ fn adopt_keys(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), Rebuil
     let view = draft.view();
     for entry in &keyring.keys {
         let id = BucketId(entry.bucket.0);
-        // The last keys of a deleted bucket may outlast it by a release.
+        // A deleted bucket's last keys can remain until they are reclaimed.
         let Some(bucket) = queries::bucket(&view, id)? else {
             continue;
         };

@@ -77,7 +77,7 @@ impl Listed {
     }
 }
 
-/// See the module.
+/// The on-disk catalog. The module documentation lists its tables.
 #[derive(Debug)]
 pub(crate) struct Catalog(Scratch);
 
@@ -246,7 +246,7 @@ impl Catalog {
         Ok(shards)
     }
 
-    /// A blob with its intact copies that `fits` admits and that are alike, one for each backend.
+    /// A blob with the intact, matching replicas that `fits` accepts, one per backend.
     pub(crate) fn blob(
         &self,
         blob: BlobId,
@@ -261,7 +261,7 @@ impl Catalog {
                 None => found = Some(copy),
                 Some(first) if first.crc == copy.crc => {
                     first.replicas.extend(copy.replicas);
-                    // Those of one backend stand together.
+                    // Replicas on the same backend are adjacent.
                     first.replicas.dedup_by_key(|replica| replica.backend);
                     first.replicas.truncate(limits::REPLICAS);
                 }
@@ -280,7 +280,7 @@ impl Catalog {
         Ok(self.0.put(FOOTERS, &footer_key(bucket, facts), stored)?)
     }
 
-    /// All footers, each once: those of one key or part together, the oldest write first, its blobs in their order.
+    /// All distinct footers, grouped by key or part, then ordered by write (oldest first) and by blob.
     pub(crate) fn footers(&self) -> impl Iterator<Item = Result<(BucketId, Box<[u8]>), RebuildError>> {
         self.0.rows(FOOTERS, &[]).map(|row| {
             let (key, stored) = row?;
@@ -302,7 +302,7 @@ pub(crate) fn footer_key(bucket: BucketId, facts: &FooterFacts) -> Vec<u8> {
     let key: [&[u8]; 11] = [
         &bucket.0.to_be_bytes(),
         facts.object_key.as_bytes(),
-        // No text holds this byte.
+        // This byte never occurs in UTF-8.
         &[0xff],
         &upload.len().to_be_bytes(),
         upload,

@@ -25,7 +25,7 @@ impl Draft {
         self.0.view()
     }
 
-    /// Applies a step that the state may have a reason against.
+    /// Applies a step that the state machine may reject.
     pub(crate) fn offer(&mut self, step: Adopt) -> Result<Result<(), Rejection>, RebuildError> {
         self.try_step(RecoveryStep::Adopt(step))
     }
@@ -37,7 +37,7 @@ impl Draft {
         })
     }
 
-    /// Applies a step without which the rebuild cannot go on. `what` names its subject.
+    /// Applies a step whose rejection fails the rebuild. `what` names its subject.
     pub(crate) fn adopt(&mut self, step: Adopt, what: impl Display) -> Result<(), RebuildError> {
         self.apply(RecoveryStep::Adopt(step), what)
     }
@@ -57,12 +57,12 @@ impl Draft {
         self.apply(RecoveryStep::Enable(feature), "the feature level")
     }
 
-    /// Lists something for the operator.
+    /// Adds an entry to the operator's report.
     pub(crate) fn note(&mut self, kind: FindingKind, record: FindingRecord) -> Result<(), RebuildError> {
         self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
     }
 
-    /// Copies that only the backup knows of, on a backend that is left out, do not count. Shards of a k+m coding
+    /// Replicas that only the backup knows of, on a backend that is left out, do not count. Shards of a k+m coding
     /// count as m+1 replicas.
     pub(crate) fn blobs_with_more_replicas(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
         let is_found =

@@ -7,7 +7,7 @@ use raft_types::{BackendName, ClusterId, InvalidName};
 
 use crate::recovery::incarnation::NewLifeError;
 
-/// Why no cluster was rebuilt. Nothing on a backend was changed, and the command may be run again.
+/// A rebuild failure. Nothing on a backend was changed, and the command may be run again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RebuildError {
     #[error(transparent)]

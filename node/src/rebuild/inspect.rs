@@ -16,7 +16,7 @@ use prost::Message;
 use super::RebuildError;
 use super::source::retried;
 
-/// A copy of at most so many bytes is read in one request, and held whole; a longer one in two, end first.
+/// A replica up to this size is read into memory with one request. A larger one takes two, tail first.
 const ONE_REQUEST: u64 = 1 << 20;
 
 /// Result of inspecting a replica. Persisted across runs, so it holds no plaintext that the backend does not.
@@ -36,7 +36,7 @@ pub(super) struct Inspected {
     pub(super) shard_trailer: Vec<u8>,
 }
 
-/// Why a copy is of no use.
+/// Why a replica is unusable.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Flaw {
     #[error(transparent)]
@@ -58,7 +58,7 @@ pub(super) enum Flaw {
 /// Reads a replica of `size` bytes. A flawed read is retried once, in case the damage happened in transit.
 ///
 /// # Errors
-/// The backend fails, so that nothing is known of the copy.
+/// The backend fails, so the replica's condition is unknown.
 pub(super) async fn inspect(
     backend: &dyn Backend,
     key: &BackendKey,

@@ -89,10 +89,10 @@ pub(crate) enum Unencrypted {
     Skip,
 }
 
-/// How far the reading of the backends has come.
+/// Progress of the backend scan.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
-    /// Copies that were looked at.
+    /// Replicas inspected.
     pub(crate) copies: u64,
     /// Their bytes.
     pub(crate) bytes: u64,
@@ -105,7 +105,7 @@ pub(crate) struct Rebuilt {
     pub(crate) summary: Summary,
 }
 
-/// What a rebuild has come to.
+/// The outcome of a rebuild.
 #[derive(Debug)]
 pub(crate) struct Summary {
     pub(crate) record: RebuildRecord,
@@ -113,24 +113,24 @@ pub(crate) struct Summary {
     pub(crate) undeleted: Option<u64>,
     /// Whether the settings are those of the backup. Otherwise the node's file gives them.
     pub(crate) keeps_settings: bool,
-    /// The factor of those settings.
+    /// The replication factor in those settings.
     pub(crate) factor: u32,
-    /// Blobs with more copies than that. Those beyond it are deleted once `replicate` is resumed.
+    /// Blobs with more replicas than `factor`. The surplus is deleted once `replicate` is resumed.
     pub(crate) surplus: u64,
     /// Names the storage classes that those settings lack.
     pub(crate) class_warning: Option<String>,
 }
 
-/// One run.
+/// The inputs of one rebuild.
 pub(crate) struct Rebuild<'a> {
     pub(crate) remains: &'a Remains,
     pub(crate) master: LoadMaster<'a>,
     pub(crate) encryption: EncryptionMode,
-    /// Copies that each blob should have, by the node's file.
+    /// The replication factor from the node's configuration file.
     pub(crate) factor: u32,
-    /// The storage classes, by the node's file.
+    /// The storage classes from the node's configuration file.
     pub(crate) policy: StoragePolicy,
-    /// Both by the settings of the backup, which are sealed.
+    /// Reads the factor and storage classes from the backup's sealed settings.
     pub(crate) open_settings: OpenSettings<'a>,
     /// The backends that the file names, read or not.
     pub(crate) configured: BTreeSet<BackendName>,
@@ -147,8 +147,8 @@ impl Rebuild<'_> {
     /// Rebuilds into an empty data directory.
     ///
     /// # Errors
-    /// Whatever keeps it from knowing all that the backends hold. The directory is still empty then, and the next
-    /// run does not read again what this one has verified.
+    /// Any failure that prevents a complete scan of the backends. The directory stays empty, and the next run skips the
+    /// data that this one has verified.
     pub(crate) async fn run(
         &self,
         store: Store,

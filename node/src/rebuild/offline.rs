@@ -24,7 +24,7 @@ pub(crate) struct Hooks<'a> {
 /// this node. Blocks on the disk.
 ///
 /// # Errors
-/// A member of that cluster lives or may, or see [`Rebuild::run`].
+/// A member of that cluster is or may be running, or see [`Rebuild::run`].
 pub(crate) async fn rebuild(
     config: &Config,
     store: Store,
@@ -36,7 +36,7 @@ pub(crate) async fn rebuild(
 ) -> Result<Rebuilt, RebuildError> {
     let Config { node: local, cluster } = config;
     let master = |keyring: &KeyringContents| crate::master_keys::for_keyring(local, keyring);
-    // A backup may know backends that the file has dropped since, and demands a word about each.
+    // A backup may list backends that are no longer configured, and the operator must account for each.
     let is_unknown = |name: &&BackendName| cluster.backends.iter().all(|settings| settings.name != **name);
     if let (None, Some(name)) = (&backup, choices.without.iter().find(is_unknown)) {
         return Err(RebuildError::UnknownBackend(name.clone()));

@@ -19,10 +19,10 @@ use crate::keys::{keyring_folder, keyring_incarnation};
 #[derive(Debug)]
 pub(crate) struct Remains {
     pub(crate) cluster: ClusterId,
-    /// The newest life that has used any of them.
+    /// The newest incarnation that has used any of the backends.
     incarnation: Incarnation,
     pub(super) sources: Vec<Source>,
-    /// The newest keyring, for which the master key vouches; `None` where nothing was ever encrypted.
+    /// The newest keyring, authenticated with the master key; `None` if nothing was ever encrypted.
     pub(super) keyring: Option<KeyringContents>,
 }
 
@@ -30,7 +30,7 @@ impl Remains {
     /// Compares the identities and reads the newest keyring: of the incarnation `keyring_of`, or of all.
     ///
     /// # Errors
-    /// The backends are not of one cluster, or the master key is not that one's.
+    /// The backends belong to different clusters, or the master key belongs to another cluster.
     pub(crate) async fn read(
         sources: Vec<Source>,
         keyring_of: Option<u32>,
@@ -81,14 +81,14 @@ impl Remains {
         })
     }
 
-    /// Whether a backend is read, so that what it does not list is not there.
+    /// Whether a backend is scanned, so that anything absent from its listing is known to be missing.
     pub(super) fn reads(&self, backend: BackendId) -> bool {
         self.sources
             .iter()
             .any(|source| source.identity.backend == backend)
     }
 
-    /// Enters the backends, and makes sure that none of the backup's is left out by mistake.
+    /// Registers the backends, and checks that none in the backup is omitted by mistake.
     pub(super) fn adopt_backends(
         &self,
         draft: &mut Draft,
@@ -123,8 +123,8 @@ fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(),
     })
 }
 
-/// Any good copy of the newest keyring. An older one never stands in for it: that would lack keys, and hold some
-/// that were destroyed.
+/// Reads any intact copy of the newest keyring. Never falls back to an older keyring, which would lack new keys and
+/// contain destroyed ones.
 async fn newest_keyring(
     sources: &[Source],
     of_incarnation: Option<u32>,

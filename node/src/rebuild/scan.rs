@@ -24,12 +24,12 @@ use crate::config::EncryptionMode;
 use crate::lifecycle::chain;
 use crate::replicas::StoragePolicy;
 
-/// Copies that are read at once: hides the latency of a provider, and holds a few MiB for each at most.
+/// Concurrent replica reads, to hide provider latency. Each holds at most a few MiB.
 const READS_AT_ONCE: usize = 32;
 /// Blobs that are decoded at once, each from k backends.
 const DECODES_AT_ONCE: usize = 8;
 
-/// What the backends are read with.
+/// The context of a backend scan.
 pub(super) struct Scan<'a> {
     pub(super) rebuild: &'a Rebuild<'a>,
     pub(super) keyring: &'a Keyring,
@@ -41,7 +41,7 @@ pub(super) struct Scan<'a> {
     pub(super) earlier: Option<&'a Backup>,
 }
 
-/// A copy that is looked at.
+/// A replica under inspection.
 struct Sighting<'a> {
     source: &'a Source,
     listed: Listed,
@@ -97,7 +97,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Enters the shards that were read, except those that fail a trial decode.
+    /// Records the shards that were read, except those that fail a trial decode.
     pub(super) async fn decode_shards(&self, draft: &mut Draft) -> Result<(), RebuildError> {
         let blobs = self.catalog.undecoded();
         let trials = blobs.map(|files| async move { trial::check(self, files?).await });
@@ -119,7 +119,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Settles what the key of a copy and the backup tell alone.
+    /// Whether a replica must be read. Handles the cases that its key and the backup alone decide.
     fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
         if !draft.adopt_incarnation(seen.listed.key.incarnation)? {
             draft.note(
@@ -189,7 +189,7 @@ impl Scan<'_> {
                 seen.finding(footer.as_ref(), &chain(flaw)),
             )?;
         }
-        // Also of a damaged copy: it still tells that older writes are overwritten.
+        // Record the footer even of a damaged replica: it still shows that older writes were overwritten.
         let Some(footer) = footer else {
             return Ok(());
         };
@@ -256,7 +256,7 @@ impl Scan<'_> {
         self.catalog.add_shard(&copy, &NewShard { replica, shard })
     }
 
-    /// The bucket into which a blob goes; `None` where its footer is not believed.
+    /// The bucket that a blob belongs to; `None` if its footer is not trusted.
     fn bucket_of(
         &self,
         draft: &mut Draft,

@@ -65,7 +65,7 @@ impl Source {
     /// Reads the identity of a backend.
     ///
     /// # Errors
-    /// It cannot be asked, or has none: a disk that is not mounted must not pass for one that holds nothing.
+    /// The backend is unreachable or has no identity. An unmounted disk must not be mistaken for an empty one.
     pub(crate) async fn identify(
         backend: Arc<dyn Backend>,
         kind: &'static str,
@@ -75,8 +75,8 @@ impl Source {
         let Found::Identity(identity) = found else {
             return Err(RebuildError::NoIdentity(BackendName::clone(backend.name())));
         };
-        // An adapter passes version ids on only once it knows that the provider keeps versions, which this finds out
-        // without a write. A copy that is adopted without its id costs a listing when it is deleted.
+        // An adapter reports version ids only once it knows that the provider is versioned, which this listing detects
+        // without a write. Deleting a replica that was adopted without its version id costs a listing.
         let versions = ListRequest {
             limit: 1,
             ..ListRequest::first(Listing::Versions, prefix.home())
@@ -90,7 +90,7 @@ impl Source {
         })
     }
 
-    /// The attempt under a key that is strictly one of this cluster.
+    /// Parses an entry's key strictly as an attempt of this cluster.
     pub(crate) fn attempt(&self, entry: &Entry) -> Option<Listed> {
         let key: PhysicalKey = entry.key.strip_prefix(self.prefix.as_str())?.parse().ok()?;
         let listed = Listed {
@@ -101,7 +101,7 @@ impl Source {
         (key.cluster == self.identity.cluster).then_some(listed)
     }
 
-    /// The step that enters the backend into a state.
+    /// The step that registers the backend in the state.
     pub(crate) fn adoption(&self) -> Adopt {
         Adopt::Backend(AdoptBackend {
             backend: self.identity.backend,
@@ -126,7 +126,7 @@ impl Source {
         }
     }
 
-    /// A small object, whole.
+    /// Reads a small object into memory.
     pub(crate) async fn read(&self, key: &BackendKey) -> Result<Bytes, RebuildError> {
         retried(|| async {
             self.backend

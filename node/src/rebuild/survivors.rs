@@ -11,7 +11,7 @@ use super::backup::{Backup, have_replicas, is_readable};
 use super::draft::Draft;
 use super::{RebuildError, Remains, rows};
 
-/// Those of one bucket.
+/// The surviving objects and parts of one bucket.
 struct Survivors<'a> {
     backup: &'a Backup,
     remains: &'a Remains,
@@ -21,7 +21,7 @@ struct Survivors<'a> {
     name: BucketName,
 }
 
-/// Notes a finding for each object and part of the backup that no adopted write has replaced.
+/// Adds a report entry for each object and part of the backup that no adopted write has replaced.
 pub(super) fn note_all(backup: &Backup, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
     let view = draft.view();
     for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
@@ -94,7 +94,7 @@ impl Survivors<'_> {
     }
 
     fn note_parts(&self, draft: &mut Draft, key: &ObjectKey, upload: UploadId) -> Result<(), RebuildError> {
-        // No more than the 10,000 of S3.
+        // Bounded by S3's limit of 10,000 parts.
         for (number, part) in queries::list_parts(self.view, upload, None, usize::MAX)? {
             let blobs = || part.pieces.iter().map(|piece| piece.blob);
             let first = blobs().next().ok_or(RebuildError::Lost("a part"))?;

@@ -75,7 +75,7 @@ impl<'a> FoundShard<'a> {
 /// Checks the shards of one blob against each other. Returns corrupt shards only if they make it decodable.
 ///
 /// # Errors
-/// A backend fails, so that nothing is known of them.
+/// A backend fails, so the shards' condition is unknown.
 pub(super) async fn check<'a>(
     scan: &Scan<'a>,
     files: Vec<Listed>,

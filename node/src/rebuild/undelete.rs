@@ -148,7 +148,7 @@ pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Resul
     Ok(count)
 }
 
-/// Takes attempts out of the garbage, as far as they are in it.
+/// Removes attempts from the garbage queue, if they are in it.
 pub(super) fn rescue(
     draft: &mut Draft,
     catalog: &Catalog,

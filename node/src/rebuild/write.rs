@@ -43,7 +43,7 @@ pub(super) struct Write {
 }
 
 impl Write {
-    /// `None` where `last` ends no body, or says what no node writes.
+    /// `None` if `last` is not the final footer of a body, or has values that no node would write.
     pub(super) fn new(bucket: BucketId, last: Footer, blobs: Vec<FoundBlob>) -> Option<Self> {
         let facts = last.facts();
         let body = last.results().body.as_ref()?;
@@ -161,7 +161,7 @@ impl Write {
         }
     }
 
-    /// Extends a step that enters its blobs by their shards.
+    /// Adds the blobs' shards to a step that records those blobs.
     pub(super) fn with_shards(&self, step: RecoveryStep) -> RecoveryStep {
         let shards: Vec<_> = self.blobs.iter().flat_map(FoundBlob::commands).collect();
         if shards.is_empty() {
@@ -206,7 +206,7 @@ impl Write {
         }
     }
 
-    /// The step that enters it. Where a blob has fewer copies than are `wanted`, repair makes the rest.
+    /// The step that records this write. Repair later adds replicas to blobs with fewer than `wanted`.
     pub(super) fn step(&self, wanted: u32) -> RecoveryStep {
         let written = self.written(wanted);
         let Slot { bucket, key, part } = self.slot.clone();

@@ -25,7 +25,7 @@ use super::shards::{self, FoundBlob};
 use super::write::{Slot, Write, describe, frame_of};
 use super::{RebuildError, rewrites};
 
-/// The blobs of one body that were met so far.
+/// The blobs of one body seen so far.
 struct Body {
     bucket: BucketId,
     newest: Footer,
@@ -35,7 +35,7 @@ struct Body {
 struct Walk<'a> {
     scan: &'a Scan<'a>,
     draft: &'a mut Draft,
-    /// The writes of the slot that is being passed, oldest first.
+    /// The writes of the current slot, oldest first.
     pending: Vec<Write>,
     /// The newest Object Lock configuration in the footers of each bucket.
     locks: BTreeMap<BucketId, (Position, BucketLock)>,

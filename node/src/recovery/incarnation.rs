@@ -22,14 +22,14 @@ use crate::lifecycle::AssembleError;
 use crate::recovery::other_members::Others;
 use crate::secret;
 
-/// Read from the backup at once.
+/// Buffer size for reading the backup.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Why a new incarnation was not started. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NewLifeError {
-    /// The directory is refused, or the new life cannot begin.
+    /// The data directory was rejected, or the new incarnation could not be started.
     #[error(transparent)]
     Raft(#[from] raft::Error),
     /// Root would leave files that the node cannot open.
@@ -40,13 +40,13 @@ pub enum NewLifeError {
     OtherOwner {
         /// The data directory's lock, or the nearest folder above it that exists.
         path: PathBuf,
-        /// Whose it is.
+        /// The uid of its owner.
         owner: u32,
     },
-    /// Others cannot be asked.
+    /// The other nodes cannot be queried.
     #[error("cannot check the other nodes: {0}")]
     Peers(#[source] AssembleError),
-    /// A member of the cluster lives: it knows what happened, and this node would part from it.
+    /// Another member is running. It has the cluster's history, from which this node would diverge.
     #[error(
         "{name} is running and belongs to this cluster: a new incarnation requires that no other member \
          is left; start this node normally so that it reconnects, or stop {name} first if it \
@@ -56,7 +56,7 @@ pub enum NewLifeError {
         /// The member.
         name: NodeName,
     },
-    /// Somebody is where a member of the cluster was reached, and cannot be asked who it is.
+    /// A member's address accepts connections, but the listener cannot be identified.
     #[error(
         "{name} may still be running: {address} accepts connections but could not be identified ({why}); \
          a new incarnation requires that no other member is left. Fix the connection problem, \
@@ -66,12 +66,12 @@ pub enum NewLifeError {
     MayLive {
         /// The member.
         name: NodeName,
-        /// Where.
+        /// The member's address.
         address: String,
-        /// Why it cannot be asked.
+        /// Why identification failed.
         why: String,
     },
-    /// Members of the cluster cannot be asked whether they live.
+    /// This node cannot check whether the other members are running.
     #[error(
         "the cluster has other members ({names}) that cannot be checked without a `cluster` section, and \
          a new incarnation would take the backends away from any that are running; restore this \
@@ -82,20 +82,20 @@ pub enum NewLifeError {
         /// Their names.
         names: String,
     },
-    /// The cluster goes on without this node, or has since it was lost.
+    /// The cluster is running without this node, or has done so since the node was lost.
     #[error("backend {backend} belongs to the later incarnation {} of this cluster, so this node's metadata is \
      outdated; empty its data directory and join the cluster, or restore a backup if no node of that \
      incarnation is left", later.counter)]
     Past {
         /// The backend.
         backend: BackendName,
-        /// The life that uses it.
+        /// The incarnation that uses the backend.
         later: Incarnation,
     },
-    /// The cluster's secret is not there.
+    /// The cluster secret is missing.
     #[error("the cluster secret from the time of the backup is required at {}: {source}", path.display())]
     Secret {
-        /// Where it belongs.
+        /// The expected path of the secret.
         path: PathBuf,
         /// Why it cannot be used.
         source: KeyFileError,
@@ -105,7 +105,7 @@ pub enum NewLifeError {
     File {
         /// The backup.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// The backup cannot be used.
@@ -113,26 +113,26 @@ pub enum NewLifeError {
     Backup {
         /// The backup.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: CopyError,
     },
 }
 
-/// A survivor whose cluster has lost its quorum.
+/// The recovery of a surviving node after quorum loss.
 #[derive(Debug)]
 pub struct Recovery {
     store: Store,
     beginning: Beginning,
     later: Option<(BackendName, Incarnation)>,
-    /// What this node knows.
+    /// The cluster state known to this node.
     pub survey: Survey,
-    /// Who else was looked for.
+    /// The results of probing the other nodes.
     pub others: Others,
 }
 
 impl Recovery {
-    /// Opens the directory of a node that is stopped, and asks all others who they are. Changes nothing. Of `dead` an
-    /// operator says that they are lost, whatever is found where they were reached.
+    /// Opens a stopped node's data directory and probes all other nodes. Changes nothing. `dead` lists the nodes that
+    /// the operator has declared lost, regardless of what responds at their addresses.
     ///
     /// # Errors
     /// The directory is in use or belongs to no cluster.
@@ -151,18 +151,18 @@ impl Recovery {
         })
     }
 
-    /// Makes sure that no other member lives: while there is one, no new life begins.
+    /// Checks that no other member is running, which would forbid a new incarnation.
     ///
     /// # Errors
-    /// One does, or may.
+    /// Another member is or may be running.
     pub fn check_others(&self) -> Result<(), NewLifeError> {
         self.others.are_gone(self.survey.cluster)
     }
 
-    /// Begins a new life with this node alone. Blocks on the disk.
+    /// Starts a new incarnation with this node as its only member. Blocks on the disk.
     ///
     /// # Errors
-    /// Another member lives or may, or the disk is full or fails.
+    /// Another member is or may be running, or the disk is full or fails.
     pub fn begin(self) -> Result<NewLife, NewLifeError> {
         match self.completed()? {
             Some(begun) => Ok(begun),
@@ -185,12 +185,12 @@ impl Recovery {
     }
 }
 
-/// A backup that was read to its end and is whole.
+/// A backup that has been read and verified in full.
 #[derive(Debug)]
 pub struct Restore {
     file: PathBuf,
     pub(crate) secret: ClusterSecret,
-    /// Whose state it holds, and of which moment.
+    /// The cluster and point in time that the backup covers.
     pub about: CopyAbout,
 }
 
@@ -211,20 +211,20 @@ impl Restore {
         (self.about.incarnation.counter, self.about.index)
     }
 
-    /// What the backup holds, from its beginning.
+    /// Reads the backup's contents from the start.
     pub(crate) fn copy(&self) -> Result<impl Read, NewLifeError> {
         unseal(&self.file, &self.secret)
     }
 
-    /// Begins a new life of the cluster on the state of the backup, in the empty data directory of this node. Of `dead`
-    /// an operator says that they are lost, whatever is found where they were reached.
+    /// Starts a new incarnation from the backup, in this node's empty data directory. `dead` lists the nodes that the
+    /// operator has declared lost, regardless of what responds at their addresses.
     ///
     /// # Errors
-    /// The directory is not empty, a member of the cluster lives or may, or the disk is full or fails.
+    /// The directory is not empty, a member of the cluster is or may be running, or the disk is full or fails.
     pub async fn begin(self, config: &Config, dead: &[NodeName]) -> Result<NewLife, NewLifeError> {
         let local = &config.node;
         let store = open(local).await?;
-        // Those of its time, whatever the file of this node says of them.
+        // Probe the members recorded in the backup, regardless of this node's configuration file.
         let others = Others::find(&store, local, self.about.members, dead).await?;
         others.are_gone(self.about.cluster)?;
         let newest = newest_incarnation(config, self.about.cluster).await?;
@@ -248,7 +248,7 @@ pub(crate) fn earlier_secret(local: &NodeConfig) -> Result<ClusterSecret, NewLif
     })
 }
 
-/// Opens a backup and hands over what it holds.
+/// Opens a backup and passes its contents to the callback.
 fn read<T>(
     path: &Path,
     secret: &ClusterSecret,
@@ -288,7 +288,7 @@ pub(crate) async fn open_folder(local: &NodeConfig, path: &Path) -> Result<Store
     Ok(opened.map_err(|error| raft::Error::NewLife(error.to_string()))??)
 }
 
-/// Whoever has made the lock runs the node. Where it has not run yet, the folder says who will.
+/// The lock file's owner is the user that runs the node. If the node has never run, the directory's owner is used.
 pub(crate) fn require_roots_own(data_dir: &Path) -> Result<(), NewLifeError> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());

@@ -20,41 +20,41 @@ use crate::recovery::incarnation::NewLifeError;
 pub struct Others {
     /// Each of them, by name.
     pub nodes: Vec<Other>,
-    /// Of these an operator says that they are lost.
+    /// The nodes that the operator has declared lost.
     dead: Vec<NodeName>,
 }
 
-/// A node that was looked for.
+/// A probed node.
 #[derive(Debug)]
 pub struct Other {
     /// Its name.
     pub name: NodeName,
-    /// What was found of it.
+    /// The probe result.
     pub sign: LifeSign,
 }
 
-/// Whether a node that was looked for lives.
+/// The result of probing whether a node is running.
 #[derive(Debug)]
 pub enum LifeSign {
-    /// It lives and belongs to this cluster, in this life.
+    /// Running as a member of the given cluster and incarnation.
     Member(ClusterId, Incarnation),
-    /// It lives and belongs to no cluster.
+    /// Running, but not a member of any cluster.
     Free,
-    /// Somebody takes connections where it was reached, and does not say who it is.
+    /// Its address accepts connections, but the listener cannot be identified.
     Unclear {
-        /// Where.
+        /// The probed address.
         address: String,
-        /// Why it cannot be asked.
+        /// Why identification failed.
         why: String,
     },
-    /// Nobody is there; why.
+    /// No listener was found, for the given reason.
     Gone(String),
-    /// This node has neither certificate nor port to ask anybody with.
+    /// Not probed, because this node has no peer certificate or port.
     Unasked,
 }
 
 impl Others {
-    /// Looks for the nodes that the configuration, the data directory and `members` name.
+    /// Probes the nodes that the configuration, the data directory and `members` name.
     ///
     /// # Errors
     /// The certificate of this node cannot be used.
@@ -90,10 +90,10 @@ impl Others {
         })
     }
 
-    /// Makes sure that nobody else of `cluster` lives.
+    /// Checks that no other member of `cluster` is running.
     ///
     /// # Errors
-    /// Somebody does, or may.
+    /// Another member is or may be running.
     pub(crate) fn are_gone(&self, cluster: ClusterId) -> Result<(), NewLifeError> {
         let lives = |other: &&Other| matches!(other.sign, LifeSign::Member(of, _) if of == cluster);
         if let Some(Other { name, .. }) = self.nodes.iter().find(lives) {

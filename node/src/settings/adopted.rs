@@ -24,19 +24,19 @@ use crate::settings::buckets::{self, BucketsError};
 use crate::settings::validator::unshared;
 use crate::settings::{standalone, storage_policy};
 
-/// How often a node looks whether the settings are others: one lookup.
+/// Poll interval for settings changes. Each poll costs one lookup.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Why settings were not taken over as a whole. What they grant holds already, if they can be read.
+/// Why settings were not fully applied. If they are readable, their permissions are already in effect.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdoptError {
-    /// They are not known.
+    /// The settings could not be determined.
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    /// A bucket that they name could not be made.
+    /// A configured bucket could not be created.
     #[error(transparent)]
     Buckets(#[from] BucketsError),
-    /// They could not be compared with others.
+    /// Comparing the settings failed.
     #[error("cannot compare the settings")]
     Compare(#[from] Problems),
 }
@@ -52,20 +52,20 @@ pub(crate) struct Adopted {
     unreadable: AtomicBool,
     /// Whether instances may join through this node.
     admission: watch::Sender<Admission>,
-    /// Locked while they change, so that one change follows the other.
+    /// Locked during a change, to serialize changes.
     texts: Mutex<Texts>,
 }
 
 #[derive(Debug)]
 struct Texts {
-    /// What this node was put together from.
+    /// The settings that this node started with.
     started_with: ClusterSettings,
-    /// What its file says.
+    /// The settings in this node's file.
     file: ClusterSettings,
 }
 
 impl Adopted {
-    /// Begins with what the node was put together from.
+    /// Starts from the settings that the node was assembled with.
     pub(crate) fn new(
         agreement: Arc<Agreement>,
         access: Arc<Access>,
@@ -95,7 +95,7 @@ impl Adopted {
         !self.unreadable.load(Ordering::Relaxed)
     }
 
-    /// What makes backups, sealed under the secret of the cluster.
+    /// A handle for taking backups, which are sealed with the cluster secret.
     pub(crate) fn backup(&self) -> Backup {
         Backup::new(
             self.agreement.metadata.clone(),
@@ -103,15 +103,15 @@ impl Adopted {
         )
     }
 
-    /// Offers what the file says now to the cluster, and goes by what holds then.
+    /// Proposes the file's current settings to the cluster, then applies whichever settings are in effect.
     ///
     /// # Errors
-    /// The settings are not taken over, or not as a whole.
+    /// The settings were not applied, or only in part.
     pub(crate) async fn offer(&self, file: &ClusterSettings) -> Result<Agreed, AdoptError> {
         let mut texts = self.texts.lock().await;
         let before = self.admission.borrow().clone();
         if let closed @ Admission::Closed(_) = admission_under(file) {
-            // First, so that nobody comes in who could not go by them.
+            // Close admission first, so that no node joins that could not use these settings.
             self.admission.send_replace(closed);
         }
         let agreed = match self.agreement.reach(file).await {
@@ -128,7 +128,7 @@ impl Adopted {
         Ok(if is_in_step { Agreed::Own } else { agreed })
     }
 
-    /// Goes by the settings of the cluster if they are others than those in use.
+    /// Applies the cluster settings if they differ from those in use.
     pub(crate) async fn follow(&self) -> Result<(), AdoptError> {
         if self.agreement.revision().map_err(SettingsError::from)? == self.settings_status.load().revision {
             return Ok(());
@@ -142,7 +142,7 @@ impl Adopted {
         let present = self.agreement.settings_in(&tables);
         self.unreadable.store(present.is_err(), Ordering::Relaxed);
         let (revision, present) = present?;
-        // Before anything that can fail: who has lost a right has lost it here, too.
+        // Update permissions before any step that can fail, so that revocations always take effect on this node.
         self.access.renew(
             self.agreement
                 .granted(&tables, revision, &present)
@@ -159,7 +159,7 @@ impl Adopted {
         self.backends.set_policy(policy);
         self.backends.set_min_spread(present.min_spread);
         self.admission.send_replace(admission_under(&present));
-        // They were made before the settings were offered. One may have been deleted in between, by who owned it.
+        // The buckets were created before the settings were proposed, but an owner may have deleted one since.
         buckets::ensure(&self.agreement.metadata, &present).await?;
         let source = &texts.file.file;
         // Only the keys that a managed file or the environment sets can differ.
@@ -203,7 +203,7 @@ fn as_drift(change: SettingChange) -> Drift {
     }
 }
 
-/// Keeps the settings of the cluster in use until it is dropped.
+/// Keeps applying changes to the cluster settings until dropped.
 #[derive(Debug)]
 pub(crate) struct KeepAdopted(JoinHandle<()>);
 
@@ -213,7 +213,7 @@ impl KeepAdopted {
             let mut told = None;
             loop {
                 let failed = adopted.follow().await.err().map(|error| chain(&error));
-                // Said once for each cause.
+                // Log each cause once.
                 if let Some(why) = failed.as_ref().filter(|why| told.as_ref() != Some(*why)) {
                     tracing::error!(error = why, "cannot apply the cluster settings on this node");
                 }

@@ -27,69 +27,69 @@ use crate::settings::role_stamps;
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
 
-/// Why the settings are not known.
+/// Failure to read or change the cluster settings.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SettingsError {
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// The file's settings could not be offered.
+    /// The file's settings could not be proposed.
     #[error("cannot propose the settings to the cluster")]
     Execute(#[from] ExecuteError),
-    /// The offer was answered otherwise than expected.
+    /// The proposal had an unexpected outcome.
     #[error("the settings proposal returned unexpected outcome {0:?}")]
     Refused(Outcome),
-    /// They could not be sealed or opened.
+    /// The settings could not be sealed or opened.
     #[error(
         "the cluster settings are encrypted with a different secret than this node's: copy \
          `cluster.secret` from another node"
     )]
     Secret(#[source] SealError),
-    /// They could not be sealed.
+    /// The settings could not be sealed.
     #[error("cannot encrypt the settings")]
     Seal(#[source] SealError),
-    /// They are no text.
+    /// The settings are not valid UTF-8.
     #[error("cannot read the cluster settings")]
     Text(#[from] std::str::Utf8Error),
-    /// This release does not understand them.
+    /// This release cannot parse the settings.
     #[error("this release cannot use the cluster settings")]
     Problems(#[from] Problems),
-    /// They leave out a backend that holds something.
+    /// The settings omit a backend that holds data.
     #[error(transparent)]
     Backends(#[from] UnnamedBackends),
-    /// They leave out a backend that is empty and not removed.
+    /// The settings omit a backend that is empty but not yet removed.
     #[error(
         "backend {0} is still attached: add it back to the configuration, and delete it only after \
          `holdfast admin backends remove {0}`"
     )]
     NotRemoved(BackendName),
-    /// The nodes that there are cannot go by them.
+    /// The current nodes cannot use the settings.
     #[error(transparent)]
     Unfit(#[from] InvalidSettings),
-    /// A bucket that they name could not be made.
+    /// A configured bucket could not be created.
     #[error(transparent)]
     Buckets(#[from] BucketsError),
     /// A new user or bucket would inherit rights.
     #[error(transparent)]
     Names(#[from] NameError),
-    /// They were replaced after they were read.
+    /// The settings were replaced after they were read.
     #[error("the settings were changed concurrently; review them and retry")]
     Changed,
-    /// There are none although they were offered.
+    /// The cluster has no settings, even after a proposal.
     #[error("the cluster has no settings")]
     Missing,
 }
 
-/// Settings to go by.
+/// The settings that this node must use.
 #[derive(Debug)]
 pub(crate) enum Agreed {
-    /// Those of this node's file.
+    /// The settings in this node's file.
     Own,
-    /// Those of the cluster, which are others.
+    /// The cluster's settings, which differ from the file.
     Others(Box<ClusterSettings>),
 }
 
-/// Who agrees with the cluster, and under which secret.
+/// Reconciles one node's settings with the cluster's, using the cluster secret.
 #[derive(Debug)]
 pub(crate) struct Agreement {
     pub(crate) metadata: Metadata,
@@ -99,11 +99,10 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    /// Offers the settings of this node's file if they are not what it showed last, and says which
-    /// ones hold.
+    /// Proposes this node's file if it has changed since it was last reported. Returns the settings in effect.
     ///
     /// # Errors
-    /// Nothing is known of the settings that hold, or the cluster cannot go by them: see [`validate`](Self::validate).
+    /// The settings in effect cannot be determined, or the cluster cannot use them: see [`validate`](Self::validate).
     pub(crate) async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
         if own.file.is_managed() {
             return Box::pin(self.reach_managed(own)).await;
@@ -111,7 +110,7 @@ impl Agreement {
         let fingerprint = self.fingerprint(own);
         if !self.was_shown(fingerprint)? {
             self.check_secret()?;
-            // Before the cluster hears of them: what is refused here must not hold for the others.
+            // Validate before proposing, so that settings rejected here never take effect on other nodes.
             if self.would_be_taken()? {
                 self.validate(own)?;
                 Box::pin(self.prepare(own)).await?;
@@ -138,8 +137,8 @@ impl Agreement {
         Ok(Agreed::Others(Box::new(others)))
     }
 
-    /// Under another secret an unchanged file looks new, and would become settings that no other node can open. A node
-    /// that is alone shuts nobody out, and has no other way back once its secret is lost.
+    /// With a different secret, an unchanged file looks new and would become settings that no other node can decrypt. A
+    /// single node is exempt: it locks out no peer, and has no other way to recover from a lost secret.
     pub(super) fn check_secret(&self) -> Result<(), SettingsError> {
         let view = self.metadata.local();
         let Some(present) = queries::settings(&view)? else {
@@ -161,7 +160,7 @@ impl Agreement {
         Ok(())
     }
 
-    /// Whether an offer of this node's file would become the settings, as far as is known here.
+    /// Whether proposing this node's file would replace the settings, according to the local state.
     fn would_be_taken(&self) -> Result<bool, Fault> {
         let view = self.metadata.local();
         let Some(present) = queries::settings(&view)? else {
@@ -171,10 +170,10 @@ impl Agreement {
         Ok(seen == Some(present.fingerprint))
     }
 
-    /// Whether the cluster, as it is now, can go by these settings.
+    /// Checks that the cluster can use these settings in its current state.
     ///
     /// # Errors
-    /// They leave out a backend that is in use, or the nodes that there are cannot use them.
+    /// The settings omit a backend that is in use, or the current nodes cannot use them.
     pub(crate) fn validate(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         self.fits(new)?;
         if let Some(identity) = queries::identity(&self.metadata.local())? {
@@ -182,7 +181,7 @@ impl Agreement {
         }
         self.check_backends(new)?;
         self.check_declarations(new)?;
-        // Settings that are missing or unreadable must not stand in the way of those that replace them.
+        // Missing or unreadable settings must not block their own replacement.
         let Ok((_, present)) = self.present() else {
             return Ok(());
         };
@@ -215,10 +214,10 @@ impl Agreement {
         Ok(buckets::ensure(&self.metadata, new).await?)
     }
 
-    /// Whether the nodes that there are can use these settings.
+    /// Checks that the current nodes can use these settings.
     ///
     /// # Errors
-    /// They cannot.
+    /// The settings are invalid for the current nodes.
     pub(crate) fn fits(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         let nodes = queries::nodes(&self.metadata.local())?.len();
         Ok(self.rules.validate(new, nodes)?)
@@ -231,7 +230,7 @@ impl Agreement {
         }
     }
 
-    /// Whether the cluster has settings and has seen what this node's file says.
+    /// Whether the cluster has settings and has seen this version of the node's file.
     fn was_shown(&self, fingerprint: Digest) -> Result<bool, Fault> {
         let view = self.metadata.local();
         let seen = queries::node(&view, self.node)?.and_then(|node| node.seen);
@@ -281,7 +280,7 @@ impl Agreement {
         }
     }
 
-    /// Edits the document of the current settings, again if they change meanwhile.
+    /// Edits the document of the current settings, retrying if they change meanwhile.
     pub(crate) async fn edit(&self, edit: impl Fn(&mut serde_json::Value)) -> Result<(), SettingsError> {
         loop {
             let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
@@ -333,7 +332,7 @@ impl Agreement {
         fingerprint(settings, &self.secret)
     }
 
-    /// Settings as the cluster keeps them.
+    /// Seals the settings for storage in the cluster state.
     ///
     /// # Errors
     /// They could not be sealed.

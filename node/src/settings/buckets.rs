@@ -15,23 +15,23 @@ pub(crate) enum BucketsError {
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// The command did not get through.
+    /// The command failed.
     #[error("bucket {name} could not be created")]
     Execute {
         /// The bucket.
         name: BucketName,
-        /// Why.
+        /// The underlying error.
         source: ExecuteError,
     },
-    /// The command was answered otherwise than expected.
+    /// The command had an unexpected outcome.
     #[error("bucket {name} could not be created: {outcome:?}")]
     Refused {
         /// The bucket.
         name: BucketName,
-        /// The answer.
+        /// The outcome.
         outcome: Outcome,
     },
-    /// No owner can be named.
+    /// The owner's name is invalid.
     #[error(transparent)]
     Owner(#[from] raft_types::InvalidName),
 }

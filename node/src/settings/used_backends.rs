@@ -12,7 +12,7 @@ use raft_types::records::BackendState;
 
 use crate::config::ClusterSettings;
 
-/// Every backend that settings leave out although it holds something; at least one.
+/// The backends that hold data but are missing from the settings. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UnnamedBackends(Vec<Unnamed>);
 
@@ -21,11 +21,11 @@ struct Unnamed {
     name: BackendName,
     replicas: u64,
     garbage: u64,
-    /// It holds the keyring, and no backend that is named does.
+    /// It holds the keyring, and no configured backend does.
     keyring: bool,
 }
 
-/// The backends that `settings` leave out although they hold something.
+/// The backends that hold data but are missing from `settings`.
 pub(crate) fn unnamed(
     tables: &impl ReadTables,
     settings: &ClusterSettings,
@@ -59,7 +59,8 @@ pub(crate) fn unnamed(
 /// A backend that `new` takes out of the settings before its removal. However empty, it has to be swept for every
 /// epoch that ends in a crash, and counts as a target of drains.
 ///
-/// One that is attaching may go, since it may be mistyped; so may any while the feature level knows no removal.
+/// An attaching backend may be dropped, since it may be mistyped. So may any backend while the feature level does not
+/// support removal.
 pub(crate) fn dropped_early(
     tables: &impl ReadTables,
     present: &ClusterSettings,

@@ -5,19 +5,19 @@ use raft_types::{BackendName, BucketName, FeatureLevel};
 
 use crate::config::{BackendSettings, ClusterSettings, EncryptionMode};
 
-/// What is known of this node that settings have to agree with.
+/// The constraints that this node puts on the settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SettingsValidator {
-    /// Names that no bucket may bear.
+    /// Reserved bucket names.
     pub(crate) reserved_buckets: Vec<String>,
     /// Whether there is a master key.
     pub(crate) has_master_key: bool,
 }
 
-/// Why a cluster cannot go by some settings.
+/// Why the cluster cannot use the given settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidSettings {
-    /// The node needs the name for itself.
+    /// The bucket name is reserved by the node.
     #[error("the bucket name {0} is reserved")]
     Reserved(String),
     /// The declared configuration of a bucket conflicts with the cluster's state.
@@ -29,7 +29,7 @@ pub(crate) enum InvalidSettings {
          use, or first copy them to another class"
     )]
     ClassInUse(StorageClass, BucketName),
-    /// Nothing could be sealed.
+    /// Encryption needs a master key, and none is configured.
     #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,
     /// Nodes of the earlier release could not read them.
@@ -37,13 +37,13 @@ pub(crate) enum InvalidSettings {
         "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin upgrade finalize`"
     )]
     Level(FeatureLevel, &'static str),
-    /// Each node would see another backend.
+    /// The backend is not shared: each node would see different storage.
     #[error(
         "backend {backend} is not accessible to all {nodes} nodes of the cluster: a directory needs \
          shared: true"
     )]
     Unshared {
-        /// How many there are.
+        /// The number of nodes.
         nodes: usize,
         /// The first such backend.
         backend: BackendName,
@@ -51,10 +51,10 @@ pub(crate) enum InvalidSettings {
 }
 
 impl SettingsValidator {
-    /// Whether a cluster of so many nodes can go by these settings.
+    /// Checks that a cluster of `nodes` nodes can use these settings.
     ///
     /// # Errors
-    /// It cannot.
+    /// The settings are invalid for this node or cluster size.
     pub(crate) fn validate(&self, new: &ClusterSettings, nodes: usize) -> Result<(), InvalidSettings> {
         let is_reserved = |name: &str| self.reserved_buckets.iter().any(|reserved| reserved == name);
         if let Some(bucket) = new
@@ -93,7 +93,7 @@ pub(crate) fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Resu
     })
 }
 
-/// A backend of which every node would see another one.
+/// Finds a backend that would refer to different storage on each node.
 pub(crate) fn unshared(settings: &ClusterSettings) -> Option<&BackendSettings> {
     settings.backends.iter().find(|backend| !backend.is_shared())
 }

@@ -5,7 +5,7 @@ use super::{Effect, Policy, ServiceAction, Statement, malformed, strongest};
 use crate::documents::pattern::Pattern;
 use crate::documents::{Facts, Invalid, Permission};
 
-/// The most bytes of a session policy.
+/// Maximum size in bytes of a session policy.
 pub const MAX_SESSION_POLICY_BYTES: usize = 2048;
 
 /// A policy without principals, for any bucket. It grants nothing: a request needs its Allow and the rights of the

@@ -13,7 +13,7 @@ pub enum BackendState {
     Active,
     /// It takes no new objects.
     Draining,
-    /// It is gone.
+    /// It has been removed.
     Removed,
 }
 
@@ -22,7 +22,7 @@ pub enum BackendState {
 pub struct Backend {
     /// Its name.
     pub name: String,
-    /// Its number, never used again.
+    /// Its id, which is never reused.
     pub id: u32,
     /// `fs`, `s3` or `memory`.
     pub kind: String,

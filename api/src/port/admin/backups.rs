@@ -3,6 +3,6 @@
 pub struct Backup<S> {
     /// Index of the last log entry included. The admin confirms the backup with it.
     pub index: u64,
-    /// Its bytes. A stream that ends without an error was whole.
+    /// The backup's bytes. If the stream ends without an error, the backup is complete.
     pub content: S,
 }

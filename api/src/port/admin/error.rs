@@ -5,7 +5,7 @@ pub enum Error {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// What it names does not exist.
+    /// The named resource does not exist.
     #[error("{0}")]
     NotFound(String),
     /// The request is unsafe or impossible in the current state. Nothing was changed.

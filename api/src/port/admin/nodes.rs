@@ -2,7 +2,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// Whether a node is to have a vote.
+/// Whether a node should be a voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Vote {
@@ -75,7 +75,7 @@ pub struct IssuedToken {
     pub token: String,
     /// Token id, used to list and revoke it.
     pub id: String,
-    /// When it ends, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since 1970.
     pub expires_ms: u64,
 }
 
@@ -87,7 +87,7 @@ impl fmt::Debug for IssuedToken {
     }
 }
 
-/// A token as the cluster knows it.
+/// The cluster's record of a join token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Token {
     /// Token id.
@@ -96,6 +96,6 @@ pub struct Token {
     pub name: Option<String>,
     /// Remaining uses.
     pub uses: u32,
-    /// When it ends, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since 1970.
     pub expires_ms: u64,
 }

@@ -1,13 +1,13 @@
 use serde::Serialize;
 
-/// Which object.
+/// Selects the object to inspect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatObject {
     /// Its bucket.
     pub bucket: String,
     /// Its key.
     pub key: String,
-    /// As clients name it, `null` included; `None` for the current one.
+    /// The S3 version id, which may be `null`; `None` for the current version.
     pub version: Option<String>,
     /// Blobs that hold the bytes from this offset on.
     pub from: u64,
@@ -20,9 +20,9 @@ pub struct ObjectStat {
     pub bucket: String,
     /// Its key.
     pub key: String,
-    /// Its version, as clients name it.
+    /// Its S3 version id.
     pub version: String,
-    /// Whether a request without a version means it.
+    /// Whether this is the current version.
     pub is_current: bool,
     /// In bytes.
     pub size: u64,
@@ -32,9 +32,9 @@ pub struct ObjectStat {
     pub modified_ms: u64,
     /// `Content-Type`; empty where none was given.
     pub content_type: String,
-    /// What holds its bytes, in their order.
+    /// The blobs that hold its bytes, in order.
     pub blobs: Vec<StoredBlob>,
-    /// Where to go on; `None` after the last blob.
+    /// The offset of the next page; `None` after the last blob.
     pub next: Option<u64>,
 }
 
@@ -55,22 +55,22 @@ pub struct StoredBlob {
     pub suite: String,
     /// Encryption chunk size in bytes.
     pub chunk_size: u64,
-    /// Version of the bucket's key that wraps its data key; `None` where it is clear.
+    /// Version of the bucket's key that wraps its data key; `None` if the blob is unencrypted.
     pub key_version: Option<u32>,
     /// Whether the blob is under-replicated.
     pub short: bool,
-    /// Its copies.
+    /// Its replicas.
     pub replicas: Vec<StoredReplica>,
 }
 
-/// What is known of a copy.
+/// The state of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaState {
     /// A value from a newer release.
     #[default]
     Unknown,
-    /// It was verified, and nothing is known against it.
+    /// Verified, with no known problem.
     Present,
     /// Suspected to be missing or damaged.
     Suspect,
@@ -78,13 +78,13 @@ pub enum ReplicaState {
     Removing,
 }
 
-/// A copy on a backend.
+/// A replica on a backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StoredReplica {
     /// The backend's name.
     pub backend: String,
-    /// What is known of it.
+    /// The replica's state.
     pub state: ReplicaState,
-    /// Where it lies there.
+    /// Its key on the backend.
     pub physical_key: String,
 }

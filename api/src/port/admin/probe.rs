@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// What a probe has found.
+/// The capabilities that a probe detected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Probe {
     /// The node that ran the probe. It uses this result from now on.

@@ -13,18 +13,18 @@ pub struct Rebuild {
     pub findings: Vec<FindingCount>,
 }
 
-/// How many findings of a kind there are.
+/// The number of report entries of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FindingCount {
     /// Name of the kind.
     pub kind: String,
-    /// How many.
+    /// The number of entries.
     pub count: u64,
     /// Human-readable description of the kind.
     pub meaning: String,
 }
 
-/// Asks for a page of findings. The page after the last one is empty.
+/// Requests a page of report entries. The page after the last one is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListFindings {
     /// Name of their kind.

@@ -15,18 +15,18 @@ pub struct Settings {
     pub yaml: String,
 }
 
-/// A key that has two values.
+/// A settings key whose value differs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Difference {
     /// Dotted path; list items are identified by name.
     pub key: String,
-    /// The one value; `None` where it is not set. Never a secret.
+    /// The old value; `None` if unset. Never a secret.
     pub before: Option<String>,
-    /// The other one.
+    /// The new value.
     pub after: Option<String>,
 }
 
-/// What to do with settings.
+/// Whether to preview or apply settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApplyMode {
     /// Report the changes without applying them.
@@ -43,7 +43,7 @@ pub struct ApplySettings {
     pub yaml: String,
     /// The revision that the admin has seen.
     pub seen: u64,
-    /// What to do with them.
+    /// Whether to preview or apply the settings.
     pub mode: ApplyMode,
     /// How long to wait for the nodes to apply the settings, in milliseconds.
     pub wait_ms: u64,

@@ -29,7 +29,7 @@ pub struct ClusterStatus {
 /// An open problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// The node that has it; `None` where it is the cluster's.
+    /// The affected node; `None` for a cluster-wide problem.
     pub node: Option<String>,
     /// Human-readable description.
     pub what: String,
@@ -57,9 +57,9 @@ pub enum Role {
 pub struct NodeStatus {
     /// Its name.
     pub name: String,
-    /// Its number, never used again.
+    /// Its id, which is never reused.
     pub id: u64,
-    /// What it is to the cluster.
+    /// Its Raft role.
     pub role: Role,
     /// Whether the leader can reach the node.
     pub reachable: bool,
@@ -76,7 +76,7 @@ pub struct NodeStatus {
 /// A node's self-reported status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeReport {
-    /// How long ago, in milliseconds.
+    /// Age of the report, in milliseconds.
     pub age_ms: u64,
     /// Log entries that others have applied and it had not.
     pub lag: u64,
@@ -86,7 +86,7 @@ pub struct NodeReport {
     pub uptime_ms: u64,
     /// Free bytes of the file system of its data directory.
     pub disk_free: u64,
-    /// All bytes of it.
+    /// Total bytes of that file system.
     pub disk_total: u64,
     /// How far the node's clock is ahead of the leader's, in milliseconds. Includes the report's transit time.
     pub clock_offset_ms: i64,

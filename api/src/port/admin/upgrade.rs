@@ -5,7 +5,7 @@ use serde::Serialize;
 pub struct Upgrade {
     /// The active feature level.
     pub feature_level: u32,
-    /// The newest level that any node knows: what the level can be raised to once all know it.
+    /// The newest level that any node supports. It can be activated once all nodes support it.
     pub newest_level: u32,
     /// The nodes of the cluster.
     pub nodes: Vec<NodeLevels>,
@@ -13,22 +13,22 @@ pub struct Upgrade {
     pub features: Vec<LevelFeature>,
 }
 
-/// Which feature levels a node knows.
+/// The feature levels that a node supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeLevels {
     /// Its name.
     pub name: String,
     /// Holdfast version of the node; empty if unknown.
     pub version: String,
-    /// The oldest level with which it works; 0 where it does not say.
+    /// The oldest supported level; 0 if not reported.
     pub oldest_level: u32,
-    /// The newest one.
+    /// The newest supported level.
     pub newest_level: u32,
     /// Why this node blocks raising the level; `None` if it does not.
     pub holds_back: Option<String>,
 }
 
-/// Something that a level switches on.
+/// A feature that a level enables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LevelFeature {
     /// The level.

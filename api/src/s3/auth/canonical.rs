@@ -8,7 +8,7 @@ use http::request::Parts;
 use super::error::AuthError;
 use super::query::{Parameter, Query};
 
-/// A request as its signature sees it.
+/// The parts of a request that its signature covers.
 pub(super) struct CanonicalRequest<'r> {
     pub(super) parts: &'r Parts,
     /// The path in the one form that S3 prescribes.
@@ -21,7 +21,7 @@ pub(super) struct CanonicalRequest<'r> {
     pub(super) payload: Cow<'r, str>,
 }
 
-/// How a client may have spelled what it signed.
+/// The encoding of the path or query that a client may have signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Spelling {
     /// Percent-encoded as S3 prescribes.
@@ -41,7 +41,7 @@ const SPELLINGS: [(Spelling, Spelling); 4] = [
 /// The parameter of a presigned query that the signature cannot cover.
 const SIGNATURE: &str = "X-Amz-Signature";
 
-/// Headers whose values are keys to something: never repeated in an answer or a log line.
+/// Headers with secret values, which must never appear in a response or a log line.
 const SECRET_HEADERS: [&str; 6] = [
     "authorization",
     "cookie",
@@ -83,7 +83,7 @@ impl CanonicalRequest<'_> {
             .map(|(path, query)| self.hash_spelled(path, query))
     }
 
-    /// The usual spelling, for people.
+    /// The canonical request in the usual spelling, as text for diagnostics.
     pub(super) fn explain(&self) -> String {
         let mut text = Text(Vec::with_capacity(1024));
         self.write(&mut text, Spelling::Normal, Spelling::Normal);

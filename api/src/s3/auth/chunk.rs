@@ -12,11 +12,11 @@ pub struct ChunkSigner {
     key: Option<Arc<SigningKey>>,
     /// `<date>\n<scope>\n`, the same in every string to sign of one request.
     context: Box<[u8]>,
-    /// The signature before the next chunk, in hex as strings to sign have it.
+    /// The previous signature, in hex as it appears in the string to sign.
     previous: [u8; 64],
 }
 
-/// SHA-256 of nothing, which stands in every chunk's string to sign in place of signed headers.
+/// SHA-256 of the empty string. Replaces the signed headers in every chunk's string to sign.
 const EMPTY: &[u8; 64] = b"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 impl ChunkSigner {
@@ -48,8 +48,7 @@ impl ChunkSigner {
             .is_none_or(|key| key.verifies(pieces, signature))
     }
 
-    /// Whether `signature` is that of the next chunk, whose bytes have this SHA-256. Goes on to the
-    /// chunk after it if so.
+    /// Verifies the next chunk's signature, given the chunk's SHA-256. Advances the chain on success.
     #[must_use]
     pub fn verify_chunk(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
         let hash = hex_of(sha256);
@@ -91,7 +90,7 @@ impl ChunkSigner {
 /// 32 bytes as 64 lower-case hex digits.
 pub(super) fn hex_of(bytes: &[u8; 32]) -> [u8; 64] {
     let mut text = [b'0'; 64];
-    // The lengths fit by their types.
+    // Cannot fail: both lengths are fixed by their types.
     let _ = hex::encode_to_slice(bytes, &mut text);
     text
 }

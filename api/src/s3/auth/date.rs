@@ -52,7 +52,7 @@ impl AmzDate {
         })
     }
 
-    /// The text itself, as it stands in the string to sign.
+    /// The date as it appears in the string to sign.
     pub(super) fn as_bytes(&self) -> &[u8; 16] {
         &self.text
     }
@@ -62,7 +62,7 @@ impl AmzDate {
         std::str::from_utf8(&self.text).unwrap_or_default()
     }
 
-    /// The day, as it stands in the credential scope.
+    /// The day, as it appears in the credential scope.
     pub(super) fn day(&self) -> &[u8] {
         &self.text[..8]
     }
@@ -72,7 +72,7 @@ impl AmzDate {
         self.seconds
     }
 
-    /// The time since then. `None` for a date further ahead than a clock may be, which would never age.
+    /// The time elapsed since this date. `None` if it is further ahead than the allowed clock skew: it would never age.
     pub(super) fn age(&self) -> Option<std::time::Duration> {
         let seconds = unix_seconds(SystemTime::now()) - self.seconds();
         (seconds >= -super::request::ALLOWED_SKEW)
@@ -80,7 +80,7 @@ impl AmzDate {
     }
 }
 
-/// Seconds since 1970, before which everything is 0.
+/// Seconds since 1970; earlier times are clamped to 0.
 pub(super) fn unix_seconds(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH)
         .map_or(0, |since| i64::try_from(since.as_secs()).unwrap_or(i64::MAX))

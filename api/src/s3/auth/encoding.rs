@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::s3::percent::{self, Plus};
 
-/// What a byte `/` or `+` means in the text at hand.
+/// The URI component being encoded, which determines the meaning of `/` and `+`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Component {
     /// A path: `/` separates, `+` is a plus.
@@ -45,8 +45,7 @@ pub(super) fn normalise(text: &str, component: Component) -> Option<Cow<'_, str>
     Some(Cow::Owned(normal))
 }
 
-/// The text that `normal`, a string made by [`normalise`] from a query, stands for. `None` when it is
-/// not UTF-8.
+/// Decodes a query component produced by [`normalise`]. `None` if the result is not UTF-8.
 pub(super) fn decode<'a>(normal: &Cow<'a, str>) -> Option<Cow<'a, str>> {
     if !normal.contains('%') {
         return Some(normal.clone());

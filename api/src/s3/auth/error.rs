@@ -3,8 +3,7 @@
 use super::date::extended;
 use crate::s3::ErrorCode;
 
-/// Why a request was refused before anybody asked what it may do. Never holds a secret, nor the
-/// signature that would have been right.
+/// An authentication failure, raised before authorization. Never contains a secret or the expected signature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     /// Authorization header and signed query at once, of any version.
@@ -47,7 +46,7 @@ pub enum AuthError {
         /// The region of this server.
         expected: Box<str>,
     },
-    /// A header that decides who asks is there twice.
+    /// A header used for authentication is duplicated.
     #[error("The header {0} must be given once")]
     DuplicateHeader(&'static str),
     /// No `Host`, nor an authority in its place.
@@ -62,10 +61,10 @@ pub enum AuthError {
     /// A header-signed request without a date that can be read.
     #[error("AWS authentication requires a valid Date or x-amz-date header")]
     MissingDate,
-    /// A header-signed request that says nothing about its payload.
+    /// A header-signed request without `x-amz-content-sha256`.
     #[error("Missing required header for this request: x-amz-content-sha256")]
     MissingContentSha256,
-    /// `x-amz-content-sha256` is none of the values it may be.
+    /// `x-amz-content-sha256` has an invalid value.
     #[error(
         "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-AWS4-HMAC-SHA256-PAYLOAD, \
          STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER, STREAMING-UNSIGNED-PAYLOAD-TRAILER or a valid sha256 \
@@ -91,21 +90,21 @@ pub enum AuthError {
         /// The difference that is accepted, in seconds.
         allowed: i64,
     },
-    /// A presigned request was used after its time.
+    /// A presigned request has expired.
     #[error("Request has expired")]
     Expired {
-        /// When it ended, in seconds since 1970.
+        /// The expiry time, in seconds since 1970.
         expires: i64,
         /// Our time in seconds since 1970.
         server: i64,
     },
-    /// A presigned request was used before its time.
+    /// A presigned request is not valid yet.
     #[error("Request is not valid yet")]
     NotYetValid,
     /// The access key is not known.
     #[error("The AWS Access Key Id you provided does not exist in our records.")]
     InvalidAccessKeyId(Box<str>),
-    /// The signature is not the one that the secret makes.
+    /// The signature differs from the one computed with the secret.
     #[error(
         "The request signature we calculated does not match the signature you provided. Check your key and \
          signing method."
@@ -113,7 +112,7 @@ pub enum AuthError {
     SignatureDoesNotMatch(Box<SignatureMismatch>),
 }
 
-/// Where a signature stands.
+/// Where a request carries its signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {
     /// In the Authorization header.
@@ -209,7 +208,7 @@ impl AuthError {
         }
     }
 
-    /// What the error body says besides code and message: names of XML elements and their text.
+    /// Additional elements of the error body, as XML element names and text.
     #[must_use]
     pub fn details(&self) -> Vec<(&'static str, String)> {
         match self {

@@ -9,7 +9,7 @@ use super::date::AmzDate;
 use super::error::AuthError;
 use super::scope::{CredentialScope, ScopeError, Service};
 
-/// What an Authorization header of Signature Version 4 says.
+/// A parsed Signature Version 4 Authorization header.
 pub(super) struct Authorization<'r> {
     pub(super) credential: CredentialScope<'r>,
     pub(super) signed_headers: &'r str,

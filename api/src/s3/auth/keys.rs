@@ -16,12 +16,11 @@ use crate::port::SecretKey;
 /// A key that signs strings of one day and region. Its state is wiped when it is dropped.
 pub(super) struct SigningKey(hmac::Key);
 
-/// The signing keys of credentials that proved themselves, so that a request costs one HMAC instead of
-/// five.
+/// Caches the signing keys of verified credentials, so that a request costs one HMAC instead of five.
 ///
-/// A key is found by a hash of the secret, the day and the region, so that a changed secret finds
-/// nothing of the old one. Keys enter only after a signature made with them was verified: strangers
-/// cannot push them out. Bounded: a full set forgets the key that entered it first.
+/// Entries are keyed by a hash of the secret, day and region, so a changed secret never hits an old entry. A key is
+/// inserted only after it has verified a signature, so unauthenticated clients cannot evict entries. The cache is
+/// bounded: a full set evicts its oldest key.
 pub struct SigningKeys {
     sets: Box<[RwLock<Set>]>,
     hasher: RandomState,
@@ -51,14 +50,14 @@ struct KeyId {
     region: Box<str>,
 }
 
-/// A signing key, and where it belongs once it has proved itself.
+/// A signing key, and where to cache it once it has verified a signature.
 pub(super) struct Candidate {
     pub(super) key: Arc<SigningKey>,
     unproved: Option<KeyId>,
 }
 
 impl SigningKey {
-    /// The four steps from a secret to the key of a day, a region and a service.
+    /// Derives the signing key for a day, region and service from a secret, in four HMAC steps.
     pub(super) fn derive(secret: &str, day: &[u8], region: &str, service: Service) -> Self {
         let mut seed = Zeroizing::new(Vec::with_capacity(4 + secret.len()));
         seed.extend_from_slice(b"AWS4");
@@ -72,7 +71,7 @@ impl SigningKey {
         Self(key)
     }
 
-    /// Whether `signature` is that of the pieces of a string, in constant time.
+    /// Verifies `signature` over the concatenated `pieces`, in constant time.
     pub(super) fn verifies(&self, pieces: &[&[u8]], signature: &[u8; 32]) -> bool {
         let mut context = hmac::Context::with_key(&self.0);
         for piece in pieces {
@@ -94,8 +93,7 @@ impl SigningKeys {
         }
     }
 
-    /// A secret that belongs to nobody, for requests whose access key is not known: they take the same
-    /// path as all others.
+    /// A dummy secret, so that requests with an unknown access key take the same code path as all others.
     pub(super) fn decoy(&self) -> &SecretKey {
         &self.decoy
     }
@@ -127,7 +125,7 @@ impl SigningKeys {
         }
     }
 
-    /// Keeps the key of a candidate that proved itself.
+    /// Caches a candidate's key after it has verified a signature.
     pub(super) fn keep(&self, candidate: Candidate) -> Arc<SigningKey> {
         let Candidate { key, unproved } = candidate;
         let Some(id) = unproved else { return key };

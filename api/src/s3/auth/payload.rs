@@ -3,10 +3,10 @@
 use super::chunk::ChunkSigner;
 use super::error::AuthError;
 
-/// How the payload of a verified request is proved, for the body's reader.
+/// How the body reader must verify the payload of an authenticated request.
 #[derive(Debug)]
 pub enum PayloadMode {
-    /// As it is, vouched for by nothing but the transport.
+    /// Unsigned: only the transport protects the payload.
     Unsigned,
     /// The SHA-256 of the payload was signed.
     Sha256([u8; 32]),

@@ -7,7 +7,7 @@ use super::error::AuthError;
 use super::query::Query;
 use super::scope::{CredentialScope, ScopeError};
 
-/// What a presigned query of Signature Version 4 says.
+/// The parsed query parameters of a Signature Version 4 presigned request.
 pub(super) struct Presigned<'r> {
     pub(super) credential: CredentialScope<'r>,
     pub(super) signed_headers: Cow<'r, str>,
@@ -15,7 +15,7 @@ pub(super) struct Presigned<'r> {
     pub(super) date: AmzDate,
     /// Seconds after `date` for which it may be used.
     pub(super) expires: i64,
-    /// `X-Amz-Content-Sha256`, where the client says it there.
+    /// `X-Amz-Content-Sha256`, if the query contains it.
     pub(super) content_sha256: Option<Cow<'r, str>>,
 }
 

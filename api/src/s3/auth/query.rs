@@ -17,19 +17,19 @@ pub(super) struct Parameter<'r> {
     pub(super) sent: (&'r str, &'r str),
 }
 
-/// How many of the parameters that sign a request are there.
+/// Which signature parameters the query contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SignedQuery {
     /// None.
     No,
-    /// One at least of Signature Version 4.
+    /// At least one Signature Version 4 parameter.
     VersionFour,
-    /// One at least of Signature Version 2.
+    /// At least one Signature Version 2 parameter.
     VersionTwo,
 }
 
-/// The parameters of Signature Version 4. One of them, in whatever case, makes a request a presigned
-/// one: a half of a signature is never taken for an anonymous request.
+/// The Signature Version 4 parameters. Any of them, in any letter case, marks a request as presigned, so a request with
+/// a partial signature is never treated as anonymous.
 const VERSION_FOUR: [&str; 6] = [
     "X-Amz-Algorithm",
     "X-Amz-Credential",
@@ -40,7 +40,7 @@ const VERSION_FOUR: [&str; 6] = [
 ];
 /// Part of either version. Alone, it counts as an incomplete signature of Version 4.
 pub(super) const SESSION_TOKEN: &str = "X-Amz-Security-Token";
-/// Those of Signature Version 2 that no other request has.
+/// The parameters that are unique to Signature Version 2.
 const VERSION_TWO: [&str; 2] = ["AWSAccessKeyId", "Signature"];
 
 impl<'r> Query<'r> {
@@ -82,8 +82,8 @@ impl<'r> Query<'r> {
         }
     }
 
-    /// The value of a parameter that a presigned query has at most once, decoded. In another case the
-    /// name counts as a second one.
+    /// The decoded value of a parameter that may occur at most once. The same name in another letter case is a
+    /// duplicate.
     pub(super) fn single(&self, name: &'static str) -> Result<Option<Cow<'r, str>>, AuthError> {
         let mut given = self
             .parameters

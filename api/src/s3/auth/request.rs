@@ -23,14 +23,14 @@ use super::version_two::SignatureV2;
 use crate::port::{AuthType, Client, SecretKey};
 use crate::s3::request::{self, Target};
 
-/// What a server demands of signatures.
+/// Settings for signature verification.
 #[derive(Debug, Clone, Default)]
 pub struct AuthConfig {
     /// The only region that a request may be signed for; any when there is none.
     pub region: Option<Box<str>>,
 }
 
-/// How far the clock of a client may be off, in seconds either way. The figure of AWS.
+/// The allowed client clock skew, in seconds in either direction. Same as on AWS.
 pub(super) const ALLOWED_SKEW: i64 = 15 * 60;
 
 /// A request whose authentication was read and not verified yet.
@@ -44,7 +44,7 @@ pub enum AuthScheme {
     Header,
     /// A signature in the query.
     Presigned,
-    /// It does not say.
+    /// No signature.
     Anonymous,
 }
 
@@ -67,26 +67,25 @@ struct SignedRequest<'r> {
     signature: Cow<'r, str>,
 }
 
-/// The signature of a request, found to be that of its secret.
+/// A request signature that has been verified against the secret.
 struct Genuine {
     key: Arc<SigningKey>,
     signature: [u8; 32],
 }
 
-/// A request whose signature is that of the secret it was verified with; or one that has none, which
-/// proves nothing.
+/// A request with a verified signature, or an anonymous request, which proves no identity.
 #[derive(Debug)]
 pub struct VerifiedAuth {
-    /// How the request says who sends it.
+    /// The authentication scheme.
     pub scheme: AuthScheme,
-    /// How the payload proves itself.
+    /// How to verify the payload.
     pub payload: PayloadMode,
 }
 
-/// Reads the authentication of a request and does the part of the arithmetic that needs no secret.
+/// Parses a request's authentication and does all computation that needs no secret.
 ///
 /// # Errors
-/// Whatever can be refused without knowing a secret, the time of the request included.
+/// Any failure that can be detected without a secret, including an invalid request time.
 pub fn parse<'r>(
     parts: &'r Parts,
     config: &AuthConfig,
@@ -159,7 +158,7 @@ impl AuthRequest<'_> {
         }
     }
 
-    /// How the request says who sends it.
+    /// The authentication scheme.
     #[must_use]
     pub const fn scheme(&self) -> AuthScheme {
         match self.0 {
@@ -188,13 +187,13 @@ impl AuthRequest<'_> {
         }
     }
 
-    /// Verifies the signature with the secret of [`access_key`](Self::access_key), `None` when that key
-    /// is not known: then the same work is done and the request refused. An anonymous request has
-    /// nothing to verify; what it may do is for the caller to decide.
+    /// Verifies the signature with the secret of [`access_key`](Self::access_key). Pass `None` for an unknown key: the
+    /// same work is done, and the request is rejected. An anonymous request has nothing to verify; the caller must
+    /// authorize it.
     ///
     /// # Errors
-    /// [`AuthError::InvalidAccessKeyId`] without a secret, [`AuthError::SignatureDoesNotMatch`] with
-    /// another one than that which signed.
+    /// [`AuthError::InvalidAccessKeyId`] without a secret, [`AuthError::SignatureDoesNotMatch`] if the request was
+    /// signed with a different secret.
     pub fn verify(&self, secret: Option<&SecretKey>, keys: &SigningKeys) -> Result<VerifiedAuth, AuthError> {
         let payload = match &self.0 {
             Scheme::Header(signed, payload) => {
@@ -228,7 +227,7 @@ impl SignedRequest<'_> {
             self.date.day(),
             self.credential.region(),
         );
-        // What cannot be read is compared all the same, as nothing that could match.
+        // A malformed signature still goes through the comparison, but can never match.
         let readable = parse_signature(self.signature.as_bytes());
         let signature = readable.unwrap_or_default();
         let signed = |hash: [u8; 32]| {

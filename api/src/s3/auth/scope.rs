@@ -40,15 +40,15 @@ pub(super) enum ScopeError {
     OtherTerminator,
 }
 
-/// The longest access key. Those of AWS have 16 to 128 characters; the bound is there so that no log
-/// line or cache grows with what a stranger sends.
+/// Maximum access key length. AWS keys have 16 to 128 characters; the limit keeps unauthenticated input from inflating
+/// log lines or caches.
 const MAX_ACCESS_KEY: usize = 256;
 /// The longest region; the longest of AWS has 14 characters.
 const MAX_REGION: usize = 64;
 
 impl<'r> CredentialScope<'r> {
-    /// Reads a credential whose signature was made on `day`. An access key may hold slashes, so the
-    /// scope is what stands at the end.
+    /// Reads a credential whose signature was made on `day`. An access key may hold slashes, so the scope is parsed
+    /// from the end.
     pub(super) fn parse(text: Cow<'r, str>, day: &[u8]) -> Result<Self, ScopeError> {
         Self::parse_for(Service::S3, text, day)
     }
@@ -103,7 +103,7 @@ impl<'r> CredentialScope<'r> {
         self.text.get(self.region.clone()).unwrap_or_default()
     }
 
-    /// All but the access key, as it stands in the string to sign.
+    /// The credential without the access key, as it appears in the string to sign.
     pub(super) fn scope(&self) -> &str {
         self.text.get(self.access_key + 1..).unwrap_or_default()
     }

@@ -10,10 +10,10 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 use super::chunked::MAX_SIGNED_CHUNK;
 
-/// How many bytes of signed chunks all bodies together hold.
+/// The memory budget for signed chunks, shared by all bodies.
 ///
-/// A chunk takes what it announces before its first byte is kept and gives it back once it was read:
-/// no body holds some while it waits for more, so none waits for ever.
+/// A chunk reserves its declared size before its first byte is buffered, and releases it once consumed. No body holds
+/// memory while it waits for more, so bodies cannot deadlock.
 #[derive(Debug, Clone)]
 pub(super) struct ChunkMemory {
     kibibytes: Arc<Semaphore>,
@@ -25,7 +25,7 @@ pub(super) struct Reserved {
     permit: Option<OwnedSemaphorePermit>,
 }
 
-/// A reservation that waits for its turn.
+/// A pending reservation.
 #[derive(Default)]
 pub(super) struct Reservation {
     waiting: Option<Waiting>,
@@ -38,14 +38,14 @@ type Waiting = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireE
 const UNCOUNTED: u64 = 64 * 1024;
 
 impl Reserved {
-    /// Whether others may be waiting for what this holds.
+    /// Whether this counts against the budget, and so may block other bodies.
     pub(super) const fn counts(&self) -> bool {
         self.permit.is_some()
     }
 }
 
 impl ChunkMemory {
-    /// A budget of so many bytes; at least one chunk of the largest size always fits.
+    /// A budget of `bytes` bytes; at least one chunk of the largest size always fits.
     pub(super) fn new(bytes: u64) -> Self {
         let kibibytes = usize::try_from(bytes.max(MAX_SIGNED_CHUNK) / 1024).unwrap_or(usize::MAX);
         Self {
@@ -55,7 +55,7 @@ impl ChunkMemory {
 }
 
 impl Reservation {
-    /// Waits until so many bytes, at most [`MAX_SIGNED_CHUNK`], are free, first come, first served.
+    /// Waits in FIFO order until `bytes`, at most [`MAX_SIGNED_CHUNK`], are free.
     pub(super) fn poll(&mut self, memory: &ChunkMemory, bytes: u64, cx: &mut Context<'_>) -> Poll<Reserved> {
         if bytes <= UNCOUNTED {
             return Poll::Ready(Reserved { permit: None });

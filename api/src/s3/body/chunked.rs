@@ -18,10 +18,10 @@ pub const MAX_SIGNED_CHUNK: u64 = 16 * 1024 * 1024;
 const MAX_SIZE_LINE: usize = 16 + SIGNATURE.len() + 64 + 2;
 /// The longest line of a trailer; `x-amz-trailer-signature` with its value takes 90 bytes.
 const MAX_TRAILER_LINE: usize = 256;
-/// What stands between the size of a signed chunk and its signature.
+/// The separator between a signed chunk's size and its signature.
 const SIGNATURE: &[u8] = b";chunk-signature=";
 
-/// Takes chunks apart: hand it input until it asks for more, then again until the input ends.
+/// An incremental chunk decoder. Step it until it needs more input, and repeat until the input ends.
 #[derive(Debug)]
 pub(super) struct ChunkDecoder {
     state: State,
@@ -45,14 +45,14 @@ pub(super) enum Step {
     Released(Bytes),
     /// The input is used up.
     More,
-    /// So many bytes are about to be held; call [`ChunkDecoder::grant`] before the next step.
+    /// This many bytes are about to be buffered; call [`ChunkDecoder::grant`] before the next step.
     Reserve(u64),
 }
 
 #[derive(Debug)]
 enum State {
     Size,
-    /// Within an unsigned chunk: so many bytes are left.
+    /// Inside an unsigned chunk, with this many bytes left.
     Plain(u64),
     /// Before a signed chunk that must be held.
     Granting(Signed),
@@ -66,7 +66,7 @@ enum State {
     Done(Option<Checksum>),
 }
 
-/// A signed chunk on its way.
+/// A partially received signed chunk.
 #[derive(Debug)]
 struct Signed {
     left: u64,
@@ -87,15 +87,14 @@ enum Seen {
     Cr,
 }
 
-/// What stands before a chunk.
+/// A parsed chunk header.
 struct SizeLine {
     size: u64,
     signature: Option<[u8; 32]>,
 }
 
 impl ChunkDecoder {
-    /// A decoder for `length` bytes of payload in chunks, signed where there is a signer, before a
-    /// trailer where there is one.
+    /// Creates a decoder for `length` payload bytes. Chunks are signed if there is a signer; a trailer is optional.
     pub(super) fn new(length: u64, signer: Option<ChunkSigner>, trailer: Option<TrailerReader>) -> Self {
         Self {
             state: State::Size,
@@ -106,7 +105,7 @@ impl ChunkDecoder {
         }
     }
 
-    /// Goes as far as `input` allows; what it has used is gone from it.
+    /// Advances the decoder, removing the consumed bytes from `input`.
     pub(super) fn step(&mut self, input: &mut Bytes) -> Result<Step, BodyError> {
         loop {
             match std::mem::replace(&mut self.state, State::Size) {
@@ -195,7 +194,7 @@ impl ChunkDecoder {
         }
     }
 
-    /// Ends the input. Answers with the checksum that the trailer carried.
+    /// Signals the end of input. Returns the trailer's checksum.
     pub(super) fn end(&self) -> Result<Option<Checksum>, BodyError> {
         match &self.state {
             State::Done(checksum) => Ok(*checksum),
@@ -232,7 +231,7 @@ impl ChunkDecoder {
             hash: Engine::sha256(),
             held: Held::default(),
         };
-        // A chunk that is there as a whole is verified where it lies.
+        // A chunk that has arrived completely is verified in place.
         let waits = (input.len() as u64) < size;
         Ok(if waits {
             State::Granting(chunk)
@@ -250,7 +249,7 @@ impl ChunkDecoder {
             .ok_or(BodyError::ChunkSignatureMismatch)
     }
 
-    /// Waits for the rest of a line, unless what is there is longer than any line.
+    /// Waits for the rest of a line, unless it already exceeds the length limit.
     fn more(&mut self, input: &Bytes, state: State, too_long: BodyError) -> Result<Step, BodyError> {
         self.state = state;
         if input.is_empty() {

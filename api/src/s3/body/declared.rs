@@ -9,10 +9,10 @@ use super::headers::{
 use crate::port::{Checksum, ChecksumAlgorithm};
 use crate::s3::auth::PayloadMode;
 
-/// What a body is for, which decides what must be known of it.
+/// The purpose of a body, which determines what its headers must declare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BodyKind {
-    /// The bytes of an object or a part: their length must be known before the first of them.
+    /// The content of an object or part. Its length must be declared up front.
     Object,
     /// An XML document, or nothing: without a length there is no body.
     Document,
@@ -20,7 +20,7 @@ pub enum BodyKind {
     Completion,
 }
 
-/// What a body must turn out to be, known before its first byte.
+/// The declared properties that a body is verified against, known before it is read.
 #[derive(Debug)]
 pub struct BodySpec {
     pub(super) payload: PayloadMode,
@@ -43,21 +43,21 @@ pub(super) enum DeclaredChecksum {
     Trailer(ChecksumAlgorithm),
 }
 
-/// SHA-256 of nothing.
+/// SHA-256 of the empty string.
 const EMPTY_SHA256: [u8; 32] = [
     0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9, 0x24, 0x27,
     0xae, 0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52, 0xb8, 0x55,
 ];
 
 impl BodySpec {
-    /// Reads what `parts` say about a body whose payload proves itself by `payload`. `maximum` bounds
-    /// the payload in bytes.
+    /// Parses the headers that describe the body. `payload` is its signing mode, and `maximum` limits the payload in
+    /// bytes.
     ///
-    /// `x-amz-sdk-checksum-algorithm` is a hint that some clients send without a checksum, empty, or in
-    /// vain; what counts is the checksum itself.
+    /// `x-amz-sdk-checksum-algorithm` is only a hint: some clients send it empty, or without a matching checksum. Only
+    /// the checksum itself is used.
     ///
     /// # Errors
-    /// Whatever can be refused without reading the body.
+    /// Any failure that can be detected without reading the body.
     pub fn parse(
         parts: &Parts,
         payload: PayloadMode,

@@ -36,15 +36,14 @@ enum Hashing {
 /// How the checksum is computed.
 #[derive(Debug)]
 enum Summing {
-    /// At tens of gigabytes per second, on the spot.
+    /// Computed inline, because a CRC runs at tens of gigabytes per second.
     Crc(ChecksumAlgorithm, crc_fast::Digest),
     Hash(ChecksumAlgorithm, Hashing),
     /// It is the payload's SHA-256.
     Sha256,
 }
 
-/// Up to this many bytes a payload is hashed where it is read: 200 µs of MD5 at most, which is less
-/// than a busy thread of the pool would take to get to it.
+/// Payloads up to this size are hashed inline. MD5 takes at most 200 µs, less than the wait for a busy pool thread.
 const INLINE: u64 = 128 * 1024;
 
 impl Digesting {
@@ -70,7 +69,7 @@ impl Digesting {
         }
     }
 
-    /// Waits until another piece may be added: where the network is faster than MD5, that sets the pace.
+    /// Waits until another piece may be added. This applies backpressure if the network is faster than MD5.
     pub(super) fn poll_ready(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
         for hashing in self.hashings() {
             ready!(hashing.poll_ready(pool, cx))?;
@@ -88,7 +87,7 @@ impl Digesting {
         }
     }
 
-    /// Ends all of them.
+    /// Finalizes all digests.
     pub(super) fn poll_finish(
         &mut self,
         pool: &HashPool,

@@ -3,11 +3,11 @@
 use crate::port::ChecksumAlgorithm;
 use crate::s3::ErrorCode;
 
-/// What is wrong with what the head of a request says about its body. After any of these the body is
-/// unread, so the connection can only go on when it is empty.
+/// An error in the headers that describe a body. The body is left unread, so the connection can be reused only if the
+/// body is empty.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
-    /// A header that describes the body is there twice.
+    /// A header that describes the body is duplicated.
     #[error("The header {0} must be given once")]
     DuplicateHeader(&'static str),
     /// The length of the body is not known before it is read.
@@ -33,7 +33,7 @@ pub enum SpecError {
     /// Content-MD5 is not the Base64 of 16 bytes.
     #[error("The Content-MD5 you specified was invalid.")]
     InvalidMd5,
-    /// The declared SHA-256 is that of nothing, and the body is not empty.
+    /// The declared SHA-256 is that of an empty body, but the body is not empty.
     #[error("The provided 'x-amz-content-sha256' header does not match what was computed.")]
     NotEmpty,
     /// The value of a checksum is not the Base64 of its bytes.
@@ -73,7 +73,7 @@ impl SpecError {
         }
     }
 
-    /// What the error body says besides code and message: names of XML elements and their text.
+    /// Additional elements of the error body, as XML element names and text.
     #[must_use]
     pub fn details(&self) -> Vec<(&'static str, String)> {
         match self {

@@ -21,12 +21,12 @@ const NOT_CHECKSUMS: [&str; 3] = [
     "x-amz-checksum-type",
 ];
 
-/// What a client says about the length of what it sends.
+/// The body length that the client declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SentLength {
-    /// So many bytes.
+    /// The length in bytes.
     Known(u64),
-    /// Whatever comes until the end.
+    /// Unknown until the body ends.
     Unknown,
     /// Nothing at all: without either header there is no body.
     NoBody,
@@ -67,7 +67,7 @@ pub(super) fn single<'h>(headers: &'h HeaderMap, name: &'static str) -> Result<O
     }
 }
 
-/// A number of bytes, in digits only: `+5`, ` 5` and `5, 5` are how requests are smuggled.
+/// Parses a length, accepting digits only: `+5`, ` 5` and `5, 5` enable request smuggling.
 pub(super) fn length(headers: &HeaderMap, name: &'static str) -> Result<Option<u64>, SpecError> {
     let Some(value) = single(headers, name)? else {
         return Ok(None);

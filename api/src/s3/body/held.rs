@@ -6,8 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::budget::Reserved;
 
-/// Pieces in order, as they came. Small ones are put together, so that a client which sends byte by
-/// byte cannot make each byte cost a whole allocation.
+/// Buffered pieces in arrival order. Small ones are coalesced, so that a client cannot force one allocation per byte.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     pieces: VecDeque<Bytes>,
@@ -17,7 +16,7 @@ pub(super) struct Held {
 
 /// Pieces below this are copied: what remains costs at most one descriptor per page.
 const SMALL: usize = 4 * 1024;
-/// Small pieces are put together up to this many bytes.
+/// Small pieces are coalesced up to this many bytes.
 const JOINED: usize = 64 * 1024;
 
 impl Held {

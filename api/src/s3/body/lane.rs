@@ -11,8 +11,8 @@ use super::pool::HashPool;
 
 /// A hash that is computed on the pool, in order.
 ///
-/// The body adds pieces, and a thread of the pool takes all that wait whenever it has hashed those before: it is never
-/// told to go on, which would cost it as much time as the pieces themselves.
+/// The body queues pieces, and a pool thread takes the whole queue each time it finishes a batch. It is not notified
+/// between batches, which would cost as much time as the hashing.
 #[derive(Debug)]
 pub(super) struct Lane(Arc<Work>);
 
@@ -22,13 +22,13 @@ pub(super) struct Work(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// Not here while a thread is at work, or the lane is in the queue of the pool.
+    /// `None` while a thread is hashing or the lane is in the pool's queue.
     engine: Option<Engine>,
-    /// Whether a thread has been asked for and has not ended.
+    /// Whether work was submitted to the pool and has not finished.
     is_at_work: bool,
     waiting: Vec<Bytes>,
     waiting_bytes: usize,
-    /// Of the body, when it waits for room or for the end.
+    /// Wakes the body when it is waiting for queue capacity or for the result.
     waker: Option<Waker>,
 }
 
@@ -36,12 +36,12 @@ struct State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Lost;
 
-/// A thread is asked for at this many bytes: 200 µs of MD5, against some 50 µs until it has woken.
+/// Work is submitted at this many queued bytes: 200 µs of MD5, against about 50 µs to wake a thread.
 const BATCH: usize = 128 * 1024;
-/// It is asked for at this many pieces too, so that tiny ones do not pile up.
+/// Work is also submitted at this many queued pieces, so that tiny ones do not pile up.
 const BATCH_PIECES: usize = 64;
-/// A body is read on until this many bytes wait beside those being hashed: so the threads need not wait
-/// for the network, and a body holds at most twice this.
+/// Reading pauses when this many bytes are queued behind those being hashed. The read-ahead keeps threads from waiting
+/// for the network, and a body holds at most twice this amount.
 const MAX_WAITING: usize = 256 * 1024;
 const MAX_WAITING_PIECES: usize = 128;
 
@@ -56,7 +56,7 @@ impl Lane {
         }))))
     }
 
-    /// Adds a piece, without copying it. To be called once [`poll_ready`](Self::poll_ready) is.
+    /// Adds a piece without copying it. Call only after [`poll_ready`](Self::poll_ready) is ready.
     pub(super) fn add(&mut self, piece: &Bytes, pool: &HashPool) {
         let mut state = self.0.0.lock();
         state.waiting_bytes += piece.len();
@@ -97,7 +97,7 @@ impl Lane {
         Poll::Pending
     }
 
-    /// Asks for a thread, unless one is at work: that one takes what waits.
+    /// Submits the lane to the pool, unless a thread already has it and will pick up the queued pieces.
     fn ask(&self, mut state: parking_lot::MutexGuard<'_, State>, pool: &HashPool) {
         if state.is_at_work {
             return;
@@ -110,7 +110,7 @@ impl Lane {
 
 impl Drop for Lane {
     fn drop(&mut self) {
-        // Nobody wants the result, so what waits need not be hashed.
+        // The result is no longer needed, so discard the queued pieces.
         let mut state = self.0.0.lock();
         state.waiting.clear();
         state.waiting_bytes = 0;
@@ -119,7 +119,8 @@ impl Drop for Lane {
 }
 
 impl Work {
-    /// Hashes what waits. Whether more has come meanwhile: then the thread comes back, after others that wait for it.
+    /// Hashes the queued pieces. Returns whether more have arrived; if so, the thread resumes after serving other
+    /// waiting lanes.
     pub(super) fn go_on(&self) -> bool {
         let mut state = self.0.lock();
         let Some(mut engine) = state.engine.take() else {
@@ -127,7 +128,7 @@ impl Work {
         };
         let mut pieces = std::mem::take(&mut state.waiting);
         state.waiting_bytes = 0;
-        // There is room at once, and the next pieces come while these are hashed.
+        // Wake the body now, so that it refills the queue while this batch is hashed.
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {
@@ -155,7 +156,7 @@ impl Work {
     }
 }
 
-/// Tells the body when the thread that has its hasher panics.
+/// Notifies the body when the thread that has its hasher panics.
 struct Unfinished<'a>(&'a Work);
 
 impl Drop for Unfinished<'_> {

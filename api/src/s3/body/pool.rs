@@ -12,9 +12,9 @@ use super::lane::Work;
 
 /// A few threads that only hash.
 ///
-/// A thread hashes what waits of a body and turns to the next one, so a slow client holds no thread, and as many
-/// bodies as there may be share as many threads as there are cores, in turn. They are not the runtime's blocking
-/// threads, because those are for waiting: hundreds of them computing would starve every other task of the process.
+/// A thread hashes one body's queued pieces and moves on, so a slow client ties up no thread, and any number of bodies
+/// share one thread per core, round-robin. The runtime's blocking pool is meant for waiting: hundreds of CPU-bound
+/// threads there would starve every other task in the process.
 #[derive(Debug)]
 pub(super) struct HashPool {
     shared: Arc<Shared>,
@@ -48,7 +48,7 @@ impl HashPool {
         Ok(pool)
     }
 
-    /// Has a thread do the work.
+    /// Queues work for a pool thread.
     pub(super) fn submit(&self, work: Arc<Work>) {
         self.shared.queue.lock().jobs.push_back(work);
         self.shared.filled.notify_one();
@@ -71,7 +71,7 @@ impl Shared {
         }
     }
 
-    /// Puts a body behind those that wait for a thread; the first of them is next.
+    /// Moves `work` to the back of the queue and returns the work at the front.
     fn take_turns(&self, work: Arc<Work>) -> Arc<Work> {
         let mut queue = self.queue.lock();
         match queue.jobs.pop_front() {

@@ -21,8 +21,8 @@ use super::trailer::TrailerReader;
 use crate::port::{BodyError, Checksum, ChecksumAlgorithm, Digests, VerifiedBody};
 use crate::s3::auth::{PayloadMode, TrailerMode};
 
-/// How long a signed chunk may take that holds memory for which others wait. A body may take for ever as
-/// long as it comes, and the chunks of every client are far smaller than the largest.
+/// Time limit for a signed chunk that holds shared memory which other bodies may need. A whole body has no limit while
+/// it makes progress, and real clients' chunks are far below the maximum size.
 const LONGEST_CHUNK: Duration = Duration::from_secs(120);
 
 /// How bodies are read.
@@ -38,7 +38,7 @@ pub struct BodyConfig {
     pub chunk_memory: u64,
 }
 
-/// What all bodies of one process share.
+/// Resources shared by all request bodies in the process.
 #[derive(Debug, Clone)]
 pub struct BodyResources {
     idle_timeout: Duration,
@@ -48,15 +48,14 @@ pub struct BodyResources {
 
 /// The payload of one request, decoded and verified.
 ///
-/// A body that is dropped before its end leaves unread bytes on its connection; whoever answers closes
-/// that connection, or reads on.
+/// Dropping a body early leaves unread bytes on its connection; the caller must close or drain the connection.
 #[derive(Debug)]
 pub struct RequestBody<B> {
     source: Source<B>,
     input: Bytes,
     decoder: Decoder,
     reservation: Reservation,
-    /// When the chunk that holds memory must have come.
+    /// Deadline for the chunk that holds reserved memory.
     chunk_due: Option<Instant>,
     resources: BodyResources,
     expected: Expected,
@@ -66,13 +65,13 @@ pub struct RequestBody<B> {
 
 #[derive(Debug)]
 enum Decoder {
-    /// The bytes are the payload; so many are left.
+    /// Unframed payload, with this many bytes left.
     Whole(u64),
     /// Framed as `aws-chunked`.
     Chunked(Box<ChunkDecoder>),
 }
 
-/// What the payload must turn out to be.
+/// The values to verify the payload against.
 #[derive(Debug)]
 struct Expected {
     length: u64,
@@ -92,7 +91,7 @@ enum State {
 }
 
 impl Default for BodyConfig {
-    /// A minute of silence, a thread per core, 128 MiB of chunks.
+    /// A one-minute idle timeout, one thread per core, and 128 MiB of chunk memory.
     fn default() -> Self {
         Self {
             idle_timeout: Duration::from_secs(60),
@@ -106,7 +105,7 @@ impl BodyResources {
     /// Starts the threads that hash.
     ///
     /// # Errors
-    /// When the system gives no threads.
+    /// A thread cannot be spawned.
     pub fn new(config: &BodyConfig) -> io::Result<Self> {
         Ok(Self {
             idle_timeout: config.idle_timeout,
@@ -115,7 +114,7 @@ impl BodyResources {
         })
     }
 
-    /// The reader of what `spec` says `body` is.
+    /// Creates a reader that decodes and verifies `body` according to `spec`.
     pub fn open<B>(&self, spec: BodySpec, body: B) -> RequestBody<B>
     where
         B: Body<Data = Bytes> + Unpin,
@@ -175,7 +174,7 @@ where
     /// The next piece of payload, as [`VerifiedBody::next`].
     ///
     /// # Errors
-    /// As there; the same one again afterwards.
+    /// As for that method. Later calls return the same error.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, BodyError>> {
         match self.state {
             State::Ended(_) => return Poll::Ready(Ok(None)),
@@ -199,7 +198,7 @@ where
                     digesting.add(&piece, pool);
                     return Poll::Ready(Ok(Some(piece)));
                 }
-                // Hashed while it waits: the hashes are as far as the chunk when it is released.
+                // Hash while buffering, so that the digests are up to date when the chunk is released.
                 Step::Held(piece) => digesting.add(&piece, pool),
                 Step::Released(piece) => {
                     self.chunk_due = None;

@@ -10,8 +10,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::port::BodyError;
 
-/// A body on the wire: its length is checked against what was announced, its silence and its pace
-/// against a clock. Only waiting for the client counts, not the time that our own consumer takes.
+/// A raw request body, with checks of its declared length, idle timeout and minimum transfer rate. Only time spent
+/// waiting for the client counts, not time spent in the consumer.
 #[derive(Debug)]
 pub(super) struct Source<B> {
     body: B,
@@ -19,24 +19,24 @@ pub(super) struct Source<B> {
     received: u64,
     idle: Duration,
     silence: Option<Pin<Box<Sleep>>>,
-    /// Since when the client is waited for; none when the last poll brought something.
+    /// When the current wait for the client began; `None` if the last poll returned data.
     waiting: Option<Instant>,
     pace: Pace,
 }
 
-/// What went through during some waiting. A client that sends or takes a byte now and then is never silent,
-/// and would hold its connection and all that hangs on it for days.
+/// Measures the transfer rate over time spent waiting. A client that trickles bytes in either direction never hits the
+/// idle timeout, and could hold its connection and the associated resources for days.
 #[derive(Debug, Default)]
 pub struct Pace {
     waited: Duration,
     bytes: u64,
 }
 
-/// The slowest pace of a body, over each idle time of waiting: far below any line that carries a file,
-/// and four thousand connections at this pace take a megabyte per second of whoever holds them.
+/// Minimum transfer rate of a body, averaged over each idle timeout's worth of waiting. Far below any usable link, yet
+/// holding 4,000 connections open at this rate costs a client 1 MB/s.
 pub const MIN_BYTES_PER_SECOND: u64 = 256;
 
-/// How many frames without data are passed over in one poll before others get their turn.
+/// How many empty frames one poll skips before yielding to other tasks.
 const EMPTY_FRAMES: usize = 16;
 
 impl<B> Source<B>
@@ -55,7 +55,7 @@ where
         }
     }
 
-    /// The next bytes, never none; `None` at the end of a body that is as long as announced.
+    /// The next non-empty piece; `None` once the body has ended at its declared length.
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, BodyError>> {
         for _ in 0..EMPTY_FRAMES {
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
@@ -101,7 +101,7 @@ where
 }
 
 impl Pace {
-    /// Adds what went through after some waiting, and judges once `period` was waited in all: by
+    /// Records a wait and the bytes transferred. Once the waits add up to `period`, checks the rate against
     /// [`MIN_BYTES_PER_SECOND`].
     pub fn is_too_slow(&mut self, waited: Duration, bytes: u64, period: Duration) -> bool {
         self.waited = self.waited.saturating_add(waited);

@@ -9,8 +9,8 @@ use crate::s3::checksum;
 /// Reads the lines after the last chunk: the announced checksum, in the signed form its signature, and
 /// an empty line.
 ///
-/// Lines end in CR LF. One client ends the line of the checksum in LF CR LF instead, so after a line
-/// that ended in a bare LF one empty line is passed over.
+/// Lines end in CR LF. One client ends the line of the checksum in LF CR LF instead, so after a line that ended in a
+/// bare LF one empty line is skipped.
 #[derive(Debug)]
 pub(super) struct TrailerReader {
     announced: Option<ChecksumAlgorithm>,
@@ -28,21 +28,21 @@ enum SignatureState {
     Verified,
 }
 
-/// Whether an empty line is passed over.
+/// Whether an empty line is skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Blank {
     /// No: it is the last line.
     Ends,
     /// The line before ended in a bare LF.
     Passes,
-    /// One was. Another may follow or not.
+    /// An empty line was skipped. Another may follow.
     Passed,
 }
 
-/// What a line was.
+/// The position of a line in the trailer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line {
-    /// One of several.
+    /// Any line but the last.
     Middle,
     /// The empty one at the end.
     Last,

@@ -18,7 +18,7 @@ use crate::s3::reply::Reply;
 use crate::s3::request::refuse_conditions;
 use crate::s3::xml;
 
-/// Most buckets of one page, as AWS has it.
+/// Maximum buckets per page, as on AWS.
 const MAX_BUCKETS: u32 = 10_000;
 
 /// Region of the endpoint and of all buckets.
@@ -113,7 +113,7 @@ fn has_default_settings(request: &RequestContext) -> bool {
         && request.new_bucket_tags.is_empty()
 }
 
-/// A server that has a region has its buckets there; one that has none has them wherever asked.
+/// Checks the location constraint against the configured region. Without a region, any location is accepted.
 fn check_location(constraint: Option<String>, region: Option<&str>) -> Result<(), S3Error> {
     match (constraint, region) {
         (Some(constraint), Some(region)) if constraint != region => Err(S3Error::with_message(

@@ -17,7 +17,7 @@ use crate::s3::reply::Reply;
 use crate::s3::request::{Headers, write_conditions};
 use crate::s3::xml::{self, CompleteError};
 
-/// Most bytes of a list of parts: 10,000 of them with SHA-256, on lines of their own.
+/// Maximum size in bytes of a list of parts: 10,000 of them with SHA-256, on lines of their own.
 const MAX_DOCUMENT: u64 = 4 << 20;
 
 pub(super) async fn complete_upload<G, B>(

@@ -18,7 +18,7 @@ use crate::s3::reply::Reply;
 use crate::s3::request::{refuse_conditions, write_conditions};
 use crate::s3::xml::{self, DeleteRequest};
 
-/// Most bytes of a `Delete` document: 1,000 keys of 1,024 bytes, most of them escaped, and ETags.
+/// Maximum size in bytes of a `Delete` document: 1,000 keys of 1,024 bytes, most of them escaped, and ETags.
 const MAX_DOCUMENT: u64 = 4 << 20;
 
 pub(super) async fn delete_object<G: ObjectGateway>(

@@ -15,7 +15,7 @@ use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
 use crate::s3::service::Inner;
 
-/// Most bytes of a bucket configuration or an ACL.
+/// Maximum size in bytes of a bucket configuration or an ACL.
 pub(super) const MAX_CONFIGURATION: u64 = 16 * 1024;
 
 /// A document, verified to its last byte.
@@ -33,7 +33,7 @@ pub(super) enum Integrity {
     None,
 }
 
-/// What a document grows from: what a client announces is not believed before it comes.
+/// Initial buffer size. The declared length is not trusted for allocation.
 const FIRST_ALLOCATION: usize = 16 * 1024;
 
 /// Documents up to this size bypass the memory budget: a connection buffers as much anyway, and a typical completion or
@@ -53,7 +53,7 @@ pub(crate) struct DocumentMemory {
 }
 
 impl DocumentMemory {
-    /// So many bytes. A document larger than all of them waits for all of them.
+    /// A budget of `bytes`. A document larger than the budget waits for the whole budget.
     pub(crate) fn new(bytes: usize) -> Self {
         let all = u32::try_from(bytes / 1024).unwrap_or(u32::MAX).max(1);
         Self {
@@ -134,7 +134,7 @@ where
         .map(drop)
 }
 
-/// As AWS calls a document that is too large.
+/// Converts the error, using AWS's error code for an oversized document.
 fn refused(error: SpecError) -> S3Error {
     match error {
         SpecError::TooLarge { length, maximum } => S3Error::new(ErrorCode::MaxMessageLengthExceeded)

@@ -35,7 +35,7 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
     let start_after = query.non_empty("start-after");
     let token = query.get("continuation-token");
     let tokens = &call.service.config.token_key;
-    // A token is good for the listing that it came from.
+    // A token is valid only for the listing that issued it.
     let scope = [
         "objects",
         echo.bucket,

@@ -62,7 +62,7 @@ pub(crate) struct Call<'r, G: ObjectGateway> {
     pub(crate) view: G::View,
     pub(crate) caller: Caller,
     pub(crate) id: RequestId,
-    /// Those of the bucket, which the caller may not be allowed to see.
+    /// The bucket's documents, which the caller may not be allowed to see.
     pub(crate) documents: &'r BucketDocuments,
 }
 

@@ -32,7 +32,7 @@ where
     let checksum = checksum_kind(call.headers)?;
     let metadata = metadata(call.headers)?;
     let service = call.service;
-    // Some clients send a body of no bytes, in whatever way.
+    // Some clients send an empty body, with varying framing.
     document::read_empty(service, call.parts, payload).await?;
     let request = CreateUpload {
         bucket: bucket.clone(),
@@ -140,7 +140,7 @@ pub(super) async fn list_uploads<G: ObjectGateway>(call: Call<'_, G>) -> Result<
     let bucket = call.bucket()?;
     let query = call.query;
     let key_marker = query.get("key-marker").unwrap_or_default();
-    // Without a key the upload says nothing, as S3 has it.
+    // As on S3, the upload id marker is ignored without a key marker.
     let upload_id_marker = query
         .get("upload-id-marker")
         .filter(|_| !key_marker.is_empty())

@@ -9,8 +9,7 @@ use crate::s3::xml::KeyEncoding;
 /// Most items of one page.
 pub(super) const MAX_PAGE: u32 = 1000;
 
-/// A number of items: absent means `most`, more counts as `most`. The ceiling of what is a number at
-/// all is that of AWS.
+/// Parses a page size, which defaults to and is capped at `most`. The largest valid number is the same as on AWS.
 pub(super) fn limit(query: &Query<'_>, name: &'static str, most: u32) -> Result<u32, S3Error> {
     Ok(number(query, name)?.unwrap_or(most).min(most))
 }
@@ -74,7 +73,7 @@ pub(super) fn part_number(query: &Query<'_>) -> Result<Option<PartNumber>, S3Err
     })
 }
 
-/// Longest id of an upload that is looked at; ours are far shorter.
+/// Maximum accepted length of an upload id; ours are far shorter.
 const MAX_UPLOAD_ID: usize = 512;
 
 /// `uploadId`.

@@ -119,7 +119,7 @@ pub(super) fn part_of<G: ObjectGateway>(call: &Call<'_, G>) -> Result<UploadPart
     Ok(UploadPart { upload, number })
 }
 
-/// A PUT of a part of a representation is not one of all of it (RFC 9110 section 14.5).
+/// Rejects a partial PUT, which must not be stored as the whole object (RFC 9110 section 14.5).
 fn refuse_partial(headers: &Headers<'_>) -> Result<(), S3Error> {
     match headers.get(&CONTENT_RANGE)? {
         Some(_) => Err(S3Error::header_not_implemented(CONTENT_RANGE.as_str())),

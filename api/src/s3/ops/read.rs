@@ -17,7 +17,7 @@ use crate::s3::reply::{Content, Reply};
 use crate::s3::request::{ContentRange, Headers, Overrides, RangeSpec, read_conditions, write_metadata};
 use crate::s3::time::{http_date, parse_http_date};
 
-/// What a read asks of an object once that is found.
+/// The read options that apply once the object is found.
 struct Selection {
     range: Option<(RangeSpec, String)>,
     checksums: ShowChecksums,
@@ -31,7 +31,7 @@ enum ShowChecksums {
     No,
 }
 
-/// What of an object is sent.
+/// The part of an object to send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Extent {
     /// All of it: 200.
@@ -62,10 +62,10 @@ pub(super) async fn head_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<R
     Ok(reply)
 }
 
-/// What a read yields beside its headers: what to send, unless the client has it already.
+/// The content to send; `None` if the client's cached copy is current.
 type Opened<G> = Option<(<G as ObjectGateway>::Handle, ByteRange)>;
 
-/// Finds an object and decides what of it is sent; the answer has all its headers.
+/// Looks up an object, selects the bytes to send, and sets all response headers.
 async fn open<G: ObjectGateway>(call: Call<'_, G>) -> Result<(Reply<G::ReadBody>, Opened<G>), S3Error> {
     let (bucket, key) = call.object()?;
     let part = parameter::part_number(call.query)?;
@@ -151,7 +151,8 @@ impl Selection {
     }
 }
 
-/// Whether a range counts: its client has the rest of exactly this object. The comparison is strong.
+/// Evaluates `If-Range` with strong comparison: the range applies only if the client has the rest of exactly this
+/// object.
 fn if_range_holds(headers: &Headers<'_>, info: &ObjectInfo) -> Result<bool, S3Error> {
     let Some(validator) = headers.get(&IF_RANGE)? else {
         return Ok(true);
@@ -175,7 +176,7 @@ fn unsatisfiable(sent: &str, size: u64) -> S3Error {
     }
 }
 
-/// 304, with what a cache needs to go on using what it has.
+/// A 304 response with the headers that a cache needs to keep using its copy.
 fn not_modified<R>(info: ObjectInfo) -> Result<Reply<R>, S3Error> {
     let mut reply = Reply::empty(StatusCode::NOT_MODIFIED);
     write_validators(&mut reply.headers, &info)?;
@@ -230,7 +231,7 @@ fn answer<R>(
     Ok(reply)
 }
 
-/// The checksum of exactly what is sent: none for a range, or a client would compare it with that.
+/// The checksum of exactly the bytes sent. A range gets none, because the client would verify the range against it.
 fn shown_checksum(info: &ObjectInfo, extent: Extent, show: ShowChecksums) -> Option<ObjectChecksum> {
     match (show, extent, info.part) {
         (ShowChecksums::No, _, _) | (ShowChecksums::Yes, Extent::Partial(_), None) => None,

@@ -46,8 +46,8 @@ fn conditions(headers: &Headers<'_>, names: &[HeaderName; 4]) -> Result<ReadCond
     })
 }
 
-/// The conditions of a write that knows those in `known`. Any other is 501: a write is never carried
-/// out without a condition that came with it.
+/// Parses the conditions of a write that supports those in `known`. Any other gets 501, so a write never ignores a
+/// condition.
 pub(crate) fn write_conditions(
     headers: &Headers<'_>,
     known: &[HeaderName],

@@ -11,8 +11,8 @@ use crate::s3::error::S3Error;
 /// Longest request target in bytes: a key and three listing parameters of 1,024 bytes each, every byte
 /// escaped, and a signature.
 const MAX_TARGET: usize = 16 * 1024;
-/// Most header lines; more than any client sends, with 2 KiB of user metadata in small pieces. Over
-/// HTTP/1.1 hyper reads no more without an allocation for each request, so more could not be kept.
+/// Maximum number of header lines: more than any client sends, even with 2 KiB of user metadata in small entries. Over
+/// HTTP/1.1, a higher limit would cost hyper an allocation per request.
 const MAX_HEADERS: usize = 100;
 /// Longest header line in bytes. S3 allows 8 KiB for all of a PUT's headers.
 const MAX_HEADER: usize = 8 * 1024;

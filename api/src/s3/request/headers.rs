@@ -6,8 +6,8 @@ use super::query::{Query, is_amz};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
-/// The headers of a request, and the `x-amz-` headers that a presigned one carries in its query.
-/// Each name that is looked up is there once; [`guard`](super::guard) saw to that.
+/// The headers of a request, and the `x-amz-` headers that a presigned one carries in its query. Each name that is
+/// looked up occurs at most once, as [`guard`](super::guard) has checked.
 #[derive(Debug)]
 pub(crate) struct Headers<'r> {
     map: &'r HeaderMap,
@@ -17,7 +17,7 @@ pub(crate) struct Headers<'r> {
     hoisted: Vec<(HeaderName, &'r str)>,
 }
 
-/// Headers that say how the bytes of the body are framed, for which only the head of the request counts.
+/// Headers that describe the body's framing. They count only in the request head.
 const OF_THE_FRAMING: [&str; 2] = ["x-amz-decoded-content-length", "x-amz-trailer"];
 
 impl<'r> Headers<'r> {
@@ -73,7 +73,7 @@ impl<'r> Headers<'r> {
         Ok(hoisted.map(|(_, value)| *value))
     }
 
-    /// All `x-amz-` headers. One that is there several times comes several times.
+    /// All `x-amz-` headers. A repeated header is yielded once per value.
     pub(crate) fn all_amz(&self) -> impl Iterator<Item = Result<(&HeaderName, &'r str), S3Error>> {
         let sent = self.map.iter().filter(|(name, _)| is_amz(name.as_str()));
         let hoisted = self.hoisted.iter().map(|(name, value)| Ok((name, *value)));

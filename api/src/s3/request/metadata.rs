@@ -13,8 +13,8 @@ use crate::s3::body::stored_content_encoding;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
-/// Most bytes of names and values of user metadata, and of values of system headers: the limits of S3.
-/// They keep a record small enough to be read with one lookup.
+/// Maximum size in bytes of names and values of user metadata, and of values of system headers: the limits of S3. They
+/// keep a record small enough to be read with one lookup.
 const MAX_METADATA: usize = 2048;
 
 /// Prefix of user metadata.
@@ -23,7 +23,7 @@ const USER: &str = "x-amz-meta-";
 /// The content type that S3 reports for an object stored without one.
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("binary/octet-stream");
 
-/// Reads the metadata of a PUT or of an upload begun.
+/// Parses the metadata of PutObject or CreateMultipartUpload.
 pub(crate) fn metadata(headers: &Headers<'_>) -> Result<ObjectMetadata, S3Error> {
     let text = |name: &HeaderName| Ok::<_, S3Error>(headers.get(name)?.map(str::to_owned));
     let metadata = ObjectMetadata {
@@ -65,7 +65,7 @@ fn user_metadata(headers: &Headers<'_>) -> Result<Vec<(String, String)>, S3Error
         }
         let value = rfc2047::decode(value);
         match user.iter_mut().find(|(known, _)| known == name) {
-            // Lines of one name are one value, as HTTP has it.
+            // HTTP treats repeated headers as one joined value.
             Some((_, known)) => {
                 known.push(',');
                 known.push_str(&value);
@@ -160,7 +160,7 @@ pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) 
     }
 }
 
-/// The headers of its answer that a read overrides.
+/// The response headers that a read overrides.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Overrides(Vec<(HeaderName, HeaderValue)>);
 
@@ -191,7 +191,7 @@ impl Overrides {
         Ok(Self(overrides))
     }
 
-    /// Overrides.
+    /// Applies the overrides to `headers`.
     pub(crate) fn apply(self, headers: &mut HeaderMap) {
         for (name, value) in self.0 {
             headers.insert(name, value);

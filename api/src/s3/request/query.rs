@@ -22,14 +22,14 @@ struct Parameter<'r> {
     part: Part,
 }
 
-/// What a parameter is a part of.
+/// The role of a query parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
-    /// The signature; its own reader decides about it.
+    /// Part of the signature, which is validated separately.
     Signature,
     /// The headers of a presigned request, which some clients move to the query.
     Headers,
-    /// What the request asks for.
+    /// An argument of the operation.
     Request,
 }
 
@@ -44,7 +44,7 @@ enum Signed {
 /// More than any request of S3 has, presigned ones with all their headers hoisted included.
 const MAX_PARAMETERS: usize = 100;
 
-/// Makes a request a presigned one.
+/// Marks a request as presigned.
 const PRESIGNED: &str = "x-amz-signature";
 
 /// The parameters that sign a request.
@@ -61,10 +61,10 @@ const SIGNATURE: [&str; 7] = [
 /// The parameters of a Signature Version 2 URL.
 const VERSION_TWO: [&str; 3] = [ACCESS_KEY, "Expires", "Signature"];
 
-/// Makes a request one that was signed so.
+/// Marks a request as signed with Signature Version 2.
 const ACCESS_KEY: &str = "AWSAccessKeyId";
 
-/// Says how a presigned payload proves itself; it has no such meaning in any other request.
+/// Selects the payload verification of a presigned request. It has no such meaning in other requests.
 const PAYLOAD: &str = "x-amz-content-sha256";
 
 impl<'r> Query<'r> {
@@ -154,7 +154,7 @@ impl<'r> Query<'r> {
         self.get(name).is_some()
     }
 
-    /// The names and values of the parameters that say what a request asks for.
+    /// The names and values of the operation's own parameters.
     pub(crate) fn asked(&self) -> impl Iterator<Item = (&str, &str)> {
         self.of(Part::Request)
     }

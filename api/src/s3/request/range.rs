@@ -18,16 +18,16 @@ pub(crate) enum RangeSpec {
     Suffix(u64),
 }
 
-/// A range that lies behind the end.
+/// A range beyond the end of the object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Unsatisfiable;
 
 /// `Content-Range`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ContentRange {
-    /// These bytes of so many.
+    /// The range sent, and the object's size.
     Bytes(ByteRange, u64),
-    /// None of so many.
+    /// An unsatisfiable range, with the object's size.
     Unsatisfied(u64),
 }
 
@@ -57,7 +57,7 @@ impl RangeSpec {
         }
     }
 
-    /// The bytes that this is of an object of `size` bytes; never none.
+    /// Resolves the range against an object of `size` bytes. The result is never empty.
     pub(crate) fn resolve(self, size: u64) -> Result<ByteRange, Unsatisfiable> {
         let (offset, end) = match self {
             Self::From { first, last } => (first, last.map_or(size, |last| last.saturating_add(1).min(size))),
@@ -70,7 +70,7 @@ impl RangeSpec {
     }
 }
 
-/// Digits; a number beyond all sizes counts as the largest.
+/// Parses digits, saturating on overflow.
 fn number(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().unwrap_or(u64::MAX))

@@ -1,4 +1,4 @@
-//! Which bucket and key a request is about.
+//! The bucket and key that a request addresses.
 
 use http::header::HOST;
 use http::request::Parts;
@@ -8,7 +8,7 @@ use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::percent::{Plus, decode};
 
-/// What a request is about. Made once per request; authorization, storage and answers all use it.
+/// The resource that a request addresses. Parsed once, and used for authorization, storage and the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Target {
     /// The service itself.
@@ -20,8 +20,8 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Reads host and path. With a `domain` a host below it names the bucket; the path does so under
-    /// the domain itself and under every other host.
+    /// Parses host and path. A subdomain of `domain` names the bucket; for any other host, including `domain` itself,
+    /// the path does.
     pub(crate) fn parse(path: &str, host: &str, domain: Option<&str>) -> Result<Self, S3Error> {
         let path = path.strip_prefix('/').ok_or(ErrorCode::InvalidUri)?;
         if let Some(bucket) = domain.and_then(|domain| bucket_of_host(host, domain)) {
@@ -79,7 +79,7 @@ fn bucket_name(name: &str) -> Result<BucketName, S3Error> {
     BucketName::new(name).map_err(|_| S3Error::new(ErrorCode::InvalidBucketName).detail("BucketName", name))
 }
 
-/// What stands before `.domain` in a host, without its port.
+/// The part of the host before `.domain`, ignoring the port.
 pub(crate) fn bucket_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
     let name = without_port(host);
     let label = name.len().checked_sub(domain.len() + 1)?;

@@ -10,13 +10,13 @@ use crate::s3::checksum::decode;
 /// Why a list of parts was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CompleteError {
-    /// The document.
+    /// The XML document is invalid.
     Xml(XmlError),
     /// The numbers do not ascend.
     Order,
-    /// No number of a part.
+    /// An invalid part number.
     Number,
-    /// A checksum that is none.
+    /// An invalid checksum.
     Checksum(ChecksumAlgorithm),
 }
 

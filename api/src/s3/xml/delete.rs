@@ -9,7 +9,7 @@ use crate::s3::error::S3Error;
 /// Most keys of one request.
 const MAX_KEYS: usize = 1000;
 
-/// What a client wants deleted.
+/// A parsed DeleteObjects request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DeleteRequest {
     /// Whether only failures are reported.
@@ -30,7 +30,7 @@ pub(crate) enum Verbosity {
 /// A key to delete, not yet checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DeleteTarget {
-    /// Literally.
+    /// The key, verbatim.
     pub(crate) key: String,
     /// Only if the current version is this one.
     pub(crate) etag: Option<ETag>,

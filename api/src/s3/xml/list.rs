@@ -23,9 +23,9 @@ pub(crate) enum KeyEncoding {
 /// Whether each key is listed with its owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ShowOwner {
-    /// It is.
+    /// Include the owner.
     Yes,
-    /// It is not.
+    /// Omit the owner.
     No,
 }
 
@@ -82,14 +82,14 @@ impl ListEcho<'_> {
     }
 }
 
-/// What version 1 has of its own.
+/// The fields specific to ListObjects version 1.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ListV1<'a> {
     pub(crate) echo: ListEcho<'a>,
     pub(crate) marker: &'a str,
 }
 
-/// What version 2 has of its own.
+/// The fields specific to ListObjectsV2.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ListV2<'a> {
     pub(crate) echo: ListEcho<'a>,
@@ -114,7 +114,7 @@ impl KeyEncoding {
     }
 }
 
-/// The first version.
+/// The result of ListObjects version 1.
 pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage, classes: &StorageClasses) -> String {
     let ListEcho {
         encoding, delimiter, ..
@@ -131,7 +131,7 @@ pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage, classes: &StorageClass
     })
 }
 
-/// The second version.
+/// The result of ListObjectsV2.
 pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage, classes: &StorageClasses) -> String {
     let encoding = list.echo.encoding;
     XmlWriter::document(capacity(page), "ListBucketResult", |xml| {
@@ -202,7 +202,7 @@ pub(super) fn contents(
     }
 }
 
-/// About as many bytes as a page of ordinary keys needs.
+/// Estimates the size in bytes of a page of typical keys.
 fn capacity(page: &ListPage) -> usize {
     512 + page.entries.len() * 320 + page.common_prefixes.len() * 96
 }

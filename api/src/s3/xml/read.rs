@@ -11,14 +11,13 @@ use crate::s3::error::S3Error;
 pub(crate) enum XmlError {
     /// Not well-formed, or not what the operation expects.
     Malformed(&'static str),
-    /// An element whose meaning is known and not built.
+    /// A known element that requests an unimplemented feature.
     NotImplemented(&'static str),
 }
 
-/// A document entered element by element.
+/// A pull parser that reads a document element by element.
 ///
-/// The callers know each element they may meet and refuse the rest, so no document is deeper than the
-/// deepest one they know, and attributes are never looked at.
+/// Callers reject unknown elements, which bounds the nesting depth. Attributes are ignored.
 pub(super) struct XmlReader<'a> {
     reader: Reader<&'a [u8]>,
 }
@@ -47,7 +46,7 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// Enters the next element within the one entered last; `None` at its end, which is left.
+    /// Enters the next child of the current element. If there is none, leaves the element and returns `None`.
     pub(super) fn child(&mut self) -> Result<Option<BytesStart<'a>>, XmlError> {
         loop {
             match self.event()? {
@@ -59,7 +58,7 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// The text of the element entered last, which is left. There may be no element in it.
+    /// Reads the current element's text and leaves the element. Child elements are an error.
     pub(super) fn text(&mut self) -> Result<String, XmlError> {
         let mut value = String::new();
         loop {
@@ -77,7 +76,7 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// The number in the element entered last, which is left.
+    /// Reads the current element as a number and leaves the element.
     pub(super) fn number(&mut self) -> Result<u64, XmlError> {
         let text = self.text()?;
         let digits = text.trim_matches(WHITE);
@@ -89,7 +88,7 @@ impl<'a> XmlReader<'a> {
             .map_err(|_| XmlError::Malformed("a number is too large"))
     }
 
-    /// To be called when the root was left: nothing but white space and comments may follow.
+    /// Call after leaving the root. Checks that only white space and comments follow.
     pub(super) fn end(mut self) -> Result<(), XmlError> {
         loop {
             match self.event()? {

@@ -9,17 +9,17 @@ use crate::s3::checksum::encode_object;
 /// First line of every document.
 pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 
-/// A document that grows. Names are ours, values are escaped.
+/// Builds an XML document. Element names are trusted; values are escaped.
 pub(super) struct XmlWriter {
     out: String,
     forbidden: Forbidden,
 }
 
-/// What becomes of characters that XML 1.0 cannot hold.
+/// How to write characters that XML 1.0 forbids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Forbidden {
-    /// Character references, as S3 writes them: not well-formed, but told apart. A client that has such
-    /// keys asks for `encoding-type=url`.
+    /// Character references, as S3 writes them: not well-formed, but unambiguous. A client that has such keys asks for
+    /// `encoding-type=url`.
     Referenced,
     /// One replacement for all: an error must be readable whatever a client sent.
     Replaced,
@@ -62,7 +62,7 @@ impl XmlWriter {
         }
     }
 
-    /// As [`fragment`](Self::fragment), well-formed whatever comes.
+    /// As [`fragment`](Self::fragment), well-formed for any input.
     pub(super) fn readable_fragment(capacity: usize) -> Self {
         Self {
             forbidden: Forbidden::Replaced,

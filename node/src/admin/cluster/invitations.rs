@@ -32,7 +32,7 @@ use crate::enrollment::{Admitted, Member, Vacancy};
 use crate::lifecycle::{AssembleError, chain};
 use crate::settings::validator::unshared;
 
-/// The longest life of an invitation, and how long a machine has to start after it has redeemed one.
+/// The maximum lifetime of an invitation, and how long a machine has to start after it has redeemed one.
 const WEEK_MS: u64 = 7 * 86_400_000;
 /// How long the removal of the replaced node may take.
 const REMOVAL_MS: u64 = 60_000;

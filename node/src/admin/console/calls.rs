@@ -32,7 +32,7 @@ use crate::config::ClusterSettings;
 use crate::oidc::Providers;
 use crate::settings::managed::LoadedConfig;
 
-/// Its methods are what needs no admin role.
+/// Its own methods need no admin role.
 #[derive(Debug)]
 pub(super) struct Services(Administrator);
 
@@ -149,7 +149,7 @@ impl ConsoleContext<'_> {
             .is_some_and(|role| role >= roles::needed(C::NAME))
     }
 
-    /// Fails unless it does.
+    /// Fails unless the user's role includes the call.
     pub(super) fn require<C: Call>(&self) -> Result<&Admin, Problem> {
         let missing = || {
             Problem::new(
@@ -189,7 +189,7 @@ impl Services {
         Ok(&self.0.service()?.config)
     }
 
-    /// With their revision.
+    /// The cluster settings and their revision.
     pub(super) fn settings(&self) -> Result<(u64, ClusterSettings), Problem> {
         self.0.service()?.agreement.present().map_err(Problem::internal)
     }

@@ -12,7 +12,7 @@ pub(super) struct Endpoint {
     pub(super) region: String,
 }
 
-/// What they sign with.
+/// The credentials that S3 clients sign with.
 pub(super) struct ClientKey<'a> {
     pub(super) id: &'a str,
     pub(super) secret: &'a str,

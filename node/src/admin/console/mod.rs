@@ -98,7 +98,7 @@ impl Console {
         }
     }
 
-    /// Takes over a reloaded section, except for the path, which the listener keeps.
+    /// Applies a reloaded section, except for the path, which the listener keeps.
     pub(crate) fn reconfigure(&self, mut config: ConsoleConfig) {
         config.path.clone_from(&self.config().path);
         *self.config.write() = Arc::new(config);

@@ -104,7 +104,7 @@ impl CensusCache {
             })
         };
         if is_due() {
-            // After a timeout, the last census serves.
+            // After a timeout, fall back to the last census.
             let _ = timeout(PATIENCE, self.refresh(metadata, is_due)).await;
         }
         Ok(valid())

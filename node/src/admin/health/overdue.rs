@@ -15,7 +15,7 @@ use crate::human::span;
 use crate::identity_access::key_status;
 use crate::jobs::{JobId, Progress};
 
-/// How long before its expiry an access key is reported, and how long a quarantine is not.
+/// An access key is reported this long before it expires, and a quarantine once it has lasted this long.
 const NOTICE_MS: u64 = 14 * 86_400_000;
 
 impl Findings<'_> {

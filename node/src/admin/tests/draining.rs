@@ -16,7 +16,7 @@ use crate::testing::{Fate, Options, TestBody, World, bytes, until};
 
 const IDENTITY: &str = ".holdfast/identity";
 
-/// Two backends that keep versions; `a` and `b` lie on the first, which all steps are about.
+/// Two versioned backends. `a` and `b` are stored on the first, which all steps act on.
 async fn world() -> World {
     let world = World::with(Options {
         backends: 2,

@@ -10,7 +10,7 @@ async fn an_incident_is_told_until_it_is_dismissed() {
     let mut world = World::new().await;
     let admin_service = admin_service(&world);
     assert_eq!(admin_service.incidents().await.unwrap(), []);
-    // A broken promise: the log has taken what it says it has not, and the attempt of a live object is given up.
+    // Violate an invariant: the log commits a command but reports it as denied, so a live object's attempt is aborted.
     world.wire.next("CommitObject", Fate::Denied);
     world.put("live", &bytes(1, 500)).await.unwrap_err();
     world.quiet().await;

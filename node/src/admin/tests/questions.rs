@@ -45,7 +45,7 @@ async fn an_object_is_found_where_its_stat_says() {
             assert_eq!(lies_there.len() as u64, blob.stored);
         }
     }
-    // Only what holds the bytes from there on.
+    // Only the blobs from this offset on.
     let rest = StatObject {
         from: 10_000,
         ..of(&world, "a/key")

@@ -64,16 +64,16 @@ async fn settings_are_replaced_where_they_are_those_that_the_admin_has_seen() {
         .unwrap();
     assert!(applied.revision > shown.revision);
     assert_eq!((applied.changes, applied.at_restart.len()), (looked.changes, 0));
-    // Nobody says that it goes by them.
+    // No node reports having applied the settings.
     assert_eq!(applied.waiting_for, ["node-1"]);
     assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
 
     let late = apply(&admin_service, &ann(), shown.revision, ApplyMode::Replace).await;
     assert!(matches!(late, Err(Error::Changed(_))), "{late:?}");
-    // What the node's file says has not changed: it does not win at the next start.
+    // The node's file is unchanged, so it does not override the settings at the next start.
     admin_service.agreement.reach(&ann()).await.unwrap();
     assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
-    // A file that says the same as the admin is no drift.
+    // A file that matches the admin's settings has no drift.
     let own = admin_service.agreement.reach(&bob()).await.unwrap();
     assert!(matches!(own, crate::settings::agreement::Agreed::Own), "{own:?}");
     drop(admin_service);
@@ -127,7 +127,7 @@ async fn an_empty_backend_stays_in_the_settings_unless_it_never_became_active() 
     let admin_service = admin_service(&world);
     let both = format!("{USED}, {{name: memory-2, type: memory}}");
     let all = file(&format!("backends: [{both}, {{name: mistyped, type: memory}}]\n"));
-    // What the settings lack already holds up no change.
+    // An omission that the current settings already have does not block a change.
     admin_service.agreement.reach(&ann()).await.unwrap();
     admin_service.agreement.validate(&bob()).unwrap();
 

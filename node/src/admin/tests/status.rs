@@ -79,7 +79,7 @@ pub(super) fn node(id: u64) -> (NodeId, NodeRecord) {
     (NodeId(id), record)
 }
 
-/// Three nodes of which the first leads and the second was asked, all well, but for what `change` changes.
+/// The status of three healthy nodes, modified by `change`. The first is the leader and the second is queried.
 fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
     let identity = identity();
     let backend = BackendRecord {
@@ -129,7 +129,7 @@ fn seat<'a>(facts: &'a mut Facts<'_>, id: usize) -> &'a mut Member {
     &mut facts.overview.as_mut().unwrap().members[id - 1]
 }
 
-/// All problems, whose and what.
+/// All problems, each with its node and description.
 fn problems(change: impl FnOnce(&mut Facts<'_>)) -> Vec<String> {
     let problems = status(change).problems.into_iter();
     problems
@@ -239,7 +239,7 @@ fn those_who_are_getting_a_vote_are_shown_so_and_are_needed_for_a_majority() {
 #[test]
 fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_of_itself() {
     let alone = |facts: &mut Facts<'_>| {
-        // As a follower sees it whose leader has died.
+        // The view of a follower whose leader has died.
         facts.overview = None;
         facts.received.clear();
     };
@@ -291,7 +291,7 @@ fn lag_is_what_a_node_does_not_have_or_has_not_applied() {
     assert_eq!(lags(|facts| seat(facts, 3).matched = Some(40)), [0, 0, 60]);
     // It has the whole log, and its disk hangs.
     assert_eq!(lags(|facts| of(facts, 3).report.about.applied = 30), [0, 0, 70]);
-    // What was written since it spoke is no lag.
+    // Entries written since the node's last report do not count as lag.
     let since = |facts: &mut Facts<'_>| {
         facts.overview.as_mut().unwrap().committed = 500;
         (1..=3).for_each(|id| seat(facts, id).matched = Some(500));

@@ -1,4 +1,4 @@
-//! What an operator is shown of a transfer.
+//! Describes a transfer for operators.
 
 use api::admin::proto::{Transfer, TransferOptions, TransferStatus};
 use api::port::admin::Error;

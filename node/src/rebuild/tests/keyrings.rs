@@ -5,7 +5,7 @@ use raft_types::IncarnationCounter;
 use super::*;
 use crate::keys::{keyring_folder, keyring_incarnation};
 
-/// The life of each keyring on the first backend.
+/// The incarnation of each keyring on the first backend.
 fn keyring_lives(world: &World) -> Vec<u64> {
     let folder = keyring_folder(&KeyPrefix::root()).unwrap();
     let keys = world.backends[0].memory.keys();
@@ -24,7 +24,7 @@ async fn shred(world: &World) {
     world.keys.keep_keyring().await.unwrap();
 }
 
-/// A second life whose keyring does not open what the first has written.
+/// A second incarnation whose keyring cannot decrypt the first one's data.
 async fn second_life_without_the_key() -> Site {
     let mut site = Site::new(Options::default()).await;
     // Only its owner deletes a bucket.
@@ -72,7 +72,7 @@ async fn the_keyring_of_a_life_goes_with_its_quarantine() {
     site.old.shutdown().await;
 }
 
-/// A second life with a key from its backup that the keyring on the backends has lost.
+/// A second incarnation with a key from its backup that the keyring on the backends has lost.
 async fn second_life_with_a_destroyed_key() -> Site {
     let mut site = Site::new(Options::default()).await;
     site.put("key", 1).await;

@@ -173,7 +173,7 @@ fn stored(world: &World) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// The object keys of the findings of a kind.
+/// The object keys of the report entries of a kind.
 fn found(world: &World, kind: FindingKind) -> Vec<String> {
     let findings = queries::findings(&world.metadata.local(), kind, None, usize::MAX).unwrap();
     let mut keys: Vec<_> = findings
@@ -209,7 +209,7 @@ async fn accept(world: &World) {
     assert_eq!(resumed, Ok(Outcome::Done));
 }
 
-/// Accepts and ends all quarantines: then the backends hold what the rows say, checksums included, and no more.
+/// Accepts the rebuild and ends all quarantines. The backends must then match the rows exactly, checksums included.
 async fn finish(world: World) {
     accept(&world).await;
     let incarnations = queries::incarnations(&world.metadata.local()).unwrap();

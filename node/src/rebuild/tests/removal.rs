@@ -45,7 +45,7 @@ async fn a_removal_waits_for_the_quarantine_and_sweeps_earlier_lives_once_more()
     for _ in 0..2 {
         world.jobs.sweep().await;
     }
-    // As if it had only been said to be deleted.
+    // Simulate a delete that was acknowledged but not carried out.
     memory.plant(&orphan, bytes(2, 10));
     for _ in 0..2 {
         world.jobs.drain().await;

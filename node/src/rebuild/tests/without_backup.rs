@@ -154,7 +154,7 @@ async fn uploads_are_open_again_whether_they_were_completed_or_not() {
 async fn a_rebuilt_cluster_is_rebuilt_again_and_the_later_life_wins() {
     let site = Site::new(Options::default()).await;
     site.put("kept", 1).await;
-    // The log of the first life is the longer one.
+    // The log of the first incarnation is the longer one.
     for _ in 0..60 {
         site.old.delete("nothing").await.unwrap();
     }
@@ -166,7 +166,7 @@ async fn a_rebuilt_cluster_is_rebuilt_again_and_the_later_life_wins() {
 
     let mut site = Site::of(site.rebuild().await, Options::default());
     assert_holds(&site.old, "key", 2).await;
-    // A backup holds the findings of its rebuild, which are not those of the next.
+    // A backup contains its rebuild's report, which must not carry over to the next rebuild.
     site.back_up().await;
     let world = site.rebuild().await;
     assert_eq!(world.identity.incarnation.counter.0, 4);

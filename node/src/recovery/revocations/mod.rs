@@ -110,7 +110,7 @@ impl LaterStates {
         self.replaced = replaced_folders(&config.node).await;
     }
 
-    /// Whether nothing can have happened that the node's own metadata lacks. A backup or a follower can be behind.
+    /// Whether the node's own metadata is known to contain every change. A backup or a follower can be behind.
     fn is_complete(&self, position: (IncarnationCounter, u64)) -> Result<bool, Fault> {
         let Some(own) = &self.own else { return Ok(false) };
         let mut others = self.backups.iter().map(Fetched::position).chain([position]);
