@@ -53,7 +53,7 @@ def build():
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
     messages = map(json.loads, built.stdout.splitlines())
     tests = {message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}
-    print(os.pathsep.join(tests[name] for name in ("node_storage", "node", "raft_machine")))
+    print(os.pathsep.join(tests[name] for name in ("node_storage", "node", "node_cluster", "node_recovery", "raft_machine")))
 
 
 def outcome(binaries, test, bug):

@@ -1,4 +1,4 @@
-//! The Holdfast program: wiring, cluster settings, administration, recovery and the command line.
+//! The Holdfast program: wiring and the local commands.
 //!
 //! ```text
 //!  cli ──▶ config (whole or nothing) ──▶ http::bind ──▶ lifecycle::Assemble ──▶ supervisor::run
@@ -17,29 +17,12 @@
 //! Entry points: [`cli::run`] is the whole program; [`config::Loader`] reads a configuration;
 //! [`supervisor::run`] runs a process around anything that implements [`lifecycle::Assemble`].
 
-mod admin;
 pub mod assembly;
-mod attachment;
-pub mod backup;
 pub mod cli;
-mod enrollment;
-mod human;
-pub mod identity_access;
-mod joining;
-mod master_keys;
-mod oidc;
+mod compat;
 mod peering;
-mod rebuild;
-mod recovery;
-mod renewal;
-mod restore;
-mod secret;
-mod settings;
-mod sts;
 
+pub use compat::{backup, identity_access};
 pub use node_config as config;
 pub use node_config::tls;
 pub use node_server::{http, lifecycle, peers, pki, supervisor, telemetry};
-#[cfg(test)]
-use node_storage::testing;
-use node_storage::{jobs, keys, metadata, node_report, objects, replicas};

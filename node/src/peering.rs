@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
+use node_admin::Administrator;
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::peer_client::founders;
+use node_cluster::renewal::Renewal;
+use node_config::ClusterConfig;
+use node_config::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, WORK_PROTOCOL};
+use node_server::http::bind;
+use node_server::lifecycle::AssembleError;
+use node_server::peers::{
+    Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener,
+};
 use raft::{Admission, PeerStream, Peering};
 use raft_types::NodeName;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-
-use crate::admin::Administrator;
-use crate::attachment::access::BackendAccess;
-use crate::config::ClusterConfig;
-use crate::http::bind;
-use crate::lifecycle::AssembleError;
-use crate::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener};
-use crate::renewal::Renewal;
-use crate::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, WORK_PROTOCOL};
 
 /// Capacity of the queue of streams for Raft: several for each node of the largest cluster.
 const WAITING_STREAMS: usize = 1024;
@@ -135,34 +137,4 @@ async fn route(
             None => drop(of_raft.try_send(call.stream)),
         }
     }
-}
-
-/// Outbound-only peer networking, with which a stopped node queries other nodes.
-///
-/// # Errors
-/// A certificate file is invalid.
-pub(crate) fn asking(own: &NodeName, cluster: &ClusterConfig) -> Result<Peering, AssembleError> {
-    let tls = Arc::new(PeerTls::load(cluster.tls.clone())?);
-    Ok(Peering {
-        cluster_name: cluster.name.clone(),
-        // A stopped node has no listen address.
-        address: String::new(),
-        peers: founders(own, cluster),
-        join: None,
-        // A stopped node creates no cluster.
-        witness: None,
-        dial: Arc::new(Dialer::new(tls)),
-        incoming: mpsc::channel(1).1,
-        voters: cluster.voters,
-        admission: watch::Sender::new(Admission::Undecided).subscribe(),
-    })
-}
-
-/// The nodes that found the cluster; this one alone where the configuration names none.
-fn founders(own: &NodeName, cluster: &ClusterConfig) -> Vec<(NodeName, String)> {
-    if cluster.peers.is_empty() {
-        return vec![(own.clone(), cluster.advertise_addr.clone())];
-    }
-    let peers = cluster.peers.iter();
-    peers.map(|peer| (peer.name.clone(), peer.addr.clone())).collect()
 }

@@ -3,8 +3,8 @@
 use std::hint::black_box;
 use std::time::Instant;
 
-use api::documents::{Facts, Permission, Policy};
-use api::port::RequestContext;
+use api_s3::documents::{Facts, Permission, Policy};
+use api_s3::port::RequestContext;
 use serde_json::{Value, json};
 
 use crate::report::{Figure, Goal, Report};

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use api::documents::{acl_document, lock_document};
-use api::port::*;
-use api::s3::{RequestObserver, RequestRecord};
+use api_s3::documents::{acl_document, lock_document};
+use api_s3::port::*;
+use api_s3::s3::{RequestObserver, RequestRecord};
 use bytes::Bytes;
 
 #[derive(Clone, Default)]

@@ -7,9 +7,9 @@ mod gateway;
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 
-use api::port::{BodyError, Caller, Digests, VerifiedBody};
-use api::s3::body::{BodyConfig, BodyResources};
-use api::s3::{Limits, S3Config, S3Service, ServerSideEncryption, TokenKey};
+use api_s3::port::{BodyError, Caller, Digests, VerifiedBody};
+use api_s3::s3::body::{BodyConfig, BodyResources};
+use api_s3::s3::{Limits, S3Config, S3Service, ServerSideEncryption, TokenKey};
 use bytes::Bytes;
 use http::request::{Builder, Parts};
 use http::{Request, StatusCode};

@@ -2,9 +2,9 @@
 
 #![no_main]
 
-use api::port::{Digests, SecretKey};
-use api::s3::auth::{AuthConfig, PayloadMode, SigningKeys, parse};
-use api::s3::body::{BodyKind, BodySpec};
+use api_s3::port::{Digests, SecretKey};
+use api_s3::s3::auth::{AuthConfig, PayloadMode, SigningKeys, parse};
+use api_s3::s3::body::{BodyKind, BodySpec};
 use cluster_tests_fuzz::{BODIES, NOW, RUNTIME, SECRET, frames, head, read, split};
 use cluster_tests_kit::sigv4::Signer;
 use http::request::Parts;

@@ -4,8 +4,8 @@
 
 use std::hint::black_box;
 
-use api::documents::{Effect, Facts, Permission, Policy};
-use api::port::RequestContext;
+use api_s3::documents::{Effect, Facts, Permission, Policy};
+use api_s3::port::RequestContext;
 use raft_types::records::MetadataPair;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| check(input));

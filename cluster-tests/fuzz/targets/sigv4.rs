@@ -5,8 +5,8 @@
 
 use std::hint::black_box;
 
-use api::port::SecretKey;
-use api::s3::auth::{AuthConfig, AuthScheme, SigningKeys, parse};
+use api_s3::port::SecretKey;
+use api_s3::s3::auth::{AuthConfig, AuthScheme, SigningKeys, parse};
 use cluster_tests_fuzz::{NOW, SECRET, head};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| check(input));

@@ -5,7 +5,7 @@
 
 use std::hint::black_box;
 
-use api::s3::proxy::document;
+use api_s3::s3::proxy::document;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::*;
 use cluster_tests_fuzz::send;

@@ -7,6 +7,8 @@ mod budget;
 mod cipher_time;
 mod classes;
 mod failure;
+#[doc(hidden)]
+pub mod human;
 mod maintenance;
 pub mod names;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The providers behind [`api::s3::proxy::ProxyService`]: [`Upstream`] sends requests to a provider account, and
+//! The providers behind [`api_s3::s3::proxy::ProxyService`]: [`Upstream`] sends requests to a provider account, and
 //! [`Encrypting`] encrypts and decrypts objects on their way. Neither keeps state that a restart would lose.
 
 mod encrypt;

@@ -1,8 +1,8 @@
 //! Keeps the provider's address and the gateway's credentials out of responses.
 
-use api::s3::ErrorCode;
-use api::s3::proxy::Failure;
-use api::s3::proxy::document::{document, root};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::Failure;
+use api_s3::s3::proxy::document::{document, root};
 use http::StatusCode;
 
 pub(crate) const BAD_CREDENTIALS: Failure = Failure::new(

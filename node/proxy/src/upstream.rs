@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use api::s3::ErrorCode;
-use api::s3::proxy::{Body, Failure, Forward, MAX_DOCUMENT, Provider, Response};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::{Body, Failure, Forward, MAX_DOCUMENT, Provider, Response};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};

@@ -22,7 +22,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::port::admin::Admin;
+use api_admin::port::Admin;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
@@ -137,7 +137,7 @@ pub trait Lifecycle: Send + Sync + 'static {
 }
 
 /// The body of a console response.
-pub type ConsoleBody = UnsyncBoxBody<Bytes, api::port::Error>;
+pub type ConsoleBody = UnsyncBoxBody<Bytes, api_s3::port::Error>;
 
 /// The browser behind a console request, as far as trusted proxies report it.
 #[derive(Clone, Copy, Debug)]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::attachment::keep_attaching::AttachParts;
+use node_cluster::settings::storage_policy;
+use node_server::lifecycle::AssembleError;
 use raft_machine::{Fault, queries};
 use raft_types::records::BackendState;
 
 use super::context::Context;
-use crate::attachment::access::BackendAccess;
-use crate::attachment::keep_attaching::AttachParts;
-use crate::lifecycle::AssembleError;
-use crate::settings::storage_policy;
 
 /// How long startup waits for the other nodes to verify a new backend's identity.
 const ACTIVE_LIMIT: Duration = Duration::from_secs(10);

@@ -2,6 +2,18 @@
 
 use std::sync::Arc;
 
+use node_admin::AdminServers;
+use node_cluster::attachment::keep_attaching::KeepAttaching;
+use node_cluster::attachment::stores::ConfiguredStores;
+use node_cluster::backup::shipper::Shipper;
+use node_cluster::settings::adopted::{Adopted, KeepAdopted};
+use node_cluster::settings::managed::LoadedConfig;
+use node_console::Console;
+use node_server::lifecycle::Failure;
+use node_storage::jobs::{Jobs, LocalNodeStatus};
+use node_storage::keys::BucketKeys;
+use node_storage::metadata::Metadata;
+use node_storage::replicas::{Backends, Epochs};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -10,18 +22,7 @@ use super::gauges::Gauges;
 use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
-use crate::admin::{AdminServers, Console};
-use crate::attachment::keep_attaching::KeepAttaching;
-use crate::attachment::stores::ConfiguredStores;
-use crate::backup::shipper::Shipper;
-use crate::jobs::{Jobs, LocalNodeStatus};
-use crate::keys::BucketKeys;
-use crate::lifecycle::Failure;
-use crate::metadata::Metadata;
 use crate::peering::Peers;
-use crate::replicas::{Backends, Epochs};
-use crate::settings::adopted::{Adopted, KeepAdopted};
-use crate::settings::managed::LoadedConfig;
 
 /// The components of a running node, except for the Raft node.
 pub(super) struct NodeComponents {

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use node_backend::BodyMemory;
+use node_cluster::settings::agreement::Agreement;
+use node_config::{ClusterSettings, NodeConfig};
+use node_storage::jobs::LocalNodeStatus;
+use node_storage::metadata::Metadata;
+use node_storage::replicas::Backends;
 use raft_types::records::Identity;
-
-use crate::config::{ClusterSettings, NodeConfig};
-use crate::jobs::LocalNodeStatus;
-use crate::metadata::Metadata;
-use crate::replicas::Backends;
-use crate::settings::agreement::Agreement;
 
 /// The inputs of the startup steps. The sibling modules implement the steps as methods.
 pub(super) struct Context<'a> {

@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use api::s3::body::{BodyConfig, BodyResources};
+use api_s3::s3::body::{BodyConfig, BodyResources};
 use node_backend::space::Reserve;
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::attachment::stores::ConfiguredStores;
+use node_cluster::settings::agreement::Agreement;
+use node_config::{CacheConfig, ClusterSettings, EncryptionMode, NodeConfig};
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
+use node_identity::grants::Grants;
+use node_identity::master_keys;
+use node_server::lifecycle::AssembleError;
+use node_storage::jobs::{JobParts, JobTimes, LocalNodeStatus};
+use node_storage::keys::{BucketKeys, MasterKeys};
+use node_storage::metadata::Metadata;
+use node_storage::objects::{Access, BodyBudget, Gateway, GatewayParts, Granted, ObjectLimits};
+use node_storage::replicas::{BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ReadCache};
 use raft_machine::queries;
 use raft_types::Incarnation;
 
 use super::context::Context;
-use crate::attachment::access::BackendAccess;
-use crate::attachment::stores::ConfiguredStores;
-use crate::config::{CacheConfig, ClusterSettings, EncryptionMode, NodeConfig};
-use crate::identity_access::Grants;
-use crate::jobs::{JobParts, JobTimes, LocalNodeStatus};
-use crate::keys::{BucketKeys, MasterKeys};
-use crate::lifecycle::AssembleError;
-use crate::master_keys;
-use crate::metadata::Metadata;
-use crate::objects::{Access, BodyBudget, Gateway, GatewayParts, Granted, ObjectLimits};
-use crate::replicas::{BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ReadCache};
-use crate::settings::agreement::Agreement;
 
 /// The components that read and write objects.
 pub(super) struct DataPath {

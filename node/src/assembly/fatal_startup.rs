@@ -6,10 +6,9 @@
 
 use std::error::Error;
 
+use node_server::lifecycle::{AssembleError, Failure, chain};
+use node_server::supervisor::RunError;
 use raft::{FatalCause, OpenSessionError};
-
-use crate::lifecycle::{AssembleError, Failure, chain};
-use crate::supervisor::RunError;
 
 /// Classifies a fatal error of the metadata store.
 pub(super) fn failure(cause: &FatalCause) -> Failure {

@@ -5,17 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_backend::BodyMemory;
+use node_server::telemetry::names;
+use node_storage::jobs::JobId;
+use node_storage::keys::BucketKeys;
+use node_storage::metadata::Metadata;
+use node_storage::replicas::Backends;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::BackendId;
 use raft_types::records::{BackendState, WorkKind};
 use tokio::task::JoinHandle;
-
-use crate::jobs::JobId;
-use crate::keys::BucketKeys;
-use crate::metadata::Metadata;
-use crate::replicas::Backends;
-use crate::telemetry::names;
 
 /// Gauge refresh interval. A refresh costs a few lookups per backend and bucket.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -65,7 +64,7 @@ impl Gauges {
                 }
                 metrics::gauge!(names::BODY_MEMORY).set(memory.in_use() as f64);
                 metrics::gauge!(names::ENCRYPTION_KEYS_LOCKED).set(keys.locked() as f64);
-                crate::jobs::next_tick(INTERVAL).await;
+                node_storage::jobs::next_tick(INTERVAL).await;
             }
         }))
     }

@@ -7,6 +7,7 @@
 use std::error::Error;
 use std::path::Path;
 
+use node_storage::metadata::Metadata;
 use raft::View;
 use raft_machine::invariants::{self, World};
 use raft_machine::queries;
@@ -16,8 +17,6 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
-
-use crate::metadata::Metadata;
 
 type Failure = Box<dyn Error + Send + Sync>;
 

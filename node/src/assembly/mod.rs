@@ -4,7 +4,6 @@
 //! fails, startup ends with an error that names the step, and everything already started is stopped.
 
 mod backends;
-pub(crate) mod ballast;
 mod components;
 mod context;
 mod data_path;
@@ -22,9 +21,8 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+pub use node_recovery::incarnation::{NewLifeError, Recovery, Restore};
+pub use node_recovery::other_members::{LifeSign, Other, Others};
 pub(crate) use pass_through::PassThroughAssembly;
 pub use running::RunningNode;
 pub use start::NodeAssembly;
-
-pub use crate::recovery::incarnation::{NewLifeError, Recovery, Restore};
-pub use crate::recovery::other_members::{LifeSign, Other, Others};

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::{Credential, SecretKey};
-use api::s3::body::{BodyConfig, BodyResources};
-use api::s3::proxy::{Provider, ProxyConfig, ProxyService, Users};
-use api::s3::{RequestObserver, S3Service};
+use api_s3::port::{Credential, SecretKey};
+use api_s3::s3::body::{BodyConfig, BodyResources};
+use api_s3::s3::proxy::{Provider, ProxyConfig, ProxyService, Users};
+use api_s3::s3::{RequestObserver, S3Service};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use http::{HeaderName, Request, Response};
@@ -15,16 +15,18 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use node_backend::s3::{AccessKey, Account};
+use node_config::{AccountConfig, ClusterSettings, Config, PassThroughConfig};
 use node_crypto::envelope::EnvelopeKeys;
+use node_identity::grants::Grants;
 use node_proxy::{Encrypting, EncryptionOptions, Upstream};
+use node_server::lifecycle::{
+    Assemble, AssembleError, Assembled, Failure, Lifecycle, Readiness, ReconfigureError,
+};
+use node_storage::objects::{AccessPolicy, Gateway};
 use parking_lot::RwLock;
 use raft_machine::queries;
 
 use super::NodeAssembly;
-use crate::config::{AccountConfig, ClusterSettings, Config, PassThroughConfig};
-use crate::identity_access::Grants;
-use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure, Lifecycle, Readiness, ReconfigureError};
-use crate::objects::{AccessPolicy, Gateway};
 
 /// The user name of clients that sign with the provider's key.
 const MASTER: &str = "(master credentials)";
@@ -182,7 +184,7 @@ pub(crate) struct Surface {
 }
 
 impl hyper::service::Service<Request<Incoming>> for Surface {
-    type Response = Response<UnsyncBoxBody<Bytes, api::port::Error>>;
+    type Response = Response<UnsyncBoxBody<Bytes, api_s3::port::Error>>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
@@ -220,7 +222,7 @@ impl Clients {
 }
 
 impl Users for Clients {
-    fn refresh(&self) -> BoxFuture<'_, Result<(), api::port::Error>> {
+    fn refresh(&self) -> BoxFuture<'_, Result<(), api_s3::port::Error>> {
         Box::pin(async move {
             if let Some(gateway) = &self.gateway {
                 let view = gateway.parts.metadata.recent_view(MAX_PERMISSION_AGE).await?;

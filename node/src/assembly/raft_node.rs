@@ -4,6 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_admin::Administrator;
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::attachment::existing_cluster::ExistingClusterCheck;
+use node_cluster::joining;
+use node_config::{Config, MetadataConfig, NodeConfig};
+use node_server::lifecycle::{AssembleError, Failure};
+use node_storage::metadata::Metadata;
+use node_storage::replicas::Backends;
 use raft::{
     CompactionLimits, Condition, Fatal, MetadataHandle, NodeOptions, OpenOptions, OpenSessionError, Peering,
     Session, SessionOptions, Store, Witness,
@@ -15,14 +23,6 @@ use raft_types::records::Identity;
 use tokio::sync::watch;
 
 use super::fatal_startup;
-use crate::admin::Administrator;
-use crate::attachment::access::BackendAccess;
-use crate::attachment::existing_cluster::ExistingClusterCheck;
-use crate::config::{Config, MetadataConfig, NodeConfig};
-use crate::joining;
-use crate::lifecycle::{AssembleError, Failure};
-use crate::metadata::Metadata;
-use crate::replicas::Backends;
 
 /// Timeout for replaying the log at startup. A slow disk may need minutes.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
@@ -43,7 +43,7 @@ pub(super) async fn open_store(
         fatal,
     };
     let path = options.path.clone();
-    tokio::task::spawn_blocking(move || super::ballast::release_if_needed(&path)).await?;
+    tokio::task::spawn_blocking(move || node_cluster::ballast::release_if_needed(&path)).await?;
     let mut store = match peering {
         Some(peering) => Store::open_or_heal(options, peering, out_of_service).await?,
         None => tokio::task::spawn_blocking(move || Store::open(options)).await??,

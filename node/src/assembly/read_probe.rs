@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use node_server::telemetry::names;
+use node_storage::metadata::Metadata;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
-
-use crate::metadata::Metadata;
-use crate::telemetry::names;
 
 /// Probe interval. Each probe costs as much as one read.
 const INTERVAL: Duration = Duration::from_millis(750);

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use node_cluster::joining;
+use node_cluster::settings::agreement::Agreement;
+use node_cluster::settings::validator::SettingsValidator;
+use node_config::NodeConfig;
+use node_identity::secret;
+use node_server::lifecycle::AssembleError;
+use node_storage::metadata::{Metadata, Reads};
 use raft::TOLERANCE;
 use raft_machine::queries;
 use raft_types::records::Identity;
 
 use super::gauges::clock_ahead;
 use super::raft_node::{introduce, open_session};
-use crate::config::NodeConfig;
-use crate::lifecycle::AssembleError;
-use crate::metadata::{Metadata, Reads};
-use crate::settings::agreement::Agreement;
-use crate::settings::validator::SettingsValidator;
-use crate::{joining, secret};
 
 /// Registers the node. Returns the cluster's identity and the handle for reading and proposing its settings.
 pub(super) async fn register(

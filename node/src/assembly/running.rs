@@ -4,12 +4,27 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::admin::{Admin, AdminRole};
+use api_admin::port::{Admin, AdminRole};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
+use node_admin::{AdminServers, HttpApi};
+use node_cluster::attachment::keep_attaching::KeepAttaching;
+use node_cluster::attachment::stores::ConfiguredStores;
+use node_cluster::backup::Backup;
+use node_cluster::backup::shipper::Shipper;
+use node_cluster::settings::adopted::{Adopted, KeepAdopted};
+use node_cluster::settings::agreement::Agreed;
+use node_cluster::settings::managed::LoadedConfig;
+use node_config::{ClusterSettings, NodeConfig};
+use node_console::Console;
+use node_server::lifecycle::{ConsoleBody, ConsoleClient, Failure, Lifecycle, Readiness, ReconfigureError};
+use node_storage::jobs::{Jobs, LocalNodeStatus};
+use node_storage::keys::BucketKeys;
+use node_storage::metadata::Metadata;
+use node_storage::replicas::{Backends, Epochs};
 use parking_lot::Mutex;
 use raft::Node;
 use tokio::sync::watch;
@@ -19,21 +34,7 @@ use super::digests::Digests;
 use super::gauges::Gauges;
 use super::inventory::Inventory;
 use super::read_probe::ReadProbe;
-use crate::admin::{AdminServers, Console, HttpApi};
-use crate::attachment::keep_attaching::KeepAttaching;
-use crate::attachment::stores::ConfiguredStores;
-use crate::backup::Backup;
-use crate::backup::shipper::Shipper;
-use crate::config::{ClusterSettings, NodeConfig};
-use crate::jobs::{Jobs, LocalNodeStatus};
-use crate::keys::BucketKeys;
-use crate::lifecycle::{ConsoleBody, ConsoleClient, Failure, Lifecycle, Readiness, ReconfigureError};
-use crate::metadata::Metadata;
 use crate::peering::Peers;
-use crate::replicas::{Backends, Epochs};
-use crate::settings::adopted::{Adopted, KeepAdopted};
-use crate::settings::agreement::Agreed;
-use crate::settings::managed::LoadedConfig;
 
 /// Timeout for transferring leadership at shutdown.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
@@ -99,7 +100,8 @@ impl RunningNode {
     /// Returns a handle for backing up this node's metadata.
     #[must_use]
     pub fn backup(&self) -> Backup {
-        self.settings.backup()
+        let agreement = self.settings.agreement();
+        Backup::new(agreement.metadata.clone(), Arc::clone(&agreement.secret))
     }
 
     async fn stop_parts(&self) {
@@ -128,7 +130,7 @@ impl RunningNode {
             let outcome = timeout(BACKUP_LIMIT, shipper.finish().boxed()).await;
             if let Err(error) = outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 tracing::warn!(
-                    error = crate::lifecycle::chain(&*error),
+                    error = node_server::lifecycle::chain(&*error),
                     "the last changes may not be backed up until the cluster runs again"
                 );
             }
@@ -276,7 +278,7 @@ match agreed {
 
     fn reconfigure_node(&self, config: &NodeConfig) -> Result<(), ReconfigureError> {
         self.console.reconfigure(config.console.clone());
-        let sources = crate::master_keys::load(config, self.keys.masters.domain);
+        let sources = node_identity::master_keys::load(config, self.keys.masters.domain);
         let sources = sources.map_err(|error| ReconfigureError::because(&error))?;
         self.keys
             .reconfigure(sources)

@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use api::s3::{Limits, RequestObserver, S3Config, S3Options, S3Service, ServerSideEncryption};
+use api_s3::s3::{Limits, RequestObserver, S3Config, S3Options, S3Service, ServerSideEncryption};
 use http::uri::Scheme;
+use node_admin::AdminService;
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::attachment::stores::ConfiguredStores;
+use node_cluster::backup::Backup;
+use node_cluster::backup::shipper::Shipper;
+use node_cluster::settings::managed::{LoadedConfig, keep_saved};
+use node_config::{Config, EncryptionMode};
+use node_identity::oidc::Providers;
+use node_identity::secret;
+use node_identity::sts::Sts;
+use node_storage::jobs::Schedule;
+use node_storage::objects::Gateway;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::context::Context;
 use super::data_path::DataPath;
 use super::gauges::{GaugeParts, Gauges};
-use crate::admin::AdminService;
-use crate::attachment::access::BackendAccess;
-use crate::attachment::stores::ConfiguredStores;
-use crate::backup::Backup;
-use crate::backup::shipper::Shipper;
-use crate::config::{Config, EncryptionMode};
-use crate::jobs::Schedule;
-use crate::objects::Gateway;
-use crate::oidc::Providers;
-use crate::secret;
-use crate::settings::managed::{LoadedConfig, keep_saved};
-use crate::sts::Sts;
 
 impl Context<'_> {
     pub(super) fn s3_service(
@@ -93,9 +93,10 @@ impl Context<'_> {
     /// Returns `None` if automatic backups are off.
     pub(super) fn backup_shipper(&self, backup: &Backup) -> Option<Arc<Shipper>> {
         self.local.backup.enabled.then(|| {
-            self.local_status
-                .job_status
-                .declare(crate::backup::position::JOB, crate::jobs::AfterRecovery::Limited);
+            self.local_status.job_status.declare(
+                node_cluster::backup::position::JOB,
+                node_storage::jobs::AfterRecovery::Limited,
+            );
             Arc::new(Shipper {
                 backup: backup.clone(),
                 backends: Arc::clone(&self.backends),
@@ -135,7 +136,7 @@ impl Context<'_> {
         if let Some(shipper) = shipper.filter(|_| schedule == Schedule::Timed) {
             tasks.spawn(shipper.run());
         }
-        tasks.spawn(super::ballast::keep(self.local.data_dir.clone()));
+        tasks.spawn(node_cluster::ballast::keep(self.local.data_dir.clone()));
         let data_dir_problem = self.own.file.data_dir_warning.as_ref().map(ToString::to_string);
         self.local_status
             .set_problem("default data_dir", data_dir_problem);

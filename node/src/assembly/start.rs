@@ -3,8 +3,22 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use api::s3::{RequestObserver, S3Service};
+use api_s3::s3::{RequestObserver, S3Service};
+use node_admin::{AdminServers, Administrator};
 use node_backend::BodyMemory;
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::attachment::keep_attaching::KeepAttaching;
+use node_cluster::backup::Backup;
+use node_cluster::settings::adopted::{Adopted, KeepAdopted};
+use node_cluster::settings::agreement::Agreed;
+use node_cluster::settings::buckets;
+use node_config::{ClusterSettings, Config, ListenHost, NodeConfig};
+use node_console::Console;
+use node_server::http::bind;
+use node_server::lifecycle::{Assemble, AssembleError, Assembled, Failure};
+use node_storage::jobs::{Jobs, LocalNodeStatus, Schedule, SharedSettingsStatus};
+use node_storage::objects::Gateway;
+use node_storage::replicas::Backends;
 use raft::Admission;
 use tokio::sync::watch;
 
@@ -14,20 +28,7 @@ use super::fatal_startup;
 use super::raft_node::{enter_cluster, fatal, open_store, unless_failed};
 use super::register::register;
 use super::running::RunningNode;
-use crate::admin::{AdminServers, Administrator, Console};
-use crate::attachment::access::BackendAccess;
-use crate::attachment::keep_attaching::KeepAttaching;
-use crate::backup::Backup;
-use crate::config::{ClusterSettings, Config, ListenHost, NodeConfig};
-use crate::http::bind;
-use crate::jobs::{Jobs, LocalNodeStatus, Schedule, SharedSettingsStatus};
-use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure};
-use crate::objects::Gateway;
 use crate::peering::Peers;
-use crate::replicas::Backends;
-use crate::settings::adopted::{Adopted, KeepAdopted};
-use crate::settings::agreement::Agreed;
-use crate::settings::buckets;
 
 /// Assembles a node from its configuration.
 pub struct NodeAssembly {
@@ -207,7 +208,7 @@ impl Startup<'_> {
             self.schedule,
         );
         attach.access.work_queue.get_or_init(|| jobs.work_queue());
-        let oidc = Arc::new(crate::oidc::Providers::default());
+        let oidc = Arc::new(node_identity::oidc::Providers::default());
         let s3 = context.s3_service(&data, observer, Arc::clone(&oidc));
         context.wait_until_active().await?;
 

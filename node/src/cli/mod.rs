@@ -11,7 +11,6 @@
 //! | 4 | `admin`: no node is reachable, or there is no leader |
 //! | 5 | fatal error that needs an operator and that a restart cannot fix: node removed, refused, … |
 
-mod admin;
 #[cfg(test)]
 pub(crate) mod captured;
 mod demo;
@@ -28,29 +27,30 @@ mod standalone;
 mod tools;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use rustix::fs::Mode;
-
-use crate::assembly::fatal_startup::is_restart;
-use crate::config::{Loaded, Loader, Places, Problems};
-use crate::human::printable;
-use crate::pki::PkiError;
-use crate::supervisor::RunError;
-use admin::{AdminArgs, AdminError};
 use demo::nodes::{self, NodesError};
 use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
+use node_cli::output::write_line;
+use node_cli::{AdminArgs, AdminError};
+use node_common::human::printable;
+use node_config::{Loaded, Loader, Places, Problems};
+use node_server::pki::PkiError;
+use node_server::supervisor::RunError;
 use pki::PkiCommand;
 use rebuild::RebuildArgs;
 use recover::{IncarnationError, RecoverArgs};
 use restore::RestoreArgs;
+use rustix::fs::Mode;
 use s3proxy::S3ProxyArgs;
 use serve::StartError;
 use standalone::Standalone;
+
+use crate::assembly::fatal_startup::is_restart;
 
 const REFUSED: u8 = 1;
 const FAILED: u8 = 3;
@@ -218,7 +218,7 @@ enum CommandError {
     #[error("cannot write to standard output: {0}")]
     Output(io::Error),
     #[error("{0}")]
-    Other(#[from] crate::lifecycle::AssembleError),
+    Other(#[from] node_server::lifecycle::AssembleError),
 }
 
 impl CommandError {
@@ -272,7 +272,7 @@ fn exit_at_once(code: u8) -> ! {
 
 fn execute(command: Command) -> Result<ExitCode, CommandError> {
     match command {
-        Command::Admin(arguments) => return Ok(admin::admin(arguments)?),
+        Command::Admin(arguments) => return Ok(node_cli::admin(arguments)?),
         Command::Serve(ServeArgs {
             config: Some(file), ..
         }) => serve::serve(move || Loader::new().file(&file))?,
@@ -372,26 +372,12 @@ fn print_line(text: &str) -> Result<(), CommandError> {
     write_line(text).map_err(CommandError::Output)
 }
 
-/// Writes a line to standard output.
-fn write_line(text: &str) -> io::Result<()> {
-    #[cfg(test)]
-    if captured::push(text) {
-        return Ok(());
-    }
-    let mut out = io::stdout().lock();
-    match writeln!(out, "{text}").and_then(|()| out.flush()) {
-        // A broken pipe only means that the reader has stopped reading.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+    use node_server::lifecycle::Failure;
 
     use super::*;
-    use crate::lifecycle::Failure;
 
     #[test]
     fn control_characters_are_escaped_for_the_terminal() {

@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::config::{Config, MasterKeySource};
-use crate::lifecycle::AssembleError;
+use node_config::{Config, MasterKeySource};
+use node_server::lifecycle::AssembleError;
 
 /// The service user is taken to be the owner of the data directory. A file that a group may read passes, because that
 /// user's groups are not known.

@@ -4,13 +4,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use node_config::is_host_name;
+use node_server::peers::AdminName;
+use node_server::pki::{Existing, Folder, Order, PkiError, Subject};
 use raft_types::NodeName;
 use raft_types::records::AdminRole;
 use time::OffsetDateTime;
-
-use crate::config::is_host_name;
-use crate::peers::AdminName;
-use crate::pki::{Existing, Folder, Order, PkiError, Subject};
 
 /// Folder of the authority where none is given.
 const FOLDER: &str = "pki";

@@ -4,6 +4,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
+use node_cluster::backup::fetch::Fetched;
+use node_config::{Config, NodeConfig};
+use node_recovery::destination::{Destination, replaced_folders};
+use node_recovery::rebuild::draft::Draft;
+use node_recovery::rebuild::{
+    Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
+};
+use node_recovery::revocations::LaterStates;
 use raft_machine::queries;
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
@@ -11,13 +19,6 @@ use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, Princip
 use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
 use super::{CommandError, print_line};
 use crate::assembly::Restore;
-use crate::backup::fetch::Fetched;
-use crate::config::{Config, NodeConfig};
-use crate::rebuild::draft::Draft;
-use crate::rebuild::later_writes;
-use crate::rebuild::{Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, offline};
-use crate::recovery::destination::{Destination, replaced_folders};
-use crate::recovery::revocations::LaterStates;
 
 #[derive(Args)]
 pub(super) struct RebuildArgs {

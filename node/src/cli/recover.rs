@@ -4,19 +4,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use node_cluster::backup::fetch::{Fetched, fetch};
+use node_config::{Config, Loader, NodeConfig, PeerConfig, Problems};
+use node_recovery::destination::Destination;
+use node_recovery::incarnation::NewLifeError;
+use node_recovery::rebuild::RebuildError;
+use node_recovery::rebuild::draft::Draft;
+use node_recovery::restore::{Loss, Report, list_absent};
+use node_recovery::revocations::{AccessReport, LaterStates};
 use raft::{NewLife, Survey};
 use raft_types::{MillisUtc, NodeName};
 
 use super::{CommandError, print_line};
 use crate::assembly::{LifeSign, Others, Recovery};
-use crate::backup::fetch::{Fetched, fetch};
-use crate::config::{Config, Loader, NodeConfig, PeerConfig, Problems};
-use crate::rebuild::RebuildError;
-use crate::rebuild::draft::Draft;
-use crate::recovery::destination::Destination;
-use crate::recovery::incarnation::NewLifeError;
-use crate::recovery::revocations::{AccessReport, LaterStates};
-use crate::restore::{Loss, Report, list_absent};
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,7 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
 fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result<NewLife, CommandError> {
     let survey = recovery.survey.clone();
     // A survivor without a `cluster` section has no secret. Its settings then count as not compared.
-    let secret = crate::recovery::incarnation::earlier_secret(&config.node).ok();
+    let secret = node_recovery::incarnation::earlier_secret(&config.node).ok();
     let mut draft = Draft::new(recovery.stage().map_err(IncarnationError::from)?);
     let mut later = LaterStates::default();
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter, &warn));
@@ -109,7 +109,7 @@ fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result
     if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
         let print = |loss: Loss| {
             let line = format!("lost          {}", loss.because("this node is behind the backup"));
-            let _ = print_line(&super::printable(&line));
+            let _ = print_line(&node_common::human::printable(&line));
         };
         let report = Report {
             warn: &warn,
@@ -132,7 +132,7 @@ pub(super) fn print_access(report: &AccessReport) {
     let valid = report.valid.iter().map(|what| format!("valid         {what}"));
     for line in revoked.chain(valid) {
         // A closed output must not interrupt the recovery.
-        let _ = print_line(&super::printable(&line));
+        let _ = print_line(&node_common::human::printable(&line));
     }
     report.warnings.iter().cloned().for_each(warn);
 }
@@ -147,7 +147,7 @@ pub(super) fn automatic_backup(
 }
 
 pub(super) fn warn(warning: String) {
-    eprintln!("holdfast: warning: {}", super::printable(&warning));
+    eprintln!("holdfast: warning: {}", node_common::human::printable(&warning));
 }
 
 pub(super) fn print_time(label: &str, fetched: &Fetched) -> Result<(), CommandError> {

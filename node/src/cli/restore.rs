@@ -3,19 +3,20 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use node_cluster::backup::fetch::{Fetched, fetch, temporary_folder};
+use node_common::human::printable;
+use node_config::Config;
+use node_recovery::destination::{Destination, read_folder};
+use node_recovery::incarnation::open_folder;
+use node_recovery::rebuild::RebuildError;
+use node_recovery::restore::{Report, Staged, Totals};
+use node_recovery::revocations::LaterStates;
 use raft_types::{MillisUtc, NodeName};
 use tempfile::NamedTempFile;
 
 use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
-use super::{CommandError, print_line, printable};
+use super::{CommandError, print_line};
 use crate::assembly::Restore;
-use crate::backup::fetch::{Fetched, fetch, temporary_folder};
-use crate::config::Config;
-use crate::rebuild::RebuildError;
-use crate::recovery::destination::{Destination, read_folder};
-use crate::recovery::incarnation::open_folder;
-use crate::recovery::revocations::LaterStates;
-use crate::restore::{Report, Staged, Totals};
 
 const STALE: &str = "this may not be the newest state, so nothing was changed; remove the cause of the warnings, or \
     pass --accept-stale. While the cluster runs, `holdfast admin jobs run backup` replaces damaged backups";
@@ -115,7 +116,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         )?);
     }
     if arguments.dry_run && arguments.backup.is_none() {
-        let (copies, unusable) = runtime.block_on(crate::backup::fetch::verify_all(&config, &warn))?;
+        let (copies, unusable) = runtime.block_on(node_cluster::backup::fetch::verify_all(&config, &warn))?;
         print_line(&format!(
             "backup files  {copies} copies read, {unusable} unusable"
         ))?;

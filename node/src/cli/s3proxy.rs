@@ -5,9 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
+use node_config::Loader;
 use serde_json::{Value, json};
-
-use crate::config::Loader;
 
 /// The flags that s3proxy also accepts with one dash.
 pub(super) const FLAGS: [&str; 6] = ["no-tls", "cert", "ip", "region", "level", "allow-multipart"];

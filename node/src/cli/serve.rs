@@ -6,14 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_config::{Loaded, Loader, NodeConfig, Problem, Problems};
+use node_server::http::{BindError, try_bind};
+use node_server::supervisor::{Process, Reload, RunError, raise_descriptor_limit, run};
+use node_server::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, report_panics};
+
 use super::demo::nodes::live_no_longer_than;
 use super::demo::{Demo, Place};
 use super::print_line;
 use crate::assembly::{NodeAssembly, PassThroughAssembly};
-use crate::config::{Loaded, Loader, NodeConfig, Problem, Problems};
-use crate::http::{BindError, try_bind};
-use crate::supervisor::{Process, Reload, RunError, raise_descriptor_limit, run};
-use crate::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, report_panics};
 
 /// How long process exit waits for blocked threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);

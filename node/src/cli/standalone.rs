@@ -4,10 +4,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use node_config::{Loader, Problem, Secret};
+use node_server::lifecycle::AssembleError as Error;
 use serde_json::json;
-
-use crate::config::{Loader, Problem, Secret};
-use crate::lifecycle::AssembleError as Error;
 
 /// The variables of the access key and of its secret. The first pair with any value is used.
 const KEY_PAIRS: [[&str; 2]; 3] = [
@@ -160,7 +159,7 @@ fn key_variable(name: &str) -> Result<KeyVariable, Error> {
 fn read_key_file(path: &Path) -> io::Result<Secret> {
     let mounted = Path::new(DOCKER_SECRETS).join(path);
     let path = if mounted.is_file() { &mounted } else { path };
-    let text = crate::config::read_text(path, MAX_KEY_FILE_BYTES)?;
+    let text = node_config::read_text(path, MAX_KEY_FILE_BYTES)?;
     if text.trim().lines().count() != 1 {
         return Err(io::Error::other("it must hold one line of at most 4 KiB"));
     }

@@ -10,12 +10,12 @@ use http::Uri;
 use http_body_util::Empty;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use node_server::lifecycle::{AssembleError as Error, chain};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 
 use super::Arguments;
-use crate::lifecycle::{AssembleError as Error, chain};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -88,7 +88,7 @@ impl ServerCertVerifier for AnyCertificate {
 pub(super) fn completions(shell: clap_complete::Shell) -> io::Result<()> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Arguments::command(), "holdfast", &mut script);
-    super::write_line(String::from_utf8_lossy(&script).trim_end())
+    node_cli::output::write_line(String::from_utf8_lossy(&script).trim_end())
 }
 
 pub(super) fn man(folder: &Path) -> Result<(), Error> {

@@ -8,11 +8,13 @@ mod disk_gauge;
 mod event_cursors;
 pub mod jobs;
 pub mod keys;
+pub mod lock_text;
 pub mod metadata;
 pub mod node_report;
 pub mod objects;
 pub mod pace;
 pub mod replicas;
+pub mod rows;
 mod telemetry;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::port::Error;
+use api_s3::port::Error;
 
 /// Retry delay after a transient failure: longer than an election, but short enough that clients keep trying.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! Translates the declared configuration of buckets into S3 documents, which the parsers of the S3 API check.
 
-use api::documents::{
+use api_s3::documents::{
     Cors, Invalid, Lifecycle, MAX_CORS_BYTES, MAX_LIFECYCLE_BYTES, MAX_POLICY_BYTES, Policy,
 };
 use raft_types::BucketName;

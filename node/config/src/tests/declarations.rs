@@ -1,6 +1,6 @@
 //! Scoped keys, and the declared configuration of buckets.
 
-use api::documents::BucketDocuments;
+use api_s3::documents::BucketDocuments;
 use raft_types::FeatureV2;
 use raft_types::records::MetadataPair;
 

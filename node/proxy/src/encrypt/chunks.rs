@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::s3::ErrorCode;
-use api::s3::proxy::{Body, Failure};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::{Body, Failure};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node_common::CipherTime;

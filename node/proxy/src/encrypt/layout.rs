@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use api::s3::proxy::Failure;
+use api_s3::s3::proxy::Failure;
 use futures_util::future::try_join_all;
 use node_crypto::envelope::{CHUNK, OVERHEAD, Part};
 use parking_lot::Mutex;

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use api::s3::proxy::document::{Element, document, root};
-use api::s3::proxy::{Failure, Forward, Response, is_reachable};
+use api_s3::s3::proxy::document::{Element, document, root};
+use api_s3::s3::proxy::{Failure, Forward, Response, is_reachable};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Method, StatusCode};
 use node_crypto::envelope::LEGACY_OVERHEAD;

@@ -11,8 +11,8 @@ mod write;
 
 use std::sync::Arc;
 
-use api::s3::ErrorCode;
-use api::s3::proxy::{Failure, Forward, Provider, Response};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::{Failure, Forward, Provider, Response};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use api::s3::ErrorCode;
-use api::s3::proxy::document::document;
-use api::s3::proxy::{Body, Failure, Forward, Response, resolve_range};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::document::document;
+use api_s3::s3::proxy::{Body, Failure, Forward, Response, resolve_range};
 use futures_util::{StreamExt, stream};
 use http::header::{
     CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,

@@ -23,7 +23,7 @@ impl Provider for OneObject {
             return Box::pin(async { Ok(read::archived()) });
         }
         let range = text(&request.headers, "range").unwrap_or_default();
-        let range = api::s3::proxy::resolve_range(range, self.stored.len() as u64).unwrap();
+        let range = api_s3::s3::proxy::resolve_range(range, self.stored.len() as u64).unwrap();
         let body = range.map_or(self.stored.clone(), |range| {
             self.stored
                 .slice(range.offset as usize..)

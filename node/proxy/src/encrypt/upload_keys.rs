@@ -2,9 +2,9 @@
 //!
 //! The ids in ListMultipartUploads carry no key, and some clients, such as the Docker registry, resume with those.
 
-use api::s3::ErrorCode;
-use api::s3::proxy::document::root;
-use api::s3::proxy::{Failure, Forward, Provider, Response};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::document::root;
+use api_s3::s3::proxy::{Failure, Forward, Provider, Response};
 use http::{HeaderValue, Method, StatusCode};
 use node_crypto::keys::WrappedKey;
 use sha2::{Digest, Sha256};

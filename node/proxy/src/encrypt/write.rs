@@ -1,8 +1,8 @@
 //! PutObject, copies and multipart uploads.
 
-use api::s3::ErrorCode;
-use api::s3::proxy::document::{Element, document, root};
-use api::s3::proxy::{Body, Failure, Forward, Response};
+use api_s3::s3::ErrorCode;
+use api_s3::s3::proxy::document::{Element, document, root};
+use api_s3::s3::proxy::{Body, Failure, Forward, Response};
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use node_crypto::envelope::Part;

@@ -6,8 +6,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::TlsVersion;
-use api::s3::RequestIds;
+use api_s3::port::TlsVersion;
+use api_s3::s3::RequestIds;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode, Version};

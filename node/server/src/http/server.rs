@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::s3::RequestIds;
+use api_s3::s3::RequestIds;
 use http::Method;
 use metrics::{Counter, Gauge};
 use node_config::ServerConfig;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::admin::AdminStream;
-use api::port::admin::Admin;
+use api_admin::AdminStream;
+use api_admin::port::Admin;
 use node_config::tls::credentials::Credentials;
 use node_config::tls::identity::{Identity, IdentityError};
 use raft::PeerStream;

@@ -7,7 +7,7 @@
 //!  ProvenListener<CertPolicy>: accept, handshake, bounds ◀── server ────┘
 //!                    │
 //!                    ├▶ PeerCertPolicy:  raft::PeerStream { name, io }
-//!                    └▶ AdminCertPolicy: api::admin::AdminStream { admin, io }
+//!                    └▶ AdminCertPolicy: api_admin::AdminStream { admin, io }
 //! ```
 //!
 //! This module handles sockets and handshakes. `node_config::tls` loads and checks the certificates, and `raft` owns

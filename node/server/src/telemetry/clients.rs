@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::s3::{ErrorCode, RequestRecord};
+use api_s3::s3::{ErrorCode, RequestRecord};
 use metrics::{Counter, counter, histogram};
 use node_config::RequestLabels;
 use parking_lot::Mutex;

@@ -5,7 +5,7 @@
 
 use std::future::Future;
 
-use api::port::RequestId;
+use api_s3::port::RequestId;
 use tokio::task::futures::TaskLocalFuture;
 
 tokio::task_local! {

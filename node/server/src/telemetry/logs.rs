@@ -26,23 +26,8 @@ use super::requests::ACCESS;
 use super::trace_export::TraceExport;
 use super::trace_settings::TraceSettings;
 
-/// Where our own lines come from. All others are kept to warnings: at finer levels libraries repeat
-/// what passes through them, and that includes what must not be repeated.
-const OURS: [&str; 13] = [
-    "node",
-    "holdfast",
-    "api",
-    "raft",
-    "raft_machine",
-    "raft_types",
-    "node_backend",
-    "node_common",
-    "node_config",
-    "node_crypto",
-    "node_planner",
-    "node_server",
-    "node_storage",
-];
+/// Prefixes of our own log targets. Libraries are limited to warnings, because at finer levels they log secrets.
+const OURS: [&str; 4] = ["api", "holdfast", "node", "raft"];
 
 /// It warns of every single try to reach a peer that is away, many in a second. `raft` says once that a peer
 /// cannot be reached.
@@ -262,7 +247,7 @@ mod tests {
     use std::io::Write;
     use std::sync::Arc;
 
-    use api::port::RequestId;
+    use api_s3::port::RequestId;
 
     use super::*;
     use crate::telemetry::current::step_of_request;
@@ -391,7 +376,7 @@ mod tests {
         ] {
             let text = written(LogFormat::Json, level, || {
                 tracing::trace!(target: "node::http", "ours");
-                tracing::debug!(target: "api::s3", "ours");
+                tracing::debug!(target: "api_s3::s3", "ours");
                 tracing::info!(target: "raft", "ours");
                 tracing::warn!(target: "holdfast", "ours");
                 tracing::error!(target: "node_backend", "ours");

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api::admin::proto::{ListLogLinesRequest, LogLine};
+use api_admin::proto::{ListLogLinesRequest, LogLine};
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use tracing::Level;

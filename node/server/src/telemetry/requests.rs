@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use api::port::RequestId;
-use api::port::current::Operation;
-use api::s3::{Ending, ErrorCode, RequestDetails, RequestObserver, RequestRecord};
+use api_s3::port::RequestId;
+use api_s3::port::current::Operation;
+use api_s3::s3::{Ending, ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use http::{HeaderMap, Method, StatusCode};
 use metrics::{Counter, Histogram};
 use node_common::audit;
@@ -143,7 +143,7 @@ fn milliseconds(duration: Duration) -> f64 {
 /// The access key, if it is temporary. The prefix alone does not tell, because a permanent key can have any id.
 fn session_id(record: &RequestRecord) -> Option<&str> {
     let id = record.access_key.as_deref()?;
-    let digits = id.strip_prefix(api::port::SESSION_KEY_PREFIX)?;
+    let digits = id.strip_prefix(api_s3::port::SESSION_KEY_PREFIX)?;
     (digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(id)
 }
 

@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
+use node_cluster::settings::adopted::Adopted;
+use node_cluster::settings::agreement::Agreement;
+use node_cluster::settings::validator::SettingsValidator;
+use node_config::{ClusterSettings, Loader};
 use node_crypto::ClusterSecret;
+use node_identity::grants::Grants;
+use node_storage::jobs::SharedSettingsStatus;
+use node_storage::objects::{Access, Granted};
+use node_storage::testing::{Fate, World, bytes};
 use raft::Admission;
 use raft_machine::queries;
 use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::current::{Command, Outcome};
 use raft_types::{BucketName, SettingsVerdict};
 use tokio::sync::watch;
-
-use crate::config::{ClusterSettings, Loader};
-use crate::identity_access::Grants;
-use crate::jobs::SharedSettingsStatus;
-use crate::objects::{Access, Granted};
-use crate::settings::adopted::Adopted;
-use crate::settings::agreement::Agreement;
-use crate::settings::validator::SettingsValidator;
-use crate::testing::{Fate, World, bytes};
 
 /// Settings with a bucket and its key.
 fn with_bucket(name: &str) -> ClusterSettings {

@@ -6,16 +6,13 @@ use node_backend::fault::{Fault, Faulty, Script, When};
 use node_backend::identity::{Identity, Verdict};
 use node_backend::memory::MemoryBackend;
 use node_backend::{BackendKey, Body, ErrorKind, GetOptions, KeyPrefix, Operation, PutMode, PutOptions};
+use node_cluster::attachment::keep_attaching::needs_opening;
+use node_config::{BackendKind, BackendSettings, Sharing};
+use node_storage::replicas::{AttachError, Attachment, Backends};
+use node_storage::testing::{Fate, World, bytes};
 use raft_machine::queries;
 use raft_types::records::BackendState;
 use raft_types::{BackendName, BackendNonce};
-
-use crate::attachment::keep_attaching::needs_opening;
-use crate::config::{BackendKind, BackendSettings, Sharing};
-use crate::replicas::AttachError;
-use crate::replicas::Attachment;
-use crate::replicas::Backends;
-use crate::testing::{Fate, World, bytes};
 
 struct Disk {
     name: BackendName,

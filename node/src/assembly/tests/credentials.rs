@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use api::port::{Error, ObjectGateway};
+use api_s3::port::{Error, ObjectGateway};
 use futures_util::future::join_all;
+use node_cluster::settings::agreement::Agreement;
+use node_cluster::settings::validator::SettingsValidator;
+use node_config::{ClusterSettings, Loader};
 use node_crypto::ClusterSecret;
+use node_identity::grants::Grants;
+use node_storage::objects::{Access, Granted, ReadGranted};
+use node_storage::testing::{World, bytes};
 use raft::View;
-
-use crate::config::{ClusterSettings, Loader};
-use crate::identity_access::Grants;
-use crate::objects::{Access, Granted, ReadGranted};
-use crate::settings::agreement::Agreement;
-use crate::settings::validator::SettingsValidator;
-use crate::testing::{World, bytes};
 
 /// Changes of the settings in one test.
 const ROUNDS: usize = 50;

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
+use node_cluster::settings::agreement::{Agreed, Agreement, SettingsError};
+use node_cluster::settings::standalone::check_root;
+use node_cluster::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
+use node_config::{ClusterSettings, Loader};
 use node_crypto::{ClusterSecret, SealError};
+use node_storage::testing::{Fate, World, bytes};
 use raft_machine::queries;
 use raft_types::commands::RegisterNode;
 use raft_types::current::{Command, Outcome};
@@ -10,11 +15,6 @@ use raft_types::records::SettingsRecord;
 use raft_types::{DiskId, FeatureLevel, NodeId, NodeName};
 
 use crate::assembly::gauges::drifted;
-use crate::config::{ClusterSettings, Loader};
-use crate::settings::agreement::{Agreed, Agreement, SettingsError};
-use crate::settings::standalone::check_root;
-use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
-use crate::testing::{Fate, World, bytes};
 
 fn file(users: &str) -> ClusterSettings {
     let yaml = format!("backends: [{{name: disk, path: /srv/holdfast, shared: true}}]\nusers: [{users}]\n");

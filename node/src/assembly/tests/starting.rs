@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_config::{Config, Loader};
+use node_server::lifecycle::{Assemble, Lifecycle, Readiness};
+use node_server::pki::{Existing, Folder, Order, Subject};
+use node_server::telemetry::RequestLog;
 use raft::Admission;
 use raft_types::NodeName;
 
 use crate::assembly::NodeAssembly;
-use crate::config::{Config, Loader};
-use crate::lifecycle::{Assemble, Lifecycle, Readiness};
-use crate::pki::{Existing, Folder, Order, Subject};
-use crate::telemetry::RequestLog;
 
 fn configuration(folder: &Path, users: &str) -> Config {
     with(folder, users, "")

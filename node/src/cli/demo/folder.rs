@@ -7,14 +7,15 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use node_config::Secret;
 use node_crypto::keys::create_key_file;
+use node_server::peers::AdminName;
+use node_server::pki;
+use node_server::pki::{Existing, Subject};
 use raft_types::NodeName;
 use time::OffsetDateTime;
 
 use super::{COPIES, DemoError, MOST_NODES};
-use crate::config::Secret;
-use crate::peers::AdminName;
-use crate::pki::{self, Existing, Subject};
 
 /// Length of a generated access key, in characters: as long as those of AWS.
 const ACCESS_KEY_LENGTH: usize = 20;

@@ -12,10 +12,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-
-use crate::config::{Loaded, Loader, Secret};
-use crate::pki::PkiError;
 use folder::{Credentials, DemoFolder};
+use node_config::{Loaded, Loader, Secret};
+use node_server::pki::PkiError;
 pub(super) use welcome::{Place, Welcome};
 
 /// The bucket that a demo begins with.

@@ -13,6 +13,9 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use node_config::{Places, Problems};
+use node_server::http::{BindError, bind};
+use node_server::supervisor::{Signal, Signals};
 use rustix::process::{Pid, Signal as Posix};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdout, Command};
@@ -22,9 +25,6 @@ use tokio::time::sleep;
 use super::folder::{io_error, name};
 use super::{Demo, DemoError, Place, Welcome};
 use crate::cli::print_line;
-use crate::config::{Places, Problems};
-use crate::http::{BindError, bind};
-use crate::supervisor::{Signal, Signals};
 
 /// Environment variables for the credentials, which keep them out of process lists. Also passed to the nodes.
 pub(super) const ACCESS_KEY: &str = "HOLDFAST_DEMO_ACCESS_KEY";

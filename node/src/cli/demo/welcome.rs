@@ -4,9 +4,10 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use node_config::CredentialSettings;
+
 use super::BUCKET;
 use super::folder::name;
-use crate::config::CredentialSettings;
 
 /// The message printed once the demo is ready.
 pub(crate) struct Welcome {

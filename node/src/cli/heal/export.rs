@@ -4,18 +4,19 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use node_cluster::attachment::access::BackendAccess;
+use node_config::Config;
+use node_recovery::rebuild::keys_of;
+use node_recovery::rebuild::source::Source;
+use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::replicas::{AttachedBackend, Backends, OfflineReader};
+use node_storage::rows;
 use raft::{Divergence, View};
 use raft_machine::queries::{self, VersionStart};
 use raft_types::records::{MetadataPair, ObjectRecord, VersionEntry};
 use serde_json::{Map, Value, json};
 
-use crate::attachment::access::BackendAccess;
 use crate::cli::recover::warn;
-use crate::config::Config;
-use crate::lifecycle::{AssembleError as Error, chain};
-use crate::rebuild::source::Source;
-use crate::rebuild::{keys_of, rows};
-use crate::replicas::{AttachedBackend, Backends, OfflineReader};
 
 /// No bucket can have these names.
 const INDEX: &str = "_index.jsonl";
@@ -100,7 +101,7 @@ async fn open_reader(config: &Config, view: &View) -> Result<OfflineReader, Erro
     let masters = if keyring.keys.is_empty() {
         Vec::new()
     } else {
-        crate::master_keys::for_keyring(&config.node, &keyring)?
+        node_identity::master_keys::for_keyring(&config.node, &keyring)?
     };
     OfflineReader::new(view.clone(), backends, &keyring, &masters)
 }

@@ -6,12 +6,13 @@ mod export;
 use std::path::PathBuf;
 
 use clap::Args;
+use node_cli::output::write_line;
+use node_common::human::printable;
+use node_recovery::incarnation::require_roots_own;
+use node_server::lifecycle::AssembleError as Error;
 use raft::{Divergence, Fatal, OpenOptions};
 
 use super::recover::{load, runtime, warn};
-use super::{printable, write_line};
-use crate::lifecycle::AssembleError as Error;
-use crate::recovery::incarnation::require_roots_own;
 
 const NEXT_STEPS: &str = "\
 holdfast: nothing was changed. The cluster lacks these changes; the list also has those that were refused. To get them back:

@@ -5,15 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf, absolute};
 
+use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, CLUSTER_SECRET, FILES};
+use node_cluster::enrollment::{Member, check_path};
+use node_cluster::renewal::DAYS;
+use node_config::{Loader, SavedCluster, merge};
 use node_crypto::ClusterSecret;
+use node_server::pki::{Authority, Existing, Subject, write_file};
 use serde_json::{Value, json};
 
 use super::{Error, Machine};
-use crate::config::{Loader, SavedCluster, merge};
-use crate::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, CLUSTER_SECRET, FILES};
-use crate::enrollment::{Member, check_path};
-use crate::pki::{Authority, Existing, Subject, write_file};
-use crate::renewal::DAYS;
 
 /// The configuration that the package installs. It is overwritten without a copy.
 const SAMPLE: &str = include_str!("../../../../deploy/package/config.yaml");

@@ -8,6 +8,14 @@ use std::net::SocketAddr;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use node_cli::output::write_line;
+use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CLUSTER_SECRET, MASTER_KEY};
+use node_cluster::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOUT, Token, receive, send};
+use node_cluster::enrollment::{Member, disks, random};
+use node_cluster::renewal::DAYS;
+use node_config::SavedCluster;
+use node_server::peers::AdminName;
+use node_server::pki::{Authority, Subject};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,14 +24,6 @@ use tokio_rustls::TlsStream;
 
 use super::files::subject;
 use super::{Error, InitArgs, runtime};
-use crate::cli::write_line;
-use crate::config::SavedCluster;
-use crate::enrollment::bundle::{Bundle, CA_CERTIFICATE, CLUSTER_SECRET, MASTER_KEY};
-use crate::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOUT, Token, receive, send};
-use crate::enrollment::{Member, disks, random};
-use crate::peers::AdminName;
-use crate::pki::{Authority, Subject};
-use crate::renewal::DAYS;
 
 /// A machine that has shown its token and waits for the others.
 struct Joiner {

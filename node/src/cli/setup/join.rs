@@ -5,17 +5,17 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use node_cluster::ballast;
+use node_cluster::enrollment::bundle::CA_CERTIFICATE;
+use node_cluster::enrollment::channel::{Connection, Token, connect, receive, reply, send};
+use node_cluster::enrollment::directory::label_of;
+use node_cluster::enrollment::{Admitted, Member, Vacancy};
+use node_common::human::printable;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::files::replaced_suffix;
 use super::{Error, JoinArgs, Machine, host, runtime};
-use crate::assembly::ballast;
-use crate::enrollment::bundle::CA_CERTIFICATE;
-use crate::enrollment::channel::{Connection, Token, connect, receive, reply, send};
-use crate::enrollment::directory::label_of;
-use crate::enrollment::{Admitted, Member, Vacancy};
-use crate::human::printable;
 
 /// How long the cluster may take to respond. It may have to remove the replaced node.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -82,7 +82,7 @@ async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Me
     match &earlier {
         Some(config) => {
             keep_identity(config, arguments, &mut member);
-            data_dir = crate::config::data_dir(&machine.config_file())?;
+            data_dir = node_config::data_dir(&machine.config_file())?;
             if machine.disk.is_empty() && vacancy.replaces.as_ref() == Some(&member.name) {
                 // An empty directory is a new disk. If none is left, the first is created again.
                 member.set_disks(&Vec::from_iter(vacancy.disks.first().cloned()));

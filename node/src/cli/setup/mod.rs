@@ -9,17 +9,13 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use clap::Args;
+pub(super) use join::join;
+use node_cluster::enrollment::bundle::Bundle;
+use node_cluster::enrollment::{CONFIG_DIR, CONFIG_FILE, Member, check_address};
+use node_config::{BackendKind, ClusterSettings, is_host_name, parse_duration};
+use node_server::lifecycle::AssembleError as Error;
 use raft_types::NodeName;
 
-use crate::config::{BackendKind, ClusterSettings, is_host_name, parse_duration};
-use crate::enrollment::bundle::Bundle;
-use crate::enrollment::{Member, check_address};
-use crate::lifecycle::AssembleError as Error;
-pub(super) use join::join;
-
-/// Where the package keeps the configuration, and where `holdfast admin` looks for it.
-pub(super) const CONFIG_DIR: &str = "/etc/holdfast";
-pub(super) const CONFIG_FILE: &str = "config.yaml";
 /// Several times the largest settings.
 const LARGEST_KIT: u64 = 4 << 20;
 
@@ -83,7 +79,7 @@ struct Machine {
     #[arg(long)]
     same_filesystem: bool,
     /// The rack, room or site of this machine. Replicas go to different zones where possible.
-    #[arg(long, value_name = "NAME", value_parser = crate::enrollment::zone)]
+    #[arg(long, value_name = "NAME", value_parser = node_cluster::enrollment::zone)]
     zone: Option<String>,
     /// Address to listen on.
     #[arg(long, value_name = "IP", default_value = "0.0.0.0")]
@@ -162,7 +158,7 @@ fn unpack(
         ..
     }: &InitArgs,
 ) -> Result<(), Error> {
-    let read = || Bundle::from_kit(&crate::config::read_text(kit, LARGEST_KIT)?);
+    let read = || Bundle::from_kit(&node_config::read_text(kit, LARGEST_KIT)?);
     let mut bundle = read().map_err(|error| format!("cannot use {}: {error}", kit.display()))?;
     let mut member = machine.member(address)?;
     let mut own_disks = Vec::new();

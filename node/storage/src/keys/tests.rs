@@ -1,6 +1,6 @@
 //! Tests of bucket key creation, including under failures.
 
-use api::port::Error;
+use api_s3::port::Error;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use node_crypto::keys::{KeyringContents, MasterKey, StoredKeyring};

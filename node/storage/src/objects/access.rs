@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::documents::{Effect, ServiceAction};
-use api::port::{BucketName, Caller, Credential, Error};
+use api_s3::documents::{Effect, ServiceAction};
+use api_s3::port::{BucketName, Caller, Credential, Error};
 use raft_machine::{ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::records::{Action, AdminRole, BucketRecord};

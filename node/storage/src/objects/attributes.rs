@@ -1,11 +1,11 @@
 //! The tags, ACL, Object Lock and storage class of versions.
 
-use api::documents::Permission;
-use api::port::{
+use api_s3::documents::Permission;
+use api_s3::port::{
     Caller, ChecksumAlgorithm, Error, FindObject, Intent, ObjectDescription, ObjectDetails, PartInfo,
     PartNumber, Resource, UnixMillis, VersionId,
 };
-use api::s3::ErrorCode;
+use api_s3::s3::ErrorCode;
 use raft_machine::ReadTables;
 use raft_types::commands::{ChangeObject, ObjectChange};
 use raft_types::current::{Command, Rejection};

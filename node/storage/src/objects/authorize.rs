@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use api::documents::{BucketDocuments, ClientStatements, Permission, PublicAccessBlock};
-use api::port::{BucketName, Caller, Error};
+use api_s3::documents::{BucketDocuments, ClientStatements, Permission, PublicAccessBlock};
+use api_s3::port::{BucketName, Caller, Error};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::ObjectRecord;
 

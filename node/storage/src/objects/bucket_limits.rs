@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::{Caller, Error};
+use api_s3::port::{Caller, Error};
 use parking_lot::Mutex;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::keys::Table;

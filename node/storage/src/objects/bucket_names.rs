@@ -1,7 +1,7 @@
 //! Keeps the grants on a bucket's name from opening another tenant's new bucket.
 
-use api::port::{Caller, Error, Session};
-use api::s3::ErrorCode;
+use api_s3::port::{Caller, Error, Session};
+use api_s3::s3::ErrorCode;
 use raft_machine::queries;
 use raft_types::BucketName;
 use raft_types::commands::PutFormerName;

@@ -1,11 +1,11 @@
 //! Bucket operations.
 
-use api::documents::{BucketDocuments, Effect, Permission, ServiceAction};
-use api::port::{
+use api_s3::documents::{BucketDocuments, Effect, Permission, ServiceAction};
+use api_s3::port::{
     BucketInfo, BucketList, BucketName, Caller, CreateBucket, Error, ListBuckets, Operation, Owner,
     WriteConditions,
 };
-use api::s3::ErrorCode;
+use api_s3::s3::ErrorCode;
 use raft_machine::queries;
 use raft_types::PrincipalName;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
@@ -78,7 +78,7 @@ impl Gateway {
         let created = translate::millis(raft_types::MillisUtc(0));
         buckets.extend(passed.filter_map(|name| {
             Some(BucketInfo {
-                name: api::port::BucketName::new(name).ok()?,
+                name: api_s3::port::BucketName::new(name).ok()?,
                 created,
             })
         }));

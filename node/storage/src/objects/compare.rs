@@ -1,6 +1,6 @@
 //! Compares a version with an object at a store, byte by byte.
 
-use api::port::ByteRange;
+use api_s3::port::ByteRange;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use node_backend::ReadBody;

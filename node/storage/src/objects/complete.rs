@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use api::port::{ChecksumType, CompleteUpload, Error, ObjectChecksum, PartNumber};
-use api::s3::body::{MultipartChecksum, MultipartMd5};
+use api_s3::port::{ChecksumType, CompleteUpload, Error, ObjectChecksum, PartNumber};
+use api_s3::s3::body::{MultipartChecksum, MultipartMd5};
 use bytes::Bytes;
 use raft_machine::{ReadTables, listed, queries};
 use raft_types::commands::PartsDigest;
@@ -101,7 +101,7 @@ impl Listed {
 
 fn check_part(
     part: &PartRecord,
-    stated: &api::port::CompletedPart,
+    stated: &api_s3::port::CompletedPart,
     record: &UploadRecord,
 ) -> Result<(), Error> {
     let invalid = Err(Error::InvalidPart(stated.number));

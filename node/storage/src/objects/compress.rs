@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use api::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
+use api_s3::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::{Bytes, BytesMut};
 use node_backend::Taken;
 use node_common::{CompressionSettings, names};

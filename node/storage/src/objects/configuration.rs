@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::documents::PolicyChange;
-use api::documents::{BucketDocuments, Permission, PublicAccessBlock, acl_document, tags_document};
-use api::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
-use api::s3::ErrorCode;
+use api_s3::documents::PolicyChange;
+use api_s3::documents::{BucketDocuments, Permission, PublicAccessBlock, acl_document, tags_document};
+use api_s3::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
+use api_s3::s3::ErrorCode;
 use node_common::audit;
 use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};

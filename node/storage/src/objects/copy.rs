@@ -4,7 +4,7 @@
 //! other copy streams through the normal write path. Buckets cannot share a blob, because its key and footer bind it to
 //! one bucket.
 
-use api::port::{
+use api_s3::port::{
     ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, ETagMatch,
     Encryption, Error, FindObject, Found, PutObject, ReadVerdict, StoredObject, StoredPart, VerifiedBody,
 };
@@ -22,7 +22,7 @@ use super::gateway::Gateway;
 use super::read::ObjectHandle;
 use super::translate;
 use crate::metadata::RequestView;
-use api::documents::Permission;
+use api_s3::documents::Permission;
 
 /// How often a copy starts over because its source was replaced before the commit.
 const ATTEMPTS: usize = 5;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::s3::body::MultipartMd5;
+use api_s3::s3::body::MultipartMd5;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;

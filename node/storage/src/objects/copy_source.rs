@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::port::{ChecksumAlgorithm, VerifiedBody};
+use api_s3::port::{ChecksumAlgorithm, VerifiedBody};
 use bytes::Bytes;
 use futures_util::future::ready;
 use futures_util::stream::BoxStream;

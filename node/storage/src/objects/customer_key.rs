@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 
 use aes::Aes256;
-use api::port::{BodyError, Caller, ChecksumAlgorithm, CustomerKey, Digests, Error, VerifiedBody};
-use api::s3::ErrorCode;
+use api_s3::port::{BodyError, Caller, ChecksumAlgorithm, CustomerKey, Digests, Error, VerifiedBody};
+use api_s3::s3::ErrorCode;
 use bytes::Bytes;
 use ctr::Ctr128BE;
 use ctr::cipher::{KeyIvInit as _, StreamCipher as _, StreamCipherSeek as _};

@@ -1,7 +1,7 @@
 //! The one decision on access to buckets and objects. Its steps are those of `docs/guides/bucket-access.md`.
 
-use api::documents::{Audience, BucketDocuments, Effect, Facts, Permission, Policy, PublicAccessBlock};
-use api::port::{Caller, Error};
+use api_s3::documents::{Audience, BucketDocuments, Effect, Facts, Permission, Policy, PublicAccessBlock};
+use api_s3::port::{Caller, Error};
 use raft_types::records::{AclGrant, AclPermission, AdminRole, Grantee, ObjectRecord};
 
 use super::access::AccessPolicy;

@@ -1,6 +1,6 @@
 //! DELETE of one object or many.
 
-use api::port::{
+use api_s3::port::{
     BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, Intent, WriteConditions,
 };
 use raft_types::commands::{DeleteObjects, DeleteTarget};
@@ -15,7 +15,7 @@ use super::errors::{execute_failed, rejected, unexpected};
 use super::gateway::Gateway;
 use super::translate;
 use crate::metadata::RequestView;
-use api::documents::Permission;
+use api_s3::documents::Permission;
 
 /// A deletion that is allowed.
 struct Allowed {

@@ -1,7 +1,7 @@
 //! Logs internal errors and maps them to client errors.
 
-use api::port::{Condition, Error, PartNumber, WriteConditions};
-use api::s3::ErrorCode;
+use api_s3::port::{Condition, Error, PartNumber, WriteConditions};
+use api_s3::s3::ErrorCode;
 use raft::{ExecuteError, NotInMemory};
 use raft_machine::Fault;
 use raft_types::BucketId;

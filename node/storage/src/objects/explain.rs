@@ -2,9 +2,9 @@
 
 mod limits;
 
-use api::documents::{Audience, Permission};
-use api::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions};
-use api::s3::ErrorCode;
+use api_s3::documents::{Audience, Permission};
+use api_s3::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions};
+use api_s3::s3::ErrorCode;
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, Lookup};
 use raft_types::records::{DocumentKind, ObjectRecord};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::port::ByteRange;
+use api_s3::port::ByteRange;
 use futures_util::StreamExt;
 use node_backend::plain::Head;
 use node_backend::{BackendKey, Class, ReadBody};

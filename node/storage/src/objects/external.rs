@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use api::port::{ByteRange, Error};
+use api_s3::port::{ByteRange, Error};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use md5::{Digest, Md5};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use api::documents::BucketDocuments;
-use api::port::{
+use api_s3::documents::BucketDocuments;
+use api_s3::port::{
     BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
     DeleteObject, DeleteVersion, DeletedObject, Error, FindObject, Found, Intent, ListBuckets, ListObjects,
@@ -14,7 +14,7 @@ use api::port::{
     StoredObject, StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage,
     Versioning,
 };
-use api::s3::body::BodyResources;
+use api_s3::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
 use raft_types::commands::ObjectChange;
 

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::Error;
+use api_s3::port::Error;
 use arc_swap::ArcSwap;
 use node_common::chain;
 use raft::View;

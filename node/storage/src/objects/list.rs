@@ -1,6 +1,6 @@
 //! LIST: one page from one view.
 
-use api::port::{Caller, Error, Intent, ListCursor, ListEntry, ListObjects, ListPage, StorageClasses};
+use api_s3::port::{Caller, Error, Intent, ListCursor, ListEntry, ListObjects, ListPage, StorageClasses};
 use bytes::Bytes;
 use raft_machine::queries::{self, ListQuery, ListStart};
 use raft_types::ObjectKey;
@@ -11,7 +11,7 @@ use super::errors::state_fault;
 use super::gateway::Gateway;
 use super::translate;
 use crate::metadata::RequestView;
-use api::documents::Permission;
+use api_s3::documents::Permission;
 
 impl Gateway {
     pub(super) async fn do_list_objects(

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use api::port::Error;
+use api_s3::port::Error;
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::MillisUtc;

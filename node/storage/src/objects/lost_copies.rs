@@ -1,6 +1,6 @@
 //! Recognizes copies that are known to have no good replica, and so still need their source.
 
-use api::port::Error;
+use api_s3::port::Error;
 use node_backend::plain::Version;
 use raft::{Clock, SystemClock};
 use raft_machine::queries::{self, KeyWriter};

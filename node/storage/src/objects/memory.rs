@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::Error;
+use api_s3::port::Error;
 use bytes::Bytes;
 use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
 //! S3 use cases: authorize, decide on one view, transfer data, commit.
 //!
-//! This module implements [`api::port::ObjectGateway`]. HTTP, XML and query strings belong in `api`, RocksDB and
+//! This module implements [`api_s3::port::ObjectGateway`]. HTTP, XML and query strings belong in `api`, RocksDB and
 //! openraft types in `raft`, and replica order and backend choice in `node-planner`.
 //!
 //! Every use case follows these rules:

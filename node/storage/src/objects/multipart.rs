@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use api::port::{
+use api_s3::port::{
     Caller, ChecksumType, CompleteUpload, CompletedObject, CreateUpload, CreatedUpload, ETag, Encryption,
     Error, ListParts, ListUploads, ObjectChecksum, PartInfo, PartNumber, PartPage, StorageClasses,
     StoredPart, UploadCursor, UploadInfo, UploadPage, UploadPart, UploadRef, VerifiedBody, WriteConditions,
@@ -27,7 +27,7 @@ use super::put::{BodyOf, decide_early};
 use super::{sealed, translate, upload_id};
 use crate::metadata::RequestView;
 use crate::replicas::{WrittenBody, commit};
-use api::documents::Permission;
+use api_s3::documents::Permission;
 
 /// An upload that the caller may use.
 struct OpenUpload {
@@ -539,7 +539,7 @@ fn completion_checksum(done: &CompletionRecord) -> Option<ObjectChecksum> {
     translate::object_checksum(&done.checksums, done.etag.parts.map(u32::from))
 }
 
-fn checksum_kind(record: &UploadRecord) -> Option<(api::port::ChecksumAlgorithm, ChecksumType)> {
+fn checksum_kind(record: &UploadRecord) -> Option<(api_s3::port::ChecksumAlgorithm, ChecksumType)> {
     Some((
         translate::port_algorithm(record.algorithm?),
         translate::port_scope(record.scope),

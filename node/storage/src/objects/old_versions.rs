@@ -1,6 +1,6 @@
 //! The last pages of a verification: a search for noncurrent versions that a migration without `--versions` left behind.
 
-use api::port::Error;
+use api_s3::port::Error;
 use node_backend::plain::{History, ScanQuery};
 use node_common::chain;
 use raft_machine::{Fault, ReadTables};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::port::{
+use api_s3::port::{
     Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, PutObject, ReadVerdict, StoredObject,
     UnixMillis, VerifiedBody, WriteConditions,
 };
@@ -161,7 +161,7 @@ impl Gateway {
         let stored = StoredObject {
             etag: ETag::from_md5(digests.md5),
             version: translate::version(committed.version, committed.is_null, committed.versioning),
-            checksum: checksum.map(|checksum| api::port::ObjectChecksum {
+            checksum: checksum.map(|checksum| api_s3::port::ObjectChecksum {
                 checksum,
                 kind: ChecksumType::FullObject,
                 parts: None,
@@ -321,17 +321,17 @@ pub(super) fn decide_early(
             Ok(())
         };
     };
-    let read = api::port::ReadConditions {
+    let read = api_s3::port::ReadConditions {
         if_match: conditions.if_match.clone(),
         if_none_match: conditions.if_none_match.clone(),
-        ..api::port::ReadConditions::default()
+        ..api_s3::port::ReadConditions::default()
     };
     match read.evaluate(
         &translate::etag(&current.etag),
         translate::millis(current.modified),
     ) {
         ReadVerdict::Proceed => Ok(()),
-        ReadVerdict::NotModified => Err(Error::PreconditionFailed(api::port::Condition::IfNoneMatch)),
+        ReadVerdict::NotModified => Err(Error::PreconditionFailed(api_s3::port::Condition::IfNoneMatch)),
         ReadVerdict::Failed(condition) => Err(Error::PreconditionFailed(condition)),
     }
 }

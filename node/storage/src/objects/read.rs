@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::port::{
+use api_s3::port::{
     ByteRange, Caller, Error, FindObject, Found, Intent, ObjectDetails, ObjectInfo, PartNumber, PartSpan,
     VersionId,
 };
@@ -22,7 +22,7 @@ use super::rewrite::StoredBody;
 use super::sealed::{self, Shown};
 use super::translate;
 use crate::metadata::RequestView;
-use api::documents::Permission;
+use api_s3::documents::Permission;
 
 /// A version that was found, with the view on which it was.
 #[derive(Debug)]

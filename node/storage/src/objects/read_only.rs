@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use api::port::Error;
+use api_s3::port::Error;
 use raft_machine::queries;
 use raft_types::current::Command;
 

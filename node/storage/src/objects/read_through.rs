@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::port::{
+use api_s3::port::{
     Error, ListCursor, ListEntry, ListObjects, ListPage, ObjectKey, UnixMillis, WriteConditions,
 };
 use node_backend::ErrorKind;

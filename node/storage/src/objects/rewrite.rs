@@ -1,6 +1,6 @@
 //! Stores a version or one of its parts again, under the encryption that its bucket has now.
 
-use api::port::{ChecksumAlgorithm, Error, VerifiedBody};
+use api_s3::port::{ChecksumAlgorithm, Error, VerifiedBody};
 use futures_util::future::ready;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
@@ -259,7 +259,7 @@ impl Gateway {
         let written = self.write_body(&USER.into(), facts, body, route).await;
         let (body, _) = written.map_err(|error| match error {
             Error::Unavailable { .. } => NO_BACKENDS,
-            Error::Refused(refusal) if refusal.code == api::s3::ErrorCode::QuotaExceeded => NO_BACKENDS,
+            Error::Refused(refusal) if refusal.code == api_s3::s3::ErrorCode::QuotaExceeded => NO_BACKENDS,
             Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),
             error => error.into(),
         })?;

@@ -1,7 +1,7 @@
 //! A caller's permissions in a bucket, so that the console offers only what can work.
 
-use api::documents::Permission;
-use api::port::{BucketName, Caller, Error};
+use api_s3::documents::Permission;
+use api_s3::port::{BucketName, Caller, Error};
 use raft_types::records::Grantee;
 
 use super::access::owned_bucket;

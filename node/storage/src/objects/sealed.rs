@@ -3,7 +3,7 @@
 //! This depends on its blobs, not its bucket: data written before the bucket had a key stays unencrypted. An object's
 //! blobs are all encrypted or all unencrypted, because an upload that mixes both cannot be completed.
 
-use api::port::{Encryption, Error, PartNumber};
+use api_s3::port::{Encryption, Error, PartNumber};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{BlobRecord, BucketRecord, Content, PartRecord, Suite};
 use raft_types::{BlobId, BucketId, MillisUtc, UploadId};

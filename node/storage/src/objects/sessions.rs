@@ -4,8 +4,8 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::documents::{Effect, Facts, ServiceAction};
-use api::port::{Caller, Credential, Error, Session, SessionError};
+use api_s3::documents::{Effect, Facts, ServiceAction};
+use api_s3::port::{Caller, Credential, Error, Session, SessionError};
 use raft_types::records::{Action, AdminRole};
 
 use super::access::{AccessPolicy, CreateBuckets};

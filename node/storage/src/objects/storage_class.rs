@@ -1,8 +1,8 @@
 //! Chooses the storage class of a new version. Settings define classes only at a feature level that has them.
 
-use api::documents::Lifecycle;
-use api::port::{Caller, Error};
-use api::s3::ErrorCode;
+use api_s3::documents::Lifecycle;
+use api_s3::port::{Caller, Error};
+use api_s3::s3::ErrorCode;
 use raft_types::BucketName;
 use raft_types::records::StorageClass;
 

@@ -1,6 +1,6 @@
-//! Conversions between the types of `api::port` and those of the replicated state. No IO.
+//! Conversions between the types of `api_s3::port` and those of the replicated state. No IO.
 
-use api::port::{
+use api_s3::port::{
     Checksum, ChecksumAlgorithm, ChecksumType, ETag, ETagMatch, Encryption, Error, ObjectChecksum,
     ObjectInfo, ObjectKey, ObjectMetadata, Owner, PartSpan, UnixMillis, UploadId, VersionId, WriteConditions,
 };
@@ -13,13 +13,13 @@ use raft_types::records::{
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 
 /// The state's name of a bucket; `None` where no bucket can bear the name.
-pub(crate) fn bucket_name(name: &api::port::BucketName) -> Option<BucketName> {
+pub(crate) fn bucket_name(name: &api_s3::port::BucketName) -> Option<BucketName> {
     BucketName::new(name.as_str()).ok()
 }
 
 /// The surface's name of a bucket; `None` where a rule of the surface forbids it.
-pub(crate) fn port_bucket_name(name: &BucketName) -> Option<api::port::BucketName> {
-    api::port::BucketName::new(name.as_str()).ok()
+pub(crate) fn port_bucket_name(name: &BucketName) -> Option<api_s3::port::BucketName> {
+    api_s3::port::BucketName::new(name.as_str()).ok()
 }
 
 /// The state's key of an object; `None` where no object can have the key.

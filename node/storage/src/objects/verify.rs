@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::{ByteRange, Error};
+use api_s3::port::{ByteRange, Error};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};

@@ -1,6 +1,6 @@
 //! Bucket versioning: its state, and the listing of versions.
 
-use api::port::{
+use api_s3::port::{
     BucketName, Caller, Error, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
 };
 use raft_machine::queries::{self, ListStart, VersionListEntry, VersionStart, VersionsQuery};
@@ -16,7 +16,7 @@ use super::gateway::Gateway;
 use super::list::{bytes_of, list_entry, text};
 use super::translate;
 use crate::metadata::RequestView;
-use api::documents::Permission;
+use api_s3::documents::Permission;
 
 impl Gateway {
     pub(super) async fn do_set_versioning(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use api::port::BodyError;
+use api_s3::port::BodyError;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::select_all;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use api::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
+use api_s3::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::{Buf, Bytes, BytesMut};
 use node_backend::{Taken, budget};
 use node_common::CipherTime;
@@ -454,7 +454,7 @@ fn footer_algorithm(algorithm: ChecksumAlgorithm) -> Option<FooterAlgorithm> {
     })
 }
 
-fn footer_checksum(checksum: &api::port::Checksum) -> Option<FooterChecksum> {
+fn footer_checksum(checksum: &api_s3::port::Checksum) -> Option<FooterChecksum> {
     Some(FooterChecksum {
         algorithm: footer_algorithm(checksum.algorithm())?,
         value: checksum.bytes().to_vec(),

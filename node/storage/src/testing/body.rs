@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api::port::{BodyError, Checksum, ChecksumAlgorithm, Digests, VerifiedBody};
+use api_s3::port::{BodyError, Checksum, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::Bytes;
 use md5::Md5;
 use sha2::{Digest, Sha256};

@@ -84,9 +84,9 @@ pub fn bytes(seed: u64, length: usize) -> bytes::Bytes {
 
 /// Whether a request got a 507 whose message names `limit`.
 #[cfg(test)]
-pub(crate) fn hit_limit<T>(result: &Result<T, api::port::Error>, limit: &str) -> bool {
-    let Err(api::port::Error::Refused(refusal)) = result else {
+pub(crate) fn hit_limit<T>(result: &Result<T, api_s3::port::Error>, limit: &str) -> bool {
+    let Err(api_s3::port::Error::Refused(refusal)) = result else {
         return false;
     };
-    refusal.code == api::s3::ErrorCode::QuotaExceeded && refusal.message.contains(limit)
+    refusal.code == api_s3::s3::ErrorCode::QuotaExceeded && refusal.message.contains(limit)
 }

@@ -1,6 +1,6 @@
 //! Helpers that call the gateway as the S3 front end does.
 
-use api::port::{
+use api_s3::port::{
     BucketName, ByteRange, ChecksumAlgorithm, ChecksumType, CompleteUpload, CompletedObject, CompletedPart,
     CopyObject, CopySource, CreateBucket, CreateUpload, DeleteObject, DeletedObject, ETagMatch, Error,
     FindObject, ObjectGateway, ObjectKey, ObjectMetadata, PartNumber, PutObject, StoredObject, StoredPart,

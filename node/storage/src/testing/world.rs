@@ -3,8 +3,8 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
-use api::port::{Caller, Credential, SecretKey};
-use api::s3::body::{BodyConfig, BodyResources};
+use api_s3::port::{Caller, Credential, SecretKey};
+use api_s3::s3::body::{BodyConfig, BodyResources};
 use node_backend::fault::{Faulty, Script};
 use node_backend::memory::MemoryBackend;
 use node_backend::meter::Metered;

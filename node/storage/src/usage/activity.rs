@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api::s3::ErrorCode;
-use api::s3::RequestRecord;
+use api_s3::s3::ErrorCode;
+use api_s3::s3::RequestRecord;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
+use api_s3::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
 use raft::{Clock, ExecuteError, SystemClock};

@@ -1,4 +1,4 @@
-use api::port::Error;
+use api_s3::port::Error;
 use node_backend::Operation;
 use node_backend::meter::{Meter, Purpose, cost};
 use node_common::{Budget, BudgetSettings, Price};

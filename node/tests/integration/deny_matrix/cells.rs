@@ -1,6 +1,6 @@
 //! The cells of a case, and their Deny statements.
 
-use api::documents::{ConditionKey as Key, Permission};
+use api_s3::documents::{ConditionKey as Key, Permission};
 use serde_json::{Value, json};
 
 use super::server::{CLIENT_AGENT, REFERER, SETUP_AGENT, SIGNATURE_AGE};

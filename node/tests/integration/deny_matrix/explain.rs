@@ -1,9 +1,9 @@
 //! Compares `explain` with the response to each row's request, under a matching Deny and under others.
 
-use api::admin::AdminClient;
-use api::admin::proto::explain_client::ExplainClient;
-use api::admin::proto::{AccessDecision, ExplainAccessRequest};
-use api::documents::{ConditionKey as Key, Permission};
+use api_admin::AdminClient;
+use api_admin::proto::explain_client::ExplainClient;
+use api_admin::proto::{AccessDecision, ExplainAccessRequest};
+use api_s3::documents::{ConditionKey as Key, Permission};
 use futures_util::{StreamExt, stream};
 
 use super::bucket::Bucket;

@@ -14,7 +14,7 @@ mod table;
 
 use std::collections::BTreeSet;
 
-use api::documents::{ConditionKey, Permission};
+use api_s3::documents::{ConditionKey, Permission};
 use futures_util::{StreamExt, stream};
 
 use bucket::Bucket;
@@ -59,7 +59,7 @@ fn console_routes() -> Vec<String> {
 fn coverage_gaps(table: &Table, cases: &[Case]) -> Vec<String> {
     let mut existing = BTreeSet::from_iter(console_routes());
     existing.extend(
-        api::port::current::Operation::ALL
+        api_s3::port::current::Operation::ALL
             .iter()
             .map(|operation| operation.name().to_owned()),
     );

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::documents::Permission;
+use api_s3::documents::Permission;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

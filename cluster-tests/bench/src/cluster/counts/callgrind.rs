@@ -27,8 +27,8 @@ const CONNECTION_TASK: &str = "node_server::http::connection::serve::{{closure}}
 const PERIODIC_TASKS: [&str; 4] = [
     "node_storage::jobs::runner::run::{{closure}}",
     "node::assembly::gauges::Gauges::start::{{closure}}",
-    "node::backup::shipper::Shipper::run::{{closure}}",
-    "node::admin::health::monitor::<impl node::admin::gateway::Administrator>::monitor::{{closure}}",
+    "node_cluster::backup::shipper::Shipper::run::{{closure}}",
+    "node_admin::health::monitor::<impl node_admin::gateway::Administrator>::monitor::{{closure}}",
 ];
 
 /// Turns off `rep movsb` and `rep stosb`, for which Callgrind counts an instruction per byte.

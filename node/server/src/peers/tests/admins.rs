@@ -1,7 +1,7 @@
 //! The admin port accepts admin certificates only.
 
-use api::admin::AdminStream;
-use api::port::admin::{Admin, AdminRole};
+use api_admin::AdminStream;
+use api_admin::port::{Admin, AdminRole};
 use tokio_rustls::server;
 
 use super::*;

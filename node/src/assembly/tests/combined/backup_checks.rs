@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use node_cluster::backup::position::Position;
 use serde_json::json;
 
 use super::audit::files_under;
 use super::clients::put;
 use super::world::{DAY, World};
-use crate::backup::position::Position;
 
 fn files(world: &World, backend: &str, kind: &str) -> Vec<PathBuf> {
     let mut files = files_under(&world.path(backend));

@@ -5,23 +5,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::s3::{RequestObserver, RequestRecord, S3Service};
+use api_s3::s3::{RequestObserver, RequestRecord, S3Service};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use cluster_tests_kit::sigv4::{self, Signer};
 use cluster_tests_kit::wait;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
+use node_cluster::backup::position::Position;
+use node_config::{Config, Loader};
+use node_server::lifecycle::Lifecycle;
+use node_storage::jobs::{Schedule, SteppedJob};
+use node_storage::objects::Gateway;
 use raft::{FakeClock, View};
 use sha2::{Digest, Sha256};
 use tokio::runtime::Runtime;
 
 use crate::assembly::{NodeAssembly, RunningNode};
-use crate::backup::position::Position;
-use crate::config::{Config, Loader};
-use crate::jobs::{Schedule, SteppedJob};
-use crate::lifecycle::Lifecycle;
-use crate::objects::Gateway;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
@@ -210,7 +210,7 @@ impl Node {
     /// Why the cluster refuses the settings of a file.
     pub(super) fn refused_reload(&self, file: &Path) -> String {
         let Member { runtime, running, .. } = self.own();
-        crate::lifecycle::chain(
+        node_server::lifecycle::chain(
             &runtime
                 .block_on(running.reconfigure(&load(file).cluster))
                 .unwrap_err(),
@@ -303,7 +303,7 @@ impl Node {
             &mut headers,
             "UNSIGNED-PAYLOAD",
         );
-        let connection = api::port::Connection {
+        let connection = api_s3::port::Connection {
             address: None,
             is_https: true,
         };

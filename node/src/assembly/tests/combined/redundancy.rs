@@ -85,7 +85,7 @@ fn encoding_leaves_space_for_clients() {
     world.reload();
     let bucket = world.any_bucket().unwrap();
     let put = |world: &World, number: u64| {
-        let body = crate::testing::bytes(number, 100_000);
+        let body = node_storage::testing::bytes(number, 100_000);
         world
             .send(
                 &format!("PUT /{bucket}/{number}"),

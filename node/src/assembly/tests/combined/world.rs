@@ -158,7 +158,7 @@ impl World {
 
     pub(super) fn new_master_key(&mut self) -> String {
         self.serial += 1;
-        BASE64_STANDARD.encode(crate::testing::bytes(self.serial.into(), 32))
+        BASE64_STANDARD.encode(node_storage::testing::bytes(self.serial.into(), 32))
     }
 
     /// Short or of several chunks, and unlike every other body.
@@ -169,7 +169,7 @@ impl World {
         }
         [
             self.new_name("body").as_bytes(),
-            &crate::testing::bytes(self.rng.u64(..), length),
+            &node_storage::testing::bytes(self.rng.u64(..), length),
         ]
         .concat()
     }
@@ -177,7 +177,7 @@ impl World {
     /// A body that compresses to about half, unlike every other body.
     pub(super) fn new_text(&mut self, length: usize) -> Vec<u8> {
         let mut text = self.new_name("body").into_bytes();
-        let noise = crate::testing::bytes(self.rng.u64(..), length);
+        let noise = node_storage::testing::bytes(self.rng.u64(..), length);
         text.extend(noise.iter().map(|byte| b'a' + byte % 16));
         text
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::documents::{BucketDocuments, DAY_MILLIS, Lifecycle, Rule};
+use api_s3::documents::{BucketDocuments, DAY_MILLIS, Lifecycle, Rule};
 use bytes::Bytes;
 use node_common::AutomationSettings;
 use raft::View;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use api::port::{self, ByteRange, CopyPart, CopySource, ObjectGateway, PartNumber, UploadPart, UploadRef};
+use api_s3::port;
+use api_s3::port::{ByteRange, CopyPart, CopySource, ObjectGateway, PartNumber, UploadPart, UploadRef};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::select_all;

@@ -1,6 +1,6 @@
 //! Tests of the running job loops.
 
-use api::port::Error;
+use api_s3::port::Error;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use node_common::Failure;

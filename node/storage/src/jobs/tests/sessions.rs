@@ -1,6 +1,6 @@
 //! Tests of a session that is fenced while its process is running.
 
-use api::port::{Error, WriteConditions};
+use api_s3::port::{Error, WriteConditions};
 use raft_types::commands::{OpenSession, RemoveNode};
 use raft_types::current::{Command, Envelope, Outcome, Proposal};
 use raft_types::records::SealCause;

@@ -24,7 +24,7 @@ impl Run {
         let after = step.progress.after.clone();
         let page =
             tokio::task::spawn_blocking(move || queries::origins_after(&view, bucket, &after, TRANSFER_KEYS));
-        let page = page.await.map_err(|_| api::port::Error::Internal)??;
+        let page = page.await.map_err(|_| api_s3::port::Error::Internal)??;
         step.next = page
             .last()
             .filter(|_| page.len() == TRANSFER_KEYS)
@@ -139,7 +139,7 @@ impl Run {
         };
         let view = self.shared.metadata.local();
         let page = tokio::task::spawn_blocking(move || queries::list_objects(&view, &query));
-        let page = page.await.map_err(|_| api::port::Error::Internal)??;
+        let page = page.await.map_err(|_| api_s3::port::Error::Internal)??;
         let mut keys = Vec::new();
         for entry in page.entries {
             if let ListEntry::Object(key, object) = entry {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use api::port::Error;
+use api_s3::port::Error;
 use node_backend::meter::housekeeping;
 use node_backend::plain::{History, ScanPage, ScanQuery, Version};
 use raft_machine::queries::{self, KeyWriter};

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use api::port::Error;
+use api_s3::port::Error;
 use futures_util::{StreamExt, stream};
 use node_backend::ErrorKind;
 use node_backend::plain::ScanQuery;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api::documents::Permission;
-use api::port::Error;
+use api_s3::documents::Permission;
+use api_s3::port::Error;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
 use raft_types::current::Command;

@@ -1,12 +1,12 @@
 //! Deletes take effect at once for clients; the data is removed later.
 
-use api::port::{DeleteObject, Error, ObjectGateway, WriteConditions};
+use api_s3::port::{DeleteObject, Error, ObjectGateway, WriteConditions};
 
 use crate::testing::{Fate, World, bytes, key_of};
 
 fn delete(key: &str) -> DeleteObject {
     DeleteObject {
-        bucket: api::port::BucketName::new("bucket").unwrap(),
+        bucket: api_s3::port::BucketName::new("bucket").unwrap(),
         key: key_of(key),
         conditions: WriteConditions::default(),
     }
@@ -34,7 +34,7 @@ async fn of_many_deletes_those_before_a_lost_command_stand_and_the_rest_is_unkno
     }
     let objects: Vec<_> = (0..230).map(|n| delete(&format!("k{n:03}"))).collect();
     let delete_all = async || {
-        let bucket = api::port::BucketName::new("bucket").unwrap();
+        let bucket = api_s3::port::BucketName::new("bucket").unwrap();
         let (view, caller) = (world.view().await, world.caller());
         world
             .gateway

@@ -1,6 +1,6 @@
 //! Clients that disconnect, at every point where a request waits, and many at once.
 
-use api::port::{CreateUpload, ObjectGateway, ObjectMetadata, WriteConditions};
+use api_s3::port::{CreateUpload, ObjectGateway, ObjectMetadata, WriteConditions};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use proptest::prelude::any;
@@ -38,7 +38,7 @@ macro_rules! dropped_everywhere {
 async fn put_is_whole_or_nothing(world: &World, key: &str, body: &Bytes, ended: bool) {
     match world.get(key).await {
         Ok(found) => assert!(found == *body, "{key} is there in part"),
-        Err(api::port::Error::NoSuchKey { .. }) => assert!(!ended, "{key} was acknowledged"),
+        Err(api_s3::port::Error::NoSuchKey { .. }) => assert!(!ended, "{key} was acknowledged"),
         Err(other) => panic!("{key}: {other}"),
     }
 }
@@ -176,7 +176,7 @@ async fn an_upload_begun_and_dropped_anywhere_stands_or_does_not() {
         world,
         |n| {
             let request = CreateUpload {
-                bucket: api::port::BucketName::new("bucket").unwrap(),
+                bucket: api_s3::port::BucketName::new("bucket").unwrap(),
                 key: key_of(&format!("k{n}")),
                 metadata: ObjectMetadata::default(),
                 checksum: None,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::port::{BodyError, Error, StoredObject};
+use api_s3::port::{BodyError, Error, StoredObject};
 use futures_util::{FutureExt, StreamExt};
 use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, Operation};

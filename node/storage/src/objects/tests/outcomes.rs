@@ -1,6 +1,6 @@
 //! Commands that fail or have an unknown outcome: the client's response, and what happens to the written data.
 
-use api::port::{Error, WriteConditions};
+use api_s3::port::{Error, WriteConditions};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
 use raft_types::Refusal;

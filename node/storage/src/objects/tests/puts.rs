@@ -1,6 +1,6 @@
 //! Writes: when data is stored, and what a rejected write leaves behind.
 
-use api::port::{BodyError, Condition, Error, WriteConditions};
+use api_s3::port::{BodyError, Condition, Error, WriteConditions};
 use bytes::Bytes;
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
@@ -363,7 +363,7 @@ async fn conditions_that_fail_already_are_answered_before_the_body() {
     assert_eq!(put, Err(Error::PreconditionFailed(Condition::IfNoneMatch)));
     feeder.closed().await;
     let only_if_there = WriteConditions {
-        if_match: Some(api::port::ETagMatch::Any),
+        if_match: Some(api_s3::port::ETagMatch::Any),
         ..WriteConditions::default()
     };
     let (_feeder, body) = TestBody::fed(1_000);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::port::{BodyError, ChecksumAlgorithm, ChecksumType, Error, StoredPart};
+use api_s3::port::{BodyError, ChecksumAlgorithm, ChecksumType, Error, StoredPart};
 use bytes::Bytes;
 use raft_types::limits::MIN_PART_SIZE;
 use raft_types::records::DeathCause;
@@ -11,7 +11,7 @@ use crate::testing::{Fate, Options, TestBody, World, bytes};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-async fn stored(world: &World, upload: &api::port::UploadId, number: u64, body: &Bytes) -> StoredPart {
+async fn stored(world: &World, upload: &api_s3::port::UploadId, number: u64, body: &Bytes) -> StoredPart {
     world.part("k", upload, number, TestBody::of(body)).await.unwrap()
 }
 
@@ -30,7 +30,7 @@ async fn listed_parts_become_the_object_and_all_other_bytes_go() {
     let listed = world.complete("k", &upload, &[(3, &first), (9, &replaced)]).await;
     assert_eq!(
         listed.unwrap_err(),
-        Error::InvalidPart(api::port::PartNumber::new(9).unwrap())
+        Error::InvalidPart(api_s3::port::PartNumber::new(9).unwrap())
     );
     let object = world
         .complete("k", &upload, &[(3, &first), (9, &second)])

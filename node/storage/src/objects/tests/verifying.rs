@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::port::Versioning;
+use api_s3::port::Versioning;
 use node_backend::Reply;
 use node_backend::plain::{Directory, PlainStore};
 use raft_machine::queries;

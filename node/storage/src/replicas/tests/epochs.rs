@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::port::{Error, WriteConditions};
+use api_s3::port::{Error, WriteConditions};
 use node_backend::Operation;
 use node_backend::fault::{Fault, When};
 use raft_types::commands::SetBackendState;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::port::{Error, WriteConditions};
+use api_s3::port::{Error, WriteConditions};
 use futures_util::future::join_all;
 use node_backend::fault::{Fault, When};
 use node_backend::{Backend, Operation};

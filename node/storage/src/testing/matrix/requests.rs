@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use api::port::Error;
+use api_s3::port::Error;
 use bytes::Bytes;
 use node_backend::ErrorKind;
 use node_backend::Operation::{Get, Put};

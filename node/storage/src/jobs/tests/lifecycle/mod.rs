@@ -7,8 +7,8 @@ mod transitions;
 
 use std::time::Duration;
 
-use api::documents::{BucketDocuments, DAY_MILLIS};
-use api::port::{
+use api_s3::documents::{BucketDocuments, DAY_MILLIS};
+use api_s3::port::{
     BucketName, DeleteObject, ObjectGateway as _, ObjectMetadata, PutObject, RequestContext, Versioning,
     WriteConditions,
 };

@@ -6,7 +6,7 @@ mod running_on;
 mod silent;
 mod slow;
 
-use api::port::{Error, StoredObject};
+use api_s3::port::{Error, StoredObject};
 use node_backend::fault::{Fault, RuleId, When};
 use node_backend::{ErrorKind, Operation};
 use raft_types::BlobId;

@@ -140,12 +140,12 @@ async fn a_late_read_of_a_version_that_is_gone_fails_and_reads_no_other() {
     world.finish().await;
 }
 
-type Handle = <crate::objects::Gateway as api::port::ObjectGateway>::Handle;
+type Handle = <crate::objects::Gateway as api_s3::port::ObjectGateway>::Handle;
 
 async fn find(world: &World) -> Handle {
-    use api::port::ObjectGateway;
-    let request = api::port::FindObject {
-        bucket: api::port::BucketName::new("bucket").unwrap(),
+    use api_s3::port::ObjectGateway;
+    let request = api_s3::port::FindObject {
+        bucket: api_s3::port::BucketName::new("bucket").unwrap(),
         key: crate::testing::key_of("k"),
         part: None,
     };
@@ -157,8 +157,8 @@ async fn find(world: &World) -> Handle {
 }
 
 async fn read(world: &World, handle: Handle, length: usize) -> Result<Bytes, Error> {
-    use api::port::ObjectGateway;
-    let range = api::port::ByteRange {
+    use api_s3::port::ObjectGateway;
+    let range = api_s3::port::ByteRange {
         offset: 0,
         length: length as u64,
     };

@@ -6,7 +6,7 @@ mod late;
 
 use std::time::Duration;
 
-use api::port::Error;
+use api_s3::port::Error;
 use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
 use node_backend::identity::Identity;

@@ -1,6 +1,6 @@
 //! Tags, storage classes, Object Lock and SSE-C.
 
-use api::port::Connection;
+use api_s3::port::Connection;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};

@@ -1,6 +1,6 @@
 //! What web pages rely on: form fields, public URLs, and the URLs in responses.
 
-use api::port::Connection;
+use api_s3::port::Connection;
 
 use super::support::House;
 use super::support::ask::{ALICE, Answer, Ask, send};

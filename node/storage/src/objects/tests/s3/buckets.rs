@@ -1,6 +1,6 @@
 //! Buckets.
 
-use api::port::Error;
+use api_s3::port::Error;
 
 use super::support::ask::{Ask, BOB};
 use super::support::faults::RETRY_AFTER;

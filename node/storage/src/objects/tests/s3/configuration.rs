@@ -1,7 +1,7 @@
 //! Bucket configurations read back as they were written.
 
-use api::port::Connection;
-use api::s3::ServerSideEncryption;
+use api_s3::port::Connection;
+use api_s3::s3::ServerSideEncryption;
 
 use super::support::ask::{ALICE, Ask, send};
 use super::support::xml::values;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::s3::{S3Config, S3Options, ServerSideEncryption};
+use api_s3::s3::{S3Config, S3Options, ServerSideEncryption};
 use http_body_util::BodyExt as _;
 use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, ErrorKind, Operation};

@@ -1,6 +1,6 @@
 //! Signature Version 2 in the `Authorization` header.
 
-use api::s3::S3Options;
+use api_s3::s3::S3Options;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

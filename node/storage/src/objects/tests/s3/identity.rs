@@ -1,6 +1,6 @@
 //! Credentials are checked against the snapshot after the read barrier.
 
-use api::port::Error;
+use api_s3::port::Error;
 
 use super::support::House;
 use super::support::ask::{ALICE, Ask, User, send};

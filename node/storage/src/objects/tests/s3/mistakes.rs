@@ -1,6 +1,6 @@
 //! Internal errors: the response and the log.
 
-use api::s3::{Ending, ErrorCode};
+use api_s3::s3::{Ending, ErrorCode};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 

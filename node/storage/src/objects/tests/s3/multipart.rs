@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::s3::{Ending, ErrorCode};
+use api_s3::s3::{Ending, ErrorCode};
 use http_body_util::BodyExt as _;
 use tokio::sync::Notify;
 

@@ -1,6 +1,6 @@
 //! Objects written and read back.
 
-use api::s3::{Ending, ErrorCode, ServerSideEncryption};
+use api_s3::s3::{Ending, ErrorCode, ServerSideEncryption};
 use http::StatusCode;
 
 use super::support::ask::{ALICE, Ask, Payload, send};
@@ -311,7 +311,7 @@ async fn every_request_is_told_to_the_observer_once_it_is_over() {
     Ask::put("/books/k", "hello").ask(&house).await.expect(200);
     let record = house.records.last();
     assert_eq!(
-        record.operation.map(api::port::Operation::name),
+        record.operation.map(api_s3::port::Operation::name),
         Some("PutObject")
     );
     assert_eq!(

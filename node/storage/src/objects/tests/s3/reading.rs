@@ -1,6 +1,6 @@
 //! Ranges and parts of objects.
 
-use api::s3::Ending;
+use api_s3::s3::Ending;
 use http_body_util::BodyExt as _;
 
 use super::support::House;

@@ -1,6 +1,6 @@
 //! Selecting a storage class.
 
-use api::s3::S3Options;
+use api_s3::s3::S3Options;
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use node_common::{BucketOverrides, ClassDefinition};

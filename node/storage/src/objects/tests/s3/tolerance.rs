@@ -1,6 +1,6 @@
 //! Input that real clients send and AWS accepts.
 
-use api::s3::{S3Config, ServerSideEncryption};
+use api_s3::s3::{S3Config, ServerSideEncryption};
 
 use super::support::ask::{ALICE, Ask, BOB, send};
 use super::support::xml::values;

@@ -1,6 +1,6 @@
 //! Behavior on a real HTTP/1.1 connection.
 
-use api::s3::Ending;
+use api_s3::s3::Ending;
 
 use super::support::ask::{ALICE, Ask, User};
 use super::support::wire::{Wire, bytes};

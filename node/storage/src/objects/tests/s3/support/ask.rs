@@ -1,6 +1,6 @@
 //! Requests as clients make them, signed with Signature Version 4.
 
-use api::s3::S3Service;
+use api_s3::s3::S3Service;
 use bytes::Bytes;
 use cluster_tests_kit::sigv4::{Signer, sha256_hex};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};

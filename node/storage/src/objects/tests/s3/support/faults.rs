@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::port::*;
+use api_s3::port::*;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::Notify;
@@ -101,7 +101,7 @@ impl ObjectGateway for TestGateway {
         &self,
         view: &Self::View,
         bucket: &BucketName,
-    ) -> Result<Arc<api::documents::BucketDocuments>, Error> {
+    ) -> Result<Arc<api_s3::documents::BucketDocuments>, Error> {
         self.world().gateway.bucket_documents(view, bucket).await
     }
 

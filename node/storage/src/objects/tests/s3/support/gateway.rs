@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
 
-use api::port::{BucketName, CreateBucket, Credential, ObjectGateway as _, PutObject, SecretKey, Versioning};
+use api_s3::port::{
+    BucketName, CreateBucket, Credential, ObjectGateway as _, PutObject, SecretKey, Versioning,
+};
 use bytes::Bytes;
 use futures_util::stream;
 use parking_lot::{Mutex, MutexGuard};
@@ -123,7 +125,7 @@ impl TestGateway {
     pub(crate) fn add_bucket(&self, name: &str, owner: &str) {
         let name = BucketName::new(name).unwrap();
         // Alice's key may create buckets, whichever user it stands for.
-        let owner = api::port::Caller::verified(Arc::new(Credential {
+        let owner = api_s3::port::Caller::verified(Arc::new(Credential {
             access_key: ALICE.access_key.into(),
             user: owner.into(),
             secret: SecretKey::new(ALICE.secret.to_owned()),
@@ -138,7 +140,7 @@ impl TestGateway {
     }
 
     /// A bucket and its owner.
-    fn bucket(&self, name: &str) -> (BucketName, api::port::Caller) {
+    fn bucket(&self, name: &str) -> (BucketName, api_s3::port::Caller) {
         let found = queries::bucket_by_name(&self.world().metadata.local(), &name.parse().unwrap());
         (
             BucketName::new(name).unwrap(),
@@ -200,7 +202,7 @@ impl TestGateway {
     pub(crate) fn object(&self, key: &str) -> Option<Bytes> {
         let ((bucket, owner), key) = (self.bucket("books"), key_of(key));
         self.run(|world| async move {
-            let request = api::port::FindObject {
+            let request = api_s3::port::FindObject {
                 bucket,
                 key,
                 part: None,
@@ -210,10 +212,10 @@ impl TestGateway {
                 .find_object(world.view().await, owner, request)
                 .await
             {
-                Err(api::port::Error::NoSuchKey { .. }) => return None,
+                Err(api_s3::port::Error::NoSuchKey { .. }) => return None,
                 found => found.unwrap(),
             };
-            let range = api::port::ByteRange {
+            let range = api_s3::port::ByteRange {
                 offset: 0,
                 length: found.info.size,
             };

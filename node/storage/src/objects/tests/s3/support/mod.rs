@@ -10,7 +10,7 @@ pub(crate) mod xml;
 
 use std::sync::Arc;
 
-use api::s3::{
+use api_s3::s3::{
     Limits, RequestObserver, RequestRecord, S3Config, S3Options, S3Service, ServerSideEncryption, TokenKey,
 };
 use http::uri::Scheme;

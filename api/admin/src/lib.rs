@@ -1,0 +1,54 @@
+//! The admin interface: gRPC as `proto/admin.proto` defines it.
+//!
+//! ```text
+//!  stream of a proven admin ──▶ serve ──▶ service ──▶ port::AdminGateway
+//!                                            │ translate
+//!  any stream to a node ──▶ AdminClient ─────┘
+//! ```
+//!
+//! This module converts between gRPC messages and statuses and the port's types. Authentication, sockets, TLS and
+//! cluster decisions belong elsewhere.
+//!
+//! Entry points: [`serve`] serves requests on streams supplied by the process; [`AdminClient`] sends them.
+//!
+//! New RPCs go into topic services, one `.proto` file each, whose generated types in [`proto`] need no conversion. The
+//! node implements them and passes them to [`serve_with_routes`]; clients call them over [`AdminClient::channel`].
+
+mod backup;
+mod client;
+pub mod port;
+pub mod proto;
+mod server;
+mod service;
+mod status;
+mod translate;
+mod wire;
+
+pub use backup::BackupPieces;
+pub use client::{AdminClient, CallError};
+pub use server::{AdminStream, serve, serve_routes, serve_with_routes, with_admin_service};
+pub use service::admin as authenticated_admin;
+
+/// The name and text of every `.proto` file of the admin API, each after those that it imports.
+pub const PROTO_FILES: &[(&str, &str)] = &[
+    ("admin.proto", include_str!("../../proto/admin.proto")),
+    ("accounts.proto", include_str!("../../proto/accounts.proto")),
+    ("buckets.proto", include_str!("../../proto/buckets.proto")),
+    ("classes.proto", include_str!("../../proto/classes.proto")),
+    ("cluster.proto", include_str!("../../proto/cluster.proto")),
+    ("disks.proto", include_str!("../../proto/disks.proto")),
+    ("explain.proto", include_str!("../../proto/explain.proto")),
+    ("keys.proto", include_str!("../../proto/keys.proto")),
+    ("logging.proto", include_str!("../../proto/logging.proto")),
+    ("placement.proto", include_str!("../../proto/placement.proto")),
+    ("safety.proto", include_str!("../../proto/safety.proto")),
+    ("sign_on.proto", include_str!("../../proto/sign_on.proto")),
+    ("tenants.proto", include_str!("../../proto/tenants.proto")),
+    ("transfers.proto", include_str!("../../proto/transfers.proto")),
+    (
+        "transfer_runs.proto",
+        include_str!("../../proto/transfer_runs.proto"),
+    ),
+    ("usage.proto", include_str!("../../proto/usage.proto")),
+    ("users.proto", include_str!("../../proto/users.proto")),
+];

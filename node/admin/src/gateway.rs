@@ -1,0 +1,201 @@
+//! Implements the admin port by delegating to the started node.
+
+use std::sync::{Arc, OnceLock};
+
+use api_admin::port::{
+    Admin, AdminGateway, AdminRole, ApplySettings, Backend, BackendAction, Backup, ChangeBackend,
+    ClusterStatus, ControlJob, Drain, Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job,
+    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Problem, Quarantine, Rebuild,
+    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
+    Upgrade,
+};
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use node_storage::jobs::JobId;
+
+use crate::roles;
+use crate::service::AdminService;
+
+/// Serves admin requests once the node has started. Clones share state.
+#[derive(Clone, Debug, Default)]
+pub struct Administrator {
+    service: Arc<OnceLock<AdminService>>,
+    /// The problems to report until the node has started.
+    pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
+}
+
+impl Administrator {
+    /// Starts serving requests.
+    pub fn open(&self, service: AdminService) {
+        // A node starts once.
+        let _ = self.service.set(service);
+    }
+
+    /// Sets the nodes and problems that requests are refused with until the node has started.
+    pub fn set_startup_problems(&self, problems: impl IntoIterator<Item = (String, String)>) {
+        let problems = problems.into_iter().map(|(node, what)| Problem {
+            node: Some(node),
+            what,
+        });
+        *self.startup_problems.lock() = problems.collect();
+    }
+
+    /// The started node, or `Unavailable` while it is starting.
+    pub(crate) fn service(&self) -> Result<&AdminService, Error> {
+        self.service.get().ok_or_else(|| {
+            let problems = self.startup_problems.lock();
+            let mut why = "this node is starting".to_owned();
+            if problems.is_empty() {
+                why += ": it waits for a majority of the nodes, a provider or Vault; its log says which";
+            }
+            for Problem { node, what } in problems.iter() {
+                why += &format!("\n{}: {what}", node.as_deref().unwrap_or_default());
+            }
+            Error::Unavailable(why)
+        })
+    }
+}
+
+impl AdminGateway for Administrator {
+    type BackupContent = BoxStream<'static, Result<Bytes, Error>>;
+
+    async fn backup(&self, admin: Admin) -> Result<Backup<Self::BackupContent>, Error> {
+        self.service()?.back_up(&admin).await
+    }
+
+    async fn confirm_backup(&self, admin: Admin, index: u64) -> Result<(), Error> {
+        self.service()?.confirm_backup(&admin, index).await
+    }
+
+    async fn status(&self) -> Result<ClusterStatus, Error> {
+        self.service()?.status().await
+    }
+
+    async fn set_vote(&self, admin: Admin, request: SetVote) -> Result<(), Error> {
+        self.service()?.set_vote(&admin, request).await
+    }
+
+    async fn remove_node(&self, admin: Admin, request: RemoveNode) -> Result<(), Error> {
+        self.service()?.remove_node(&admin, request).await
+    }
+
+    async fn replace_node(&self, admin: Admin, request: ReplaceNode) -> Result<(), Error> {
+        self.service()?.replace_node(&admin, request).await
+    }
+
+    async fn transfer_leadership(&self, admin: Admin, request: TransferLeadership) -> Result<String, Error> {
+        self.service()?.transfer_leadership(&admin, request).await
+    }
+
+    async fn issue_token(&self, admin: Admin, request: IssueToken) -> Result<IssuedToken, Error> {
+        self.service()?.issue_token(&admin, request).await
+    }
+
+    async fn tokens(&self) -> Result<Vec<Token>, Error> {
+        self.service()?.tokens().await
+    }
+
+    async fn revoke_token(&self, admin: Admin, id: String) -> Result<(), Error> {
+        self.service()?.revoke_token(&admin, &id).await
+    }
+
+    async fn backends(&self) -> Result<Vec<Backend>, Error> {
+        self.service()?.backends().await
+    }
+
+    async fn change_backend(&self, admin: Admin, request: ChangeBackend) -> Result<(), Error> {
+        if !matches!(
+            request.action,
+            BackendAction::Attach | BackendAction::Drain | BackendAction::Cancel
+        ) {
+            roles::require(&admin, AdminRole::Admin, "removing a backend")?;
+        }
+        self.service()?.change_backend(&admin, request).await
+    }
+
+    async fn drains(&self) -> Result<Vec<Drain>, Error> {
+        self.service()?.drains().await
+    }
+
+    async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
+        self.service()?.losses(request).await
+    }
+
+    async fn probe_backend(&self, admin: Admin, backend: String) -> Result<Probe, Error> {
+        self.service()?.probe_backend(&admin, &backend).await
+    }
+
+    async fn jobs(&self) -> Result<Vec<Job>, Error> {
+        self.service()?.jobs().await
+    }
+
+    async fn control_job(&self, admin: Admin, request: ControlJob) -> Result<(), Error> {
+        if request.job == JobId::DecryptExisting.name() && request.action != JobAction::Pause {
+            roles::require(&admin, AdminRole::Admin, "decrypting objects")?;
+        }
+        self.service()?.control_job(&admin, request).await
+    }
+
+    async fn garbage(&self) -> Result<Garbage, Error> {
+        self.service()?.garbage().await
+    }
+
+    async fn settings(&self) -> Result<Settings, Error> {
+        self.service()?.settings().await
+    }
+
+    async fn apply_settings(&self, admin: Admin, request: ApplySettings) -> Result<SettingsApplied, Error> {
+        self.service()?.apply_settings(&admin, request).await
+    }
+
+    async fn upgrade(&self) -> Result<Upgrade, Error> {
+        self.service()?.upgrade().await
+    }
+
+    async fn finalize_upgrade(&self, admin: Admin) -> Result<Upgrade, Error> {
+        self.service()?.finalize_upgrade(&admin).await
+    }
+
+    async fn quarantines(&self) -> Result<Vec<Quarantine>, Error> {
+        self.service()?.quarantines().await
+    }
+
+    async fn end_quarantine(&self, admin: Admin, incarnation: u32) -> Result<Quarantine, Error> {
+        self.service()?.end_quarantine(&admin, incarnation).await
+    }
+
+    async fn rebuild(&self) -> Result<Rebuild, Error> {
+        self.service()?.rebuild().await
+    }
+
+    async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
+        self.service()?.findings(request).await
+    }
+
+    async fn accept_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
+        self.service()?.accept_rebuild(&admin).await
+    }
+
+    async fn forget_rebuild(&self, admin: Admin) -> Result<Rebuild, Error> {
+        self.service()?.forget_rebuild(&admin).await
+    }
+
+    async fn incidents(&self) -> Result<Vec<Incident>, Error> {
+        self.service()?.incidents().await
+    }
+
+    async fn dismiss_incident(&self, admin: Admin, id: String) -> Result<Incident, Error> {
+        self.service()?.dismiss_incident(&admin, id).await
+    }
+
+    async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
+        self.service()?.stat_object(request).await
+    }
+
+    async fn stat_object_as(&self, admin: Admin, request: StatObject) -> Result<ObjectStat, Error> {
+        let service = self.service()?;
+        let stat = service.stat_object(request).await?;
+        service.audit_object(&admin, "StatObject", &stat.bucket, &stat.key);
+        Ok(stat)
+    }
+}

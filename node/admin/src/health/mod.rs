@@ -1,0 +1,295 @@
+//! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
+
+mod census;
+mod coding;
+mod holders;
+mod layout;
+mod monitor;
+mod overdue;
+mod policies;
+mod restorable;
+mod topology;
+
+use api_admin::port::Error;
+use api_admin::proto::{DiskUsage, Health};
+pub use census::CensusCache;
+use census::{Census, Placement};
+pub(crate) use holders::Holders;
+pub(crate) use layout::Layout;
+use node_common::human::bytes;
+use node_planner::repair::Goals;
+use node_storage::jobs::goals;
+use raft::View;
+use raft_machine::{Fault, queries};
+use raft_types::BackendName;
+use raft_types::records::{BackendState, StorageClass};
+
+use crate::service::{AdminService, fault};
+use crate::status::{Facts, is_recent};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    Operator,
+    /// Repeats the assessment all the time, so it must be cheap.
+    Monitor,
+}
+
+pub(crate) struct Findings<'a> {
+    service: &'a AdminService,
+    view: &'a View,
+    facts: &'a Facts<'a>,
+    pub(crate) health: Health,
+    pub(crate) problems: Vec<String>,
+}
+
+impl<'a> Findings<'a> {
+    pub(crate) fn of(
+        service: &'a AdminService,
+        view: &'a View,
+        facts: &'a Facts<'a>,
+        census: Option<&Census>,
+        changed_since_kit: Option<Vec<&str>>,
+    ) -> Result<Self, Error> {
+        let mut findings = Self {
+            service,
+            view,
+            facts,
+            health: Health::default(),
+            problems: Vec::new(),
+        };
+        let policy = service.backends.policy();
+        let standard = policy.classes.defined.get(&StorageClass::Standard);
+        findings.health.replication_factor = standard
+            .and_then(|class| class.factor)
+            .unwrap_or(policy.replication.factor);
+        // Without a leader there are no reports, and every other node would look lost.
+        if facts.leader().is_some() {
+            findings.redundancy(census).map_err(fault)?;
+            findings.space().map_err(fault)?;
+        }
+        findings.links();
+        findings.locate_disks();
+        findings.overdue()?;
+        findings.blocked_coding().map_err(fault)?;
+        findings.policies().map_err(fault)?;
+        findings.restorable().map_err(fault)?;
+        findings.recovery_kit(changed_since_kit);
+        Ok(findings)
+    }
+
+    fn redundancy(&mut self, census: Option<&Census>) -> Result<(), Fault> {
+        let Some(census) = census else {
+            self.problems
+                .push("the replicas are still being counted; check again in a minute".to_owned());
+            return Ok(());
+        };
+        let Facts {
+            backends,
+            nodes,
+            received,
+            overview,
+            ..
+        } = self.facts;
+        let holders = Holders::of(self.service, backends, nodes, received);
+        let policy = self.service.backends.policy();
+        let goals = goals(&self.service.backends, self.view, &policy)?;
+
+        let mut spreads = Vec::new();
+        for (placement, blobs) in &census.placements {
+            let spread = holders.spread(&placement.layout);
+            let offsite = goals.policies.default.offsite().map(|offsite| offsite.backend);
+            let has_extra =
+                offsite.is_some_and(|id| holders.is_reachable(id) && placement.layout.has_replica_on(id));
+            if spread.backends < required_spread(&goals, placement) + usize::from(has_extra) {
+                self.health.under_replicated_blobs += blobs;
+            }
+            if spread.backends == 0 {
+                self.health.unreadable_blobs += blobs;
+            }
+            spreads.push(spread);
+        }
+        spreads.extend(
+            census::awaiting_repair(self.view)?
+                .keys()
+                .map(|placement| holders.spread(&placement.layout)),
+        );
+        for (id, _) in backends {
+            // An imported object has only its original until it is copied.
+            if queries::external_on(self.view, *id)? > 0 {
+                spreads.push(holders.spread(&Layout::replicated(vec![*id])));
+            }
+        }
+        if spreads.is_empty() {
+            // An empty cluster is judged by its next write.
+            let class = policy.class_placement(None, policy.classes.default);
+            let class = class.as_ref();
+            let factor = class.map_or(policy.replication.factor, |class| class.factor);
+            let mut candidates = self.service.backends.candidates(self.view)?;
+            candidates.retain(|candidate| {
+                let row = backends.iter().find(|(id, _)| *id == candidate.backend);
+                holders.is_reachable(candidate.backend)
+                    && row
+                        .is_some_and(|(_, row)| class.is_none_or(|class| class.backends.contains(&row.name)))
+            });
+            let placement = node_planner::Placement {
+                copies: factor as usize,
+                ..Default::default()
+            };
+            spreads.push(holders.spread(&Layout::replicated(node_planner::place(&candidates, &placement))));
+        }
+
+        let voters = || {
+            overview
+                .iter()
+                .flat_map(|overview| &overview.members)
+                .filter(|member| member.role.votes())
+        };
+        let up = voters()
+            .filter(|member| member.heard.is_some_and(is_recent))
+            .count();
+        let to_lose_quorum = up.saturating_sub(voters().count() / 2);
+        self.health.survivable_node_failures = survivable(
+            spreads
+                .iter()
+                .map(|spread| spread.nodes)
+                .fold(to_lose_quorum, usize::min),
+        );
+        self.health.survivable_backend_failures = spreads
+            .iter()
+            .map(|spread| spread.backends)
+            .min()
+            .and_then(survivable);
+        self.zones(&spreads);
+        self.required_spread(&holders);
+        self.offsite(census, &goals);
+        self.report_replicas(census.placements.values().sum(), goals.has_classes());
+        Ok(())
+    }
+
+    fn report_replicas(&mut self, total: u64, has_classes: bool) {
+        let unreadable = self.health.unreadable_blobs;
+        if unreadable > 0 {
+            let shards = if has_classes { " and too few shards" } else { "" };
+            self.problems.push(format!(
+                "{unreadable} of {total} blobs have no reachable replica{shards}; bring their backends back if you can. \
+                 `holdfast admin backends lost --without BACKEND` lists the objects"
+            ));
+        }
+        let short = self.health.under_replicated_blobs - unreadable;
+        if short > 0 {
+            let shards = if has_classes { ", or lack shards" } else { "" };
+            self.problems.push(format!(
+                "{short} of {total} blobs have fewer reachable replicas than their replication factor{shards}; `holdfast \
+                 admin jobs` shows the repair and what it waits for"
+            ));
+        }
+    }
+
+    fn space(&mut self) -> Result<(), Fault> {
+        let recent = self
+            .facts
+            .received
+            .values()
+            .filter(|received| is_recent(received.age));
+        let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
+        let mut at_quota = Vec::new();
+        let mut below_quota = Vec::new();
+        for (id, row) in self
+            .facts
+            .backends
+            .iter()
+            .filter(|(_, row)| matches!(row.state, BackendState::Active | BackendState::Draining))
+        {
+            let name = row.name.as_str();
+            let counters = queries::backend_counters(self.view, *id)?;
+            let used = counters.used();
+            let is_active = row.state == BackendState::Active;
+            match self.service.backends.quotas().limit(&row.name) {
+                _ if !is_active => {}
+                Some(quota) if used >= quota - quota / 20 => at_quota.push(name),
+                _ => below_quota.push(row.name.clone()),
+            }
+            let Some(disk) = nodes
+                .iter()
+                .filter_map(|node| node.disks.get(name))
+                .min_by_key(|disk| disk.usable)
+            else {
+                continue;
+            };
+            let is_short = disk.is_short(counters.garbage_bytes);
+            if is_active && (is_short || disk.is_low(used)) {
+                let effect = if is_short {
+                    ". Until then, deleted data is freed within a minute, and no backup can restore it"
+                } else {
+                    ""
+                };
+                self.problems.push(format!(
+                    "the disk of backend {name} is nearly full, with {} left for objects; delete objects or add \
+                     storage{effect}",
+                    bytes(disk.usable)
+                ));
+            }
+            let mut usage = DiskUsage::default();
+            usage.backend = name.to_owned();
+            usage.used_bytes = used;
+            usage.usable_bytes = disk.usable;
+            usage.reserve_bytes = disk.reserve;
+            self.health.disks.push(usage);
+        }
+        // `pack` fills one backend after the other by design.
+        if !at_quota.is_empty() && below_quota.len() < self.health.replication_factor as usize {
+            self.problems.push(format!(
+                "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it, delete \
+                 objects or add a backend",
+                at_quota.join(", ")
+            ));
+        }
+        self.class_space(&below_quota);
+        Ok(())
+    }
+
+    /// Free capacity outside a class does not help its writes.
+    fn class_space(&mut self, below_quota: &[BackendName]) {
+        let classes = self.service.backends.policy().class_placements(None);
+        for class in classes {
+            let backends = class.backends.iter();
+            let usable = backends.filter(|name| below_quota.contains(name)).count();
+            if usable < class.factor as usize {
+                self.problems.push(format!(
+                    "storage class {} has replication factor {}, but only {usable} of its backends are active and \
+                     below 95 % of quota_bytes; raise the quota or add a backend to the class",
+                    class.class, class.factor
+                ));
+            }
+        }
+    }
+
+    fn recovery_kit(&mut self, changed: Option<Vec<&str>>) {
+        let state = match changed.as_deref() {
+            None => "missing",
+            Some([]) => "current",
+            Some(changed) => {
+                self.problems.push(format!(
+                    "the recovery kit is out of date after a change of {}; write a new one with `holdfast admin \
+                     recovery-kit FILE`",
+                    changed.join(", ")
+                ));
+                "outdated"
+            }
+        };
+        self.health.recovery_kit = state.to_owned();
+    }
+}
+
+/// The replication factor of these blobs, which is m+1 in an erasure-coded class. A row does not show whether a
+/// replica was abandoned or is yet to be written, so a move to a stronger class also counts as under-replicated.
+fn required_spread(goals: &Goals, placement: &Placement) -> usize {
+    let goal = |size: u64| goals.of_classes(placement.bucket, placement.classes, size);
+    // The size can decide between the classes of a shared blob, and the census does not record it.
+    goal(0).policy.factor.min(goal(u64::MAX).policy.factor)
+}
+
+/// One less than the number of failures that is fatal.
+fn survivable(fatal: usize) -> Option<u32> {
+    u32::try_from(fatal.saturating_sub(1)).ok()
+}

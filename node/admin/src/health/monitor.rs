@@ -1,0 +1,105 @@
+//! Checks this node's certificates, and publishes the status as metrics for the alert rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_cluster::renewal::RENEW_WITHIN;
+use node_common::names;
+use node_server::peers::PeerTls;
+use node_server::pki::Authority;
+use node_storage::jobs::next_tick;
+use rustls::pki_types::UnixTime;
+
+use super::Caller;
+use crate::gateway::Administrator;
+use crate::service::AdminService;
+
+const LOCAL_INTERVAL: Duration = Duration::from_secs(1);
+const CLUSTER_INTERVAL: Duration = Duration::from_secs(15);
+/// A renewal that is due for this many seconds has failed several times.
+const RENEWAL_GRACE: u64 = 86_400;
+
+impl Administrator {
+    pub async fn monitor(self, tls: Option<Arc<PeerTls>>) {
+        let Ok(service) = self.service() else { return };
+        let local = async {
+            loop {
+                if let Some(tls) = &tls {
+                    service.check_certificates(tls);
+                }
+                if node_server::telemetry::has_panicked() {
+                    let problem =
+                        "a task has panicked, which is a bug in Holdfast; save the log and restart this node";
+                    service
+                        .local_status
+                        .set_problem("task panic", Some(problem.to_owned()));
+                }
+                next_tick(LOCAL_INTERVAL).await;
+            }
+        };
+        let cluster = async {
+            loop {
+                service.check_authority_key().await;
+                Box::pin(service.publish_status()).await;
+                next_tick(CLUSTER_INTERVAL).await;
+            }
+        };
+        tokio::join!(local, cluster);
+    }
+}
+
+impl AdminService {
+    fn check_certificates(&self, tls: &PeerTls) {
+        let now = UnixTime::now();
+        let expiry = tls.expiry();
+        let ending: Vec<_> = expiry.ending(now).map(|ending| ending.to_string()).collect();
+        let problem = format!(
+            "{}; renew it, or the node cannot connect or start",
+            ending.join(", and ")
+        );
+        self.local_status
+            .set_problem("peer certificates", (!ending.is_empty()).then_some(problem));
+
+        let renews = self
+            .config
+            .lock()
+            .node
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.renews);
+        let is_overdue = renews && expiry.own + RENEWAL_GRACE < now.as_secs() + RENEW_WITHIN.as_secs();
+        let cause = if expiry.own >= expiry.authority {
+            "the CA expires within 120 days; rotate it"
+        } else {
+            "a running node needs cluster.tls.ca_key_file, and the certificate's directory must be writable"
+        };
+        let problem = is_overdue.then(|| format!("its certificate is not being renewed: {cause}"));
+        self.local_status
+            .set_lasting_problem("certificate renewal", problem);
+    }
+
+    async fn check_authority_key(&self) {
+        let cluster = self.config.lock().node.cluster.clone();
+        let check = tokio::task::spawn_blocking(move || {
+            let cluster = cluster?;
+            let key = cluster.ca_key_file.filter(|key| key.exists())?;
+            let error = Authority::read(&cluster.tls.ca_file, &key).err()?;
+            Some(format!("it cannot renew certificates: {error}"))
+        });
+        self.local_status
+            .set_problem("CA key", check.await.unwrap_or_default());
+    }
+
+    async fn publish_status(&self) {
+        let Ok((status, health)) = self.assess_for(Caller::Monitor).await else {
+            return metrics::gauge!(names::STATUS_PROBLEMS).set(1.0);
+        };
+        metrics::gauge!(names::STATUS_PROBLEMS).set(status.problems.len() as f64);
+        for (kind, failures) in [
+            ("node", health.survivable_node_failures),
+            ("backend", health.survivable_backend_failures),
+        ] {
+            metrics::gauge!(names::SURVIVABLE_FAILURES, "kind" => kind).set(failures.unwrap_or(0));
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Problems of work that does not finish, and of credentials that will expire.
+
+use api_admin::port::Error;
+use node_common::human::span;
+use node_crypto::Purpose;
+use node_identity::grants::key_status;
+use node_planner::repair::Obstacle;
+use node_storage::jobs::{JobId, Progress};
+use raft::TOLERANCE;
+use raft_machine::{Fault, queries};
+use raft_types::records::BackendState;
+
+use super::Findings;
+use crate::quarantine::earlier_incarnations;
+use crate::service::fault;
+use crate::transfers;
+
+/// An access key is reported this long before it expires, and a quarantine once it has lasted this long.
+const NOTICE_MS: u64 = 14 * 86_400_000;
+
+impl Findings<'_> {
+    pub(super) fn overdue(&mut self) -> Result<(), Error> {
+        self.jobs();
+        self.machines().map_err(fault)?;
+        self.transfers().map_err(fault)?;
+        self.access_keys().map_err(fault)?;
+        for old in earlier_incarnations(self.view)?
+            .iter()
+            .filter(|old| old.ended_ms.is_none())
+        {
+            if self.facts.now_ms.saturating_sub(old.known_until_ms) > NOTICE_MS {
+                self.problems.push(format!(
+                    "incarnation {} is still in quarantine, which keeps its leftover data; see \
+                     `holdfast admin quarantine`",
+                    old.incarnation
+                ));
+            }
+        }
+        let ahead = queries::clock(self.view)
+            .map_err(fault)?
+            .0
+            .saturating_sub(self.facts.now_ms);
+        if u128::from(ahead) > 2 * TOLERANCE.as_millis() {
+            self.problems.push(format!("cluster time is {} ahead, so new objects get future timestamps; check the clock of every node", span(ahead)));
+        }
+        Ok(())
+    }
+
+    fn jobs(&mut self) {
+        let backends = &self.facts.backends;
+        let has_drain = backends
+            .iter()
+            .any(|(_, row)| row.state == BackendState::Draining);
+        let leader = self.facts.leader().and_then(|leader| self.facts.about(leader));
+        // Garbage collection has a message of its own.
+        for job in leader
+            .iter()
+            .flat_map(|about| &about.jobs)
+            .filter(|job| job.job != JobId::Collect.name())
+        {
+            let row = backends
+                .iter()
+                .find(|(id, _)| Some(id.0) == job.backend)
+                .map(|(_, row)| row);
+            let is_obsolete = row.is_some_and(|row| {
+                row.state == BackendState::Removed
+                    || (job.job == JobId::Drain.name() && !row.is_to_be_removed())
+            });
+            if let Some(why) = job.failing.as_ref().filter(|_| !is_obsolete) {
+                let place = row
+                    .map(|row| format!(" on backend {}", row.name))
+                    .unwrap_or_default();
+                self.problems.push(format!(
+                    "job {} keeps failing{place}. The last pass {why}",
+                    job.job
+                ));
+            }
+            for obstacle in [Obstacle::NoTarget, Obstacle::NoSource] {
+                if has_drain
+                    && job.job == JobId::Replicate.name()
+                    && job.held.contains_key(&obstacle.to_string())
+                {
+                    self.problems.push(format!("a drain is stalled: {obstacle}"));
+                }
+            }
+        }
+    }
+
+    fn machines(&mut self) -> Result<(), Fault> {
+        // A node reports it if it cannot read the settings.
+        let Ok(settings) = self.service.current_settings() else {
+            return Ok(());
+        };
+        for backend in &settings.backends {
+            let name = &backend.name;
+            let row = self.facts.backends.iter().rfind(|(_, row)| row.name == *name);
+            if let Some(successor) = settings.replaced.get(name) {
+                let counters = row
+                    .map(|(id, _)| queries::backend_counters(self.view, *id))
+                    .transpose()?;
+                self.problems.push(format!(
+                    "disk {name} is being replaced by {successor}, with {} replicas left. If some have no other copy, \
+                     mount the old disk and rejoin its machine or, if it is gone for good, run `holdfast admin \
+                     backends remove {name} --accept-loss`",
+                    counters.unwrap_or_default().replicas
+                ));
+            } else if let Some(owner) = backend.node()
+                && self.facts.own.1.is_managed
+                && row.is_some_and(|(_, row)| row.state == BackendState::Removed || row.is_to_be_removed())
+            {
+                self.problems.push(format!(
+                    "the removal of disk {name} is unfinished; run `holdfast admin nodes retire {owner}` to its end or, \
+                     to keep the machine, delete the disk from the settings once it is removed"
+));
+            } else if let Some(owner) = backend.node()
+                && row.is_none_or(|(_, row)| row.state != BackendState::Removed)
+                && self.facts.nodes.iter().all(|(_, node)| node.name != *owner)
+            {
+                self.problems.push(format!(
+                    "{owner} has disk {name} but is not a member; start it if it has just run `holdfast join`, or else \
+                     run `holdfast admin nodes invite --replace {owner}`"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn transfers(&mut self) -> Result<(), Fault> {
+        for (key, row) in queries::transfers(self.view)? {
+            let Some(bucket) = queries::bucket(self.view, key.bucket)?.filter(|_| !row.is_cancelled) else {
+                continue;
+            };
+            let problem = transfers::problem(bucket.name.as_str(), key.transfer.0, &row, self.facts.now_ms);
+            self.problems.extend(problem);
+        }
+        let conversion = if self.service.keys.encrypts_all() {
+            JobId::EncryptExisting
+        } else {
+            JobId::DecryptExisting
+        };
+        let failed = Progress::of(&queries::job(self.view, conversion.name())?)
+            .walk
+            .failed;
+        if failed > 0 {
+            self.problems.push(format!(
+                "job {} has skipped {failed} objects; see the leader's log, then run it again",
+                conversion.name()
+            ));
+        }
+        Ok(())
+    }
+
+    fn access_keys(&mut self) -> Result<(), Fault> {
+        for (name, user) in queries::users(self.view)? {
+            let active = || user.keys.iter().filter(|key| key_status(&user, key) == "active");
+            for key in active() {
+                if self
+                    .service
+                    .agreement
+                    .secret
+                    .open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret)
+                    .is_err()
+                {
+                    self.problems.push(format!(
+                        "access key {} of user {name} was stored under another cluster secret; replace it",
+                        key.id
+                    ));
+                }
+                // A short-lived key is meant to expire.
+                let Some(end) = key
+                    .expires
+                    .filter(|end| end.0.saturating_sub(key.created.0) > 2 * NOTICE_MS)
+                else {
+                    continue;
+                };
+                let has_successor = active()
+                    .any(|new| new.created > key.created && new.expires.is_none_or(|later| later > end));
+                let left = end.0.saturating_sub(self.facts.now_ms);
+                if left < NOTICE_MS && !has_successor {
+                    self.problems.push(format!(
+                        "access key {} of user {name} expires in {}; create another with `holdfast admin access-keys \
+                         create`, or delete it",
+                        key.id, span(left)
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

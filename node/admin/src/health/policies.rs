@@ -1,0 +1,39 @@
+//! Stored bucket policies with a Deny that protects nothing, or a cost above the limits.
+
+use node_identity::grants::names::access_documents;
+use node_storage::objects::ReadGranted;
+use raft_machine::{Fault, queries};
+
+use super::Findings;
+
+/// Buckets that are named; the rest is counted.
+const MAX_NAMED: usize = 10;
+
+impl Findings<'_> {
+    pub(super) fn policies(&mut self) -> Result<(), Fault> {
+        let mut buckets = queries::buckets_after(self.view, None, usize::MAX)?;
+        buckets.retain(|(_, bucket)| bucket.documents_revision > 0);
+        if buckets.is_empty() {
+            return Ok(());
+        }
+        // A node reports it if it cannot read the settings.
+        let Ok(granted) = self.service.agreement.read(self.view) else {
+            return Ok(());
+        };
+        let mut problems = Vec::new();
+        for (id, bucket) in buckets {
+            let policy = access_documents(self.view, id, &bucket)?.policy;
+            if let Some(defect) =
+                policy.and_then(|policy| policy.defect(|name| granted.policy.has_user(name)))
+            {
+                problems.push(format!("correct the policy of bucket {}: {defect}", bucket.name));
+            }
+        }
+        if problems.len() > MAX_NAMED {
+            let more = problems.drain(MAX_NAMED..).count();
+            problems.push(format!("the policies of {more} more buckets need a correction"));
+        }
+        self.problems.extend(problems);
+        Ok(())
+    }
+}

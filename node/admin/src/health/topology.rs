@@ -1,0 +1,122 @@
+//! Links, zones and the off-site copy in `status`.
+
+use api_admin::proto::NodeLink;
+use node_config::BackendKind;
+use node_planner::Availability;
+use node_planner::repair::Goals;
+
+use super::census::Census;
+use super::holders::Spread;
+use super::layout::failures_below;
+use super::{Findings, survivable};
+use crate::status::is_recent;
+
+impl Findings<'_> {
+    pub(super) fn links(&mut self) {
+        for found in self.service.metadata.handle().links() {
+            let mut link = NodeLink::default();
+            link.from = found.from;
+            link.to = found.to;
+            link.round_trip_us = found.round_trip.map(|time| time.as_micros() as u64);
+            self.health.links.push(link);
+        }
+    }
+
+    pub(super) fn locate_disks(&mut self) {
+        let Ok(settings) = self.service.current_settings() else {
+            return;
+        };
+        for backend in settings.backends {
+            let disk = self
+                .health
+                .disks
+                .iter_mut()
+                .find(|disk| disk.backend == backend.name.as_str());
+            if let (Some(disk), BackendKind::Node { node, path }) = (disk, backend.kind) {
+                disk.node = node.to_string();
+                disk.path = path.display().to_string();
+                disk.zone = backend.domain.unwrap_or_default();
+            }
+        }
+    }
+
+    pub(super) fn required_spread(&mut self, holders: &super::Holders) {
+        let Ok(mut settings) = self.service.current_settings() else {
+            return;
+        };
+        let offsite = settings.offsite.take();
+        let is_open = |name: &raft_types::BackendName| {
+            let mut rows = self.facts.backends.iter();
+            offsite.as_ref() != Some(name)
+                && rows.any(|(id, row)| row.name == *name && !row.cordoned && holders.is_reachable(*id))
+        };
+        if let Some(why) = settings.unmet_spread(is_open) {
+            self.problems.push(format!(
+                "writes are refused, because {why}; restore the backends, or lower that setting"
+            ));
+        }
+    }
+
+    /// A node is in the zone of its first disk.
+    pub(super) fn zones(&mut self, spreads: &[Spread]) {
+        let backends = self
+            .service
+            .current_settings()
+            .map(|settings| settings.backends)
+            .unwrap_or_default();
+        if backends.iter().all(|backend| backend.domain.is_none()) {
+            return;
+        }
+        let zone_of = |voter: &raft::Member| {
+            let disk = backends
+                .iter()
+                .find(|backend| backend.node().is_some_and(|node| node.as_str() == voter.name))?;
+            disk.failure_domain()
+        };
+        let members = self.facts.overview.iter().flat_map(|overview| &overview.members);
+        let voters: Vec<_> = members.filter(|member| member.role.votes()).collect();
+        let quorum = voters.len() / 2 + 1;
+        let up = voters.iter().filter(|voter| voter.heard.is_some_and(is_recent));
+        let to_lose_quorum = failures_below(quorum, up.map(|voter| zone_of(voter)).collect());
+        self.health.survivable_zone_failures = survivable(
+            spreads
+                .iter()
+                .map(|spread| spread.zones)
+                .fold(to_lose_quorum, usize::min),
+        );
+
+        let zones: Vec<_> = voters.iter().map(|voter| zone_of(voter)).collect();
+        let elsewhere = |zone: &String| zones.iter().filter(|other| other.as_ref() != Some(zone)).count();
+        self.health.quorum_zone = zones
+            .iter()
+            .flatten()
+            .find(|zone| (1..quorum).contains(&elsewhere(zone)))
+            .cloned();
+    }
+
+    pub(super) fn offsite(&mut self, census: &Census, goals: &Goals) {
+        let policy = &goals.policies.default;
+        let Some(offsite) = policy.offsite() else { return };
+        let lacking = census.placements.iter().filter(|(placement, _)| {
+            let goal = goals.of_classes(placement.bucket, placement.classes, 0);
+            goal.policy.offsite().is_some() && !placement.layout.has_replica_on(offsite.backend)
+        });
+        let count: u64 = lacking.map(|(_, blobs)| blobs).sum();
+        self.health.blobs_awaiting_offsite = Some(count);
+        let is_closed =
+            offsite.availability == Availability::Down || policy.refusing.contains(&offsite.backend);
+        let jobs = self
+            .facts
+            .leader()
+            .and_then(|leader| self.facts.about(leader))
+            .into_iter()
+            .flat_map(|about| &about.jobs);
+        let reason = node_planner::repair::Hold::Offsite.to_string();
+        if count > 0 && (is_closed || jobs.flat_map(|job| job.held.keys()).any(|held| *held == reason)) {
+            self.problems.push(format!(
+                "{count} blobs lack their off-site copy, because that backend is down, cordoned, full or over budget; see \
+                 `holdfast admin backends list`"
+            ));
+        }
+    }
+}

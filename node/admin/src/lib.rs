@@ -1,0 +1,76 @@
+//! Admin service: the implementation of [`api_admin::port::AdminGateway`] and its listeners.
+//!
+//! ```text
+//!  cluster.admin_addr ──▶ peers::AdminCertPolicy ──┐
+//!                                                  ├─▶ api_admin::serve ──▶ Administrator ──▶ AdminService
+//!  DATA_DIR/admin.sock ──▶ LocalSocket ────────────┘
+//! ```
+//!
+//! `Administrator` is empty until the node has started; then it holds the `AdminService`.
+//!
+//! Cluster-wide queries are served from the local state and from the node reports collected by the leader. This module
+//! also checks preconditions that the state machine cannot. Authentication belongs in `node_server::peers` and the
+//! gRPC server in `api`; every change goes through a replicated command.
+//!
+//! `Administrator` also implements the topic services of [`api_admin::proto`], one module each, such as `buckets`.
+//! `servers` registers them, behind the check of `roles`. `http_api` and `console` call the same services.
+//!
+//! Internal to Holdfast: items are public only for the other crates of the workspace.
+
+#![doc(hidden)]
+
+mod accounts;
+mod backend_changes;
+mod backend_trial;
+mod backends;
+mod backups;
+pub mod buckets;
+mod classes;
+mod cluster;
+mod drain_capacity;
+mod drains;
+pub mod explain;
+mod garbage;
+mod gateway;
+mod health;
+pub mod http_api;
+mod incidents;
+mod inspect;
+mod jobs;
+mod keys;
+mod legacy_objects;
+mod logging;
+mod losses;
+mod nodes;
+pub mod objects;
+mod placement;
+mod probe;
+mod quarantine;
+mod rebuild;
+pub mod roles;
+mod safety;
+mod sample;
+mod servers;
+pub mod service;
+mod settings;
+mod sign_on;
+mod status;
+mod tenants;
+#[cfg(test)]
+mod tests;
+mod transfers;
+mod upgrade;
+mod usage;
+pub mod users;
+
+use std::time::Duration;
+
+/// Maximum time to wait for a change to take effect.
+const LONGEST_WAIT: Duration = Duration::from_secs(600);
+/// Poll interval while waiting for a change; shorter than the node report interval.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+pub use gateway::Administrator;
+pub use http_api::HttpApi;
+pub use servers::AdminServers;
+pub use service::AdminService;

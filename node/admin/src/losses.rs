@@ -1,0 +1,166 @@
+//! `backends lost`, and the replication problems reported by `status`.
+
+use api_admin::port::{Error, ListLosses, Loss, LossPage, Problem};
+use api_admin::proto::VersionLocks;
+use raft_machine::ReadTables;
+use raft_machine::queries::{self, Lookup, LostContent};
+use raft_types::BackendId;
+use raft_types::records::{BackendRecord, BackendState, WorkKind};
+
+use crate::health::Holders;
+use crate::service::{AdminService, backend_named, by_node, fault, no_leader};
+
+/// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
+const ROWS_PER_RESPONSE: usize = 5_000;
+/// Work rows to scan: about a millisecond of reading, and more than the uploads in flight on a busy cluster.
+const WORK_LOOKED_AT: usize = 1_000;
+
+impl AdminService {
+    pub(crate) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
+        let mut unreachable = Vec::new();
+        if request.without.is_some() {
+            let overview = self.settled_overview().await.ok_or_else(no_leader)?;
+            let view = self.metadata.local();
+            let nodes = queries::nodes(&view).map_err(fault)?;
+            let rows = queries::backends(&view).map_err(fault)?;
+            let holders = Holders::of(self, &rows, &nodes, &by_node(&nodes, &overview.reports));
+            unreachable.extend(
+                rows.iter()
+                    .map(|(id, _)| *id)
+                    .filter(|id| !holders.is_reachable(*id)),
+            );
+        }
+        self.query(move |tables| page(tables, &request, &unreachable))
+            .await
+    }
+}
+
+pub(crate) fn locks(tables: &impl ReadTables, request: VersionLocks) -> Result<VersionLocks, Error> {
+    if request.versions.len() > 1_000 {
+        return Err(Error::Invalid(
+            "name at most 1,000 versions in one request".to_owned(),
+        ));
+    }
+    let mut found = VersionLocks::default();
+    for mut named in request.versions {
+        let (Ok(bucket), Ok(key), Ok(version)) =
+            (named.bucket.parse(), named.key.parse(), named.version.parse())
+        else {
+            return Err(Error::Invalid(
+                "a bucket name, key or version id is not valid".to_owned(),
+            ));
+        };
+        if let Some((bucket, _)) = queries::bucket_by_name(tables, &bucket).map_err(fault)?
+            && let Lookup::Object(object) =
+                queries::lookup(tables, bucket, &key, Some(&version)).map_err(fault)?
+            && let Some(lock) = node_storage::lock_text::lock_of(&object)
+        {
+            named.lock = lock;
+            found.versions.push(named);
+        }
+    }
+    Ok(found)
+}
+
+/// Problems reported by `status` while data is lost or under-replicated.
+pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
+    let mut found = Vec::new();
+    for &kind in WorkKind::ALL {
+        let what = match kind {
+            WorkKind::Missing => {
+                "objects are under-replicated: `holdfast admin jobs` shows what repair is waiting for"
+            }
+            WorkKind::Suspect => {
+                "replicas are missing or damaged: `holdfast admin backends lost` lists objects with no healthy \
+                 replica"
+            }
+            WorkKind::Lost => {
+                "objects were lost with a backend or in a restore: `holdfast admin backends lost` lists them"
+            }
+        };
+        let applies = has_work(tables, kind)?
+            || (kind == WorkKind::Lost && !removed_with_originals(tables)?.is_empty());
+        found.extend(applies.then(|| Problem {
+            node: None,
+            what: what.to_owned(),
+        }));
+    }
+    Ok(found)
+}
+
+/// Reports that too few backends remain to meet the replication factor. No work row records this condition.
+pub(crate) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: u32) -> Option<Problem> {
+    let stays = |row: &BackendRecord| matches!(row.state, BackendState::Attaching | BackendState::Active);
+    let staying = backends.iter().filter(|(_, row)| stays(row)).count();
+    (staying < backends.len() && staying < factor as usize).then(|| Problem {
+        node: None,
+        what: format!(
+            "objects are under-replicated: replication.factor is {factor}, but only {staying} of the backends \
+             remain; add one, or lower the factor"
+        ),
+    })
+}
+
+/// The removed backends that held the only copy of imported objects.
+fn removed_with_originals(tables: &impl ReadTables) -> Result<Vec<BackendId>, Error> {
+    let mut found = Vec::new();
+    for (id, row) in queries::backends(tables).map_err(fault)? {
+        if row.state == BackendState::Removed && queries::external_on(tables, id).map_err(fault)? > 0 {
+            found.push(id);
+        }
+    }
+    Ok(found)
+}
+
+/// A replica that its upload is still writing does not count as work.
+fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
+    let rows = queries::work(tables, kind, None, WORK_LOOKED_AT).map_err(fault)?;
+    Ok(rows.iter().any(|(_, work)| work.pending.is_empty()))
+}
+
+fn page(
+    tables: &impl ReadTables,
+    request: &ListLosses,
+    unreachable: &[BackendId],
+) -> Result<LossPage, Error> {
+    let from = hex::decode(&request.from)
+        .map_err(|_| Error::Invalid("invalid continuation token for the list of losses".to_owned()))?;
+    let rows = queries::backends(tables).map_err(fault)?.into_iter();
+    // Two backends that are being abandoned together must not count on each other's replicas.
+    let is_gone = if request.without.is_some() {
+        BackendRecord::is_fenced
+    } else {
+        BackendRecord::is_abandoned
+    };
+    let mut gone: Vec<_> = rows.filter_map(|(id, row)| is_gone(&row).then_some(id)).collect();
+    // A preview must not count on a replica that cannot be read now.
+    gone.extend(unreachable);
+    gone.extend(removed_with_originals(tables)?);
+    if let Some(name) = &request.without {
+        gone.push(backend_named(tables, name)?.0);
+    }
+    if gone.is_empty() && !has_work(tables, WorkKind::Lost)? && !has_work(tables, WorkKind::Suspect)? {
+        return Ok(LossPage::default());
+    }
+    let page = queries::losses(tables, &gone, &from, ROWS_PER_RESPONSE).map_err(fault)?;
+    let mut losses = Vec::new();
+    for loss in page.losses {
+        // Skip uploads of deleted buckets.
+        let Some(bucket) = queries::bucket(tables, loss.bucket).map_err(fault)? else {
+            continue;
+        };
+        losses.push(Loss {
+            bucket: bucket.name.to_string(),
+            key: String::from_utf8_lossy(loss.key.as_bytes()).into_owned(),
+            version: match loss.content {
+                LostContent::Version(version) => Some(version.to_string()),
+                LostContent::Upload(_) => None,
+            },
+            bytes: loss.bytes,
+        });
+    }
+    Ok(LossPage {
+        losses,
+        next: page.next.map(hex::encode),
+    })
+}

@@ -1,0 +1,61 @@
+//! The `Safety` service of `api/proto/safety.proto`.
+
+mod held_work;
+mod hold;
+mod redundancy;
+
+use api_admin::authenticated_admin;
+use api_admin::proto::safety_server::Safety;
+use api_admin::proto::{HeldJobs, JobNames, ListHeldJobsRequest, RedundancyChange, RedundancyEffect};
+pub(crate) use hold::check_transfer;
+use raft_types::records::AdminRole;
+use tonic::{Request, Response, Status};
+
+use crate::gateway::Administrator;
+use crate::settings::refused;
+
+#[tonic::async_trait]
+impl Safety for Administrator {
+    async fn list_held_jobs(&self, _: Request<ListHeldJobsRequest>) -> Result<Response<HeldJobs>, Status> {
+        Ok(Response::new(self.service()?.held_work().await?))
+    }
+
+    async fn resume_held_jobs(&self, request: Request<JobNames>) -> Result<Response<JobNames>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        service.resume_held(&admin, &request.get_ref().names).await?;
+        let mut held = JobNames::default();
+        held.names.extend(
+            service
+                .held_jobs(&service.metadata.local())?
+                .into_keys()
+                .map(str::to_owned),
+        );
+        Ok(Response::new(held))
+    }
+
+    async fn preview_redundancy(
+        &self,
+        request: Request<RedundancyChange>,
+    ) -> Result<Response<RedundancyEffect>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let change = request.into_inner();
+        let old = service
+            .agreement
+            .open(&service.present().await?.0)
+            .map_err(refused)?;
+        let new = match &change.yaml {
+            Some(yaml) => {
+                crate::roles::require(&admin, AdminRole::Admin, "a preview of settings")?;
+                let new = service.revised(&old, yaml)?;
+                service.agreement.validate(&new).map_err(refused)?;
+                new
+            }
+            None => old.clone(),
+        };
+        Ok(Response::new(
+            Box::pin(service.redundancy_effect(&old, &new, change.without.as_deref())).await?,
+        ))
+    }
+}

@@ -1,0 +1,139 @@
+//! The `Explain` service.
+
+use std::sync::Arc;
+
+use api_admin::proto::explain_server::Explain;
+use api_admin::proto::{AccessDecision, ExplainAccessRequest};
+use node_identity::grants::Grants;
+use node_storage::testing::{Options, World, bytes};
+use raft_machine::queries;
+use raft_types::records::{BucketDocument, DocumentKind};
+use tonic::{Request, Status};
+
+use super::{admin_service, file};
+use crate::Administrator;
+
+const SETTINGS: &str = "
+backends: [{name: memory-1, type: memory}]
+users:
+  - {access_key: tester, secret_key: secret-of-tester, allowed_buckets: ['*']}
+  - {access_key: member, secret_key: secret-of-member, allowed_buckets: [bucket]}
+  - {access_key: reader, secret_key: secret-of-reader, allowed_buckets: [bucket], actions: [read]}
+  - {access_key: stranger, secret_key: secret-of-stranger, allowed_buckets: [other]}
+";
+const POLICY: &str = r#"{"Statement": [
+    {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/public/*"},
+    {"Sid": "OnlyTls", "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/*",
+     "Condition": {"Bool": {"aws:SecureTransport": "false"}}}
+]}"#;
+
+async fn start() -> (World, Administrator) {
+    let settings = file(SETTINGS);
+    let options = Options {
+        access: Some(Arc::new(Grants::of(&settings))),
+        ..Options::default()
+    };
+    let world = Box::pin(World::empty(options)).await;
+    let service = admin_service(&world);
+    Box::pin(service.agreement.reach(&settings)).await.unwrap();
+    world.create_bucket().await;
+    world.put("public/a", &bytes(1, 10)).await.unwrap();
+    let found = queries::bucket_by_name(&world.metadata.local(), &"bucket".parse().unwrap());
+    let (bucket, _) = found.unwrap().unwrap();
+    let policy = BucketDocument {
+        kind: DocumentKind::Policy,
+        text: POLICY.to_owned(),
+    };
+    service
+        .configure_bucket(&world.metadata.local(), bucket, Some(policy), None)
+        .await
+        .unwrap();
+    let admin = Administrator::default();
+    admin.open(service);
+    (world, admin)
+}
+
+/// Anonymous if `user` is empty.
+fn request(user: &str, action: &str, resource: &str) -> ExplainAccessRequest {
+    let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
+    let mut request = ExplainAccessRequest::default();
+    request.user = (!user.is_empty()).then(|| user.to_owned());
+    request.action = action.to_owned();
+    request.bucket = bucket.to_owned();
+    request.key = key.to_owned();
+    request
+}
+
+async fn explain(admin: &Administrator, request: ExplainAccessRequest) -> Result<AccessDecision, Status> {
+    let response = admin.explain_access(Request::new(request)).await?;
+    Ok(response.into_inner().decisions.remove(0))
+}
+
+#[tokio::test]
+async fn names_the_cause() {
+    let (world, admin) = Box::pin(start()).await;
+    for (user, action, resource, allowed, cause) in [
+        ("member", "s3:PutObject", "bucket/a", true, "member"),
+        ("member", "listbucket", "bucket", true, "member"),
+        ("member", "DeleteBucket", "bucket", false, "not_owner"),
+        ("member", "PutBucketPolicy", "bucket", false, "no_grant"),
+        ("member", "GetObject", "missing/a", false, "no_such_bucket"),
+        ("member", "CreateBucket", "fresh", false, "create_buckets"),
+        ("tester", "CreateBucket", "fresh", true, "create_buckets"),
+        ("tester", "CreateBucket", "bucket", false, "name_taken"),
+        ("tester", "PutBucketPolicy", "bucket", true, "exempt"),
+        ("reader", "PutObject", "bucket/a", false, "key_limits"),
+        ("stranger", "GetObject", "bucket/a", false, "no_grant"),
+        ("", "GetObject", "bucket/public/a", true, "policy_allow"),
+        ("", "GetObject", "bucket/public/b", false, "no_such_key"),
+        ("", "GetBucketAcl", "bucket", false, "anonymous"),
+    ] {
+        let decision = explain(&admin, request(user, action, resource)).await.unwrap();
+        let actual = (decision.allowed, decision.cause.as_str());
+        assert_eq!(actual, (allowed, cause), "{user} {action} {resource}");
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn quotes_the_deciding_statement() {
+    let (world, admin) = Box::pin(start()).await;
+    let mut plain = request("member", "GetObject", "bucket/public/a");
+    plain.plain_http = true;
+    let decision = explain(&admin, plain).await.unwrap();
+    assert_eq!(decision.cause, "policy_deny");
+    assert!(decision.reason.starts_with("Statement 2 "), "{decision:?}");
+    assert!(decision.statement.unwrap().contains("OnlyTls"));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn bad_input_names_the_remedy() {
+    let (world, admin) = Box::pin(start()).await;
+    let changed = |change: fn(&mut ExplainAccessRequest)| {
+        let mut request = request("member", "GetObject", "bucket/a");
+        change(&mut request);
+        request
+    };
+    for (request, expected) in [
+        (request("missing", "GetObject", "bucket/a"), "no user missing"),
+        (request("member", "Fly", "bucket/a"), "such as GetObject"),
+        (request("member", "GetObject", "bucket"), "name its key"),
+        (request("member", "GetBucketAcl", "bucket/a"), "leave the key out"),
+        (changed(|request| request.key = "k".repeat(1_025)), "1,024 bytes"),
+        (changed(|request| request.size = Some(u64::MAX)), "1 PiB"),
+        (changed(|request| request.role = Some("x".into())), "only one"),
+        (
+            changed(|request| request.source_ip = Some("x".into())),
+            "IP address",
+        ),
+        (
+            changed(|request| request.version = Some("x".into())),
+            "version id",
+        ),
+    ] {
+        let status = explain(&admin, request).await.unwrap_err();
+        assert!(status.message().contains(expected), "{status:?}");
+    }
+    world.finish().await;
+}

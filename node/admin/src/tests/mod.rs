@@ -1,0 +1,69 @@
+//! Admin requests against a single node, and status reports for multiple nodes.
+
+mod accounts;
+mod buckets;
+mod classes;
+mod draining;
+mod explain;
+mod incidents;
+mod jobs;
+mod questions;
+mod settings;
+mod sign_on;
+mod status;
+mod upgrade;
+mod users;
+
+use std::sync::Arc;
+
+use node_cluster::attachment::access::BackendAccess;
+use node_cluster::backup::Backup;
+use node_cluster::settings::agreement::Agreement;
+use node_cluster::settings::validator::SettingsValidator;
+use node_config::{ClusterSettings, Loader};
+use node_crypto::ClusterSecret;
+use node_storage::testing::{World, bytes};
+
+use crate::AdminService;
+
+/// The admin service of a test node.
+pub(crate) fn admin_service(world: &World) -> AdminService {
+    let secret = bytes(1, 32);
+    let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
+    let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+    let config = file.load().unwrap().config;
+    AdminService {
+        access: BackendAccess::new(&config).unwrap(),
+        config: Arc::new(config.into()),
+        census: Default::default(),
+        reader: Arc::clone(&world.gateway.parts.reader),
+        stores: Arc::clone(&world.gateway.parts.stores),
+        gateway: world.gateway.clone(),
+        legacy_objects: None,
+        oidc: Arc::default(),
+        metadata: world.metadata.clone(),
+        identity: world.identity.clone(),
+        agreement: Arc::new(Agreement {
+            metadata: world.metadata.clone(),
+            node: world.handle().identity().node,
+            secret: Arc::clone(&secret),
+            rules: SettingsValidator {
+                reserved_buckets: vec!["metrics".to_owned()],
+                has_master_key: false,
+            },
+        }),
+        keys: Arc::clone(&world.keys),
+        backends: Arc::clone(&world.attached),
+        local_status: Arc::clone(&world.local_status),
+        backup: Backup::new(world.metadata.clone(), Arc::clone(&secret)),
+    }
+}
+
+/// The settings of a file.
+fn file(yaml: &str) -> ClusterSettings {
+    let loaded = Loader::new().text("test", yaml).load();
+    loaded
+        .unwrap_or_else(|problems| panic!("{problems}"))
+        .config
+        .cluster
+}

@@ -1,0 +1,153 @@
+//! Showing and replacing the cluster settings.
+
+use api_admin::port::{Admin, ApplyMode, ApplySettings, Error};
+use node_config::ClusterSettings;
+use node_storage::testing::{Options, World, bytes};
+
+use super::{admin_service, file};
+use crate::AdminService;
+
+const USED: &str = "{name: memory-1, type: memory}";
+
+fn with_users(users: &str) -> ClusterSettings {
+    file(&format!("backends: [{USED}]\nusers: [{users}]\n"))
+}
+
+fn ann() -> ClusterSettings {
+    with_users("{access_key: ann, secret_key: canary-of-ann, allowed_buckets: ['*']}")
+}
+
+fn bob() -> ClusterSettings {
+    with_users("{access_key: bob, secret_key: canary-of-bob, allowed_buckets: ['*']}")
+}
+
+async fn apply(
+    admin_service: &AdminService,
+    new: &ClusterSettings,
+    seen: u64,
+    mode: ApplyMode,
+) -> Result<api_admin::port::SettingsApplied, Error> {
+    let request = ApplySettings {
+        yaml: String::from_utf8(new.document().to_vec()).unwrap(),
+        seen,
+        mode,
+        wait_ms: 0,
+    };
+    admin_service
+        .apply_settings(&Admin::Local { user: None }, request)
+        .await
+}
+
+#[tokio::test]
+async fn settings_are_replaced_where_they_are_those_that_the_admin_has_seen() {
+    let world = World::new().await;
+    let admin_service = admin_service(&world);
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    let shown = admin_service.settings().await.unwrap();
+    assert_eq!(shown.taken_by, "node-1");
+    assert!(
+        shown.yaml.contains("ann") && !shown.yaml.contains("canary"),
+        "{}",
+        shown.yaml
+    );
+
+    let looked = apply(&admin_service, &bob(), shown.revision, ApplyMode::Preview)
+        .await
+        .unwrap();
+    let keys: Vec<_> = looked.changes.iter().map(|change| change.key.as_str()).collect();
+    assert_eq!(keys, ["users[ann]", "users[bob]"]);
+    assert!(!format!("{looked:?}").contains("canary"), "{looked:?}");
+    assert_eq!(admin_service.settings().await.unwrap(), shown);
+
+    let applied = apply(&admin_service, &bob(), shown.revision, ApplyMode::Replace)
+        .await
+        .unwrap();
+    assert!(applied.revision > shown.revision);
+    assert_eq!((applied.changes, applied.at_restart.len()), (looked.changes, 0));
+    // No node reports having applied the settings.
+    assert_eq!(applied.waiting_for, ["node-1"]);
+    assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
+
+    let late = apply(&admin_service, &ann(), shown.revision, ApplyMode::Replace).await;
+    assert!(matches!(late, Err(Error::Changed(_))), "{late:?}");
+    // The node's file is unchanged, so it does not override the settings at the next start.
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
+    // A file that matches the admin's settings has no drift.
+    let own = admin_service.agreement.reach(&bob()).await.unwrap();
+    assert!(
+        matches!(own, node_cluster::settings::agreement::Agreed::Own),
+        "{own:?}"
+    );
+    drop(admin_service);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
+    let world = World::new().await;
+    let admin_service = admin_service(&world);
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let before = admin_service.settings().await.unwrap();
+    let other = file("backends: [{name: other, type: memory}]\n");
+    let reserved = file(&format!("backends: [{USED}]\n")).document().to_vec();
+    let reserved = format!(
+        "{}buckets:\n  - name: metrics\n",
+        String::from_utf8(reserved).unwrap()
+    );
+    let reserved = ClusterSettings::read(&reserved).unwrap();
+    let sealed = format!("backends: [{USED}]\nencryption: {{enabled: true}}\n");
+    let sealed = ClusterSettings::read(&sealed).unwrap();
+    for (new, expected) in [
+        (other, "backend memory-1 holds 1 replicas"),
+        (reserved, "the bucket name metrics is reserved"),
+        (sealed, "this node has no master key"),
+    ] {
+        let refused = apply(&admin_service, &new, before.revision, ApplyMode::Replace)
+            .await
+            .unwrap_err();
+        assert!(refused.to_string().contains(expected), "{refused:?}");
+    }
+    let nonsense = ApplySettings {
+        yaml: "backends: nonsense".to_owned(),
+        seen: before.revision,
+        mode: ApplyMode::Replace,
+        wait_ms: 0,
+    };
+    let invalid = admin_service
+        .apply_settings(&Admin::Local { user: None }, nonsense)
+        .await;
+    assert!(matches!(invalid, Err(Error::Invalid(_))), "{invalid:?}");
+    assert_eq!(admin_service.settings().await.unwrap(), before);
+    drop(admin_service);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_empty_backend_stays_in_the_settings_unless_it_never_became_active() {
+    let world = World::with(Options::two_copies()).await;
+    let admin_service = admin_service(&world);
+    let both = format!("{USED}, {{name: memory-2, type: memory}}");
+    let all = file(&format!("backends: [{both}, {{name: mistyped, type: memory}}]\n"));
+    // An omission that the current settings already have does not block a change.
+    admin_service.agreement.reach(&ann()).await.unwrap();
+    admin_service.agreement.validate(&bob()).unwrap();
+
+    admin_service.agreement.reach(&all).await.unwrap();
+    node_cluster::attachment::open::enter_backend(&world.metadata, &all.backends[2])
+        .await
+        .unwrap();
+    admin_service
+        .agreement
+        .validate(&file(&format!("backends: [{both}]\n")))
+        .unwrap();
+    let seen = admin_service.agreement.revision().unwrap();
+    let refused = apply(&admin_service, &ann(), seen, ApplyMode::Replace).await;
+    assert!(
+        matches!(&refused, Err(Error::Refused(why)) if why.contains("backends remove memory-2")),
+        "{refused:?}"
+    );
+    drop(admin_service);
+    world.shutdown().await;
+}

@@ -1,0 +1,300 @@
+//! Cluster status derived from the reports of multiple nodes.
+
+use std::time::Duration;
+
+use api_admin::port::{ClusterStatus, Role, Vote};
+use node_storage::node_report::{About, Drift, NodeReport};
+use raft::{Leadership, Member, MemberRole, Overview, Role as RaftRole};
+use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
+use raft_types::{
+    BackendId, BackendName, BackendNonce, ClusterId, DiskId, EncryptionDomain, FeatureLevel, Incarnation,
+    IncarnationCounter, MillisUtc, NodeId, NodeName,
+};
+
+use crate::service::ReceivedReport;
+use crate::status::Facts;
+
+const NOW: u64 = 1_800_000_000_000;
+
+fn identity() -> Identity {
+    Identity {
+        cluster: ClusterId([1; 16]),
+        incarnation: Incarnation {
+            counter: IncarnationCounter::FIRST,
+            tag: 1,
+        },
+        domain: EncryptionDomain([2; 16]),
+        bound: MillisUtc(1),
+        feature_level: FeatureLevel::OLDEST,
+    }
+}
+
+fn about() -> About {
+    About {
+        applied: 100,
+        clock_ms: NOW,
+        disk_free: 50 << 30,
+        disk_total: 100 << 30,
+        ..About::default()
+    }
+}
+
+pub(super) fn received(about: About) -> ReceivedReport {
+    ReceivedReport {
+        age: Duration::ZERO,
+        report: NodeReport {
+            identified: vec![BackendId(1)],
+            about,
+            ..NodeReport::default()
+        },
+        leader_applied: 100,
+    }
+}
+
+fn member(id: u64) -> Member {
+    Member {
+        node: NodeId(id),
+        name: format!("n{id}"),
+        address: format!("n{id}:9100"),
+        role: MemberRole::Voter,
+        matched: Some(100),
+        heard: Some(Duration::ZERO),
+    }
+}
+
+pub(super) fn node(id: u64) -> (NodeId, NodeRecord) {
+    let record = NodeRecord {
+        name: NodeName::new(format!("n{id}")).unwrap(),
+        disk: DiskId([4; 16]),
+        registered: MillisUtc(1),
+        boot: 1,
+        nonce: None,
+        session: None,
+        seen: None,
+        address: String::new(),
+        vote: VoteWish::Automatic,
+        leaving: false,
+        replaced_by: None,
+    };
+    (NodeId(id), record)
+}
+
+/// The status of three healthy nodes, modified by `change`. The first is the leader and the second is queried.
+fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
+    let identity = identity();
+    let backend = BackendRecord {
+        name: BackendName::new("disk").unwrap(),
+        kind: "fs".to_owned(),
+        spec: bytes::Bytes::new(),
+        prefix: String::new(),
+        nonce: BackendNonce([3; 16]),
+        state: BackendState::Active,
+        attached_index: 1,
+        attached: MillisUtc(1),
+        state_index: 1,
+        drain: None,
+        cordoned: false,
+    };
+    let mut facts = Facts {
+        identity: &identity,
+        leadership: Leadership {
+            term: 7,
+            leader: Some(NodeId(1)),
+            role: RaftRole::Follower,
+        },
+        own: (NodeId(2), about()),
+        overview: Some(Overview {
+            leader: NodeId(1),
+            term: 7,
+            last_log: 100,
+            committed: 100,
+            members: (1..=3).map(member).collect(),
+            reports: Vec::new(),
+        }),
+        received: (1..=3).map(|id| (NodeId(id), received(about()))).collect(),
+        nodes: (1..=3).map(node).collect(),
+        backends: vec![(BackendId(1), backend)],
+        incidents: 0,
+        now_ms: NOW,
+    };
+    change(&mut facts);
+    facts.status()
+}
+
+fn of<'a>(facts: &'a mut Facts<'_>, id: u64) -> &'a mut ReceivedReport {
+    facts.received.get_mut(&NodeId(id)).unwrap()
+}
+
+fn seat<'a>(facts: &'a mut Facts<'_>, id: usize) -> &'a mut Member {
+    &mut facts.overview.as_mut().unwrap().members[id - 1]
+}
+
+/// All problems, each with its node and description.
+fn problems(change: impl FnOnce(&mut Facts<'_>)) -> Vec<String> {
+    let problems = status(change).problems.into_iter();
+    problems
+        .map(|problem| format!("{}: {}", problem.node.unwrap_or_default(), problem.what))
+        .collect()
+}
+
+#[test]
+fn a_cluster_whose_nodes_are_all_heard_of_is_well() {
+    let status = status(|_| {});
+    assert_eq!(status.problems, []);
+    assert_eq!(
+        (status.leader.as_deref(), status.answered_by.as_str()),
+        (Some("n1"), "n2")
+    );
+    let roles: Vec<_> = status.nodes.iter().map(|node| node.role).collect();
+    assert_eq!(roles, [Role::Leader, Role::Follower, Role::Follower]);
+    assert!(status.nodes.iter().all(|node| node.reachable));
+}
+
+#[test]
+fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
+    let told = problems(|facts| {
+        facts.incidents = 2;
+        of(facts, 1).report.about.disk_free = 5 << 20;
+        let two = of(facts, 2);
+        two.report.identified.clear();
+        two.report.about.keys_locked = 3;
+        two.report.about.awaiting_restart = vec!["backends".to_owned()];
+        two.report.about.drift = vec![Drift {
+            key: "server.region".to_owned(),
+            cluster: None,
+            file: Some("here".to_owned()),
+        }];
+        seat(facts, 3).heard = Some(Duration::from_secs(12));
+    });
+    assert_eq!(
+        told,
+        [
+            ": 2 invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin incidents`",
+            "n1: its data directory has 5 MiB left",
+            "n2: it lacks the master key of 3 buckets",
+            "n2: its configuration file differs from the cluster settings: server.region",
+            "n2: it needs a restart to apply these settings: backends",
+            "n2: it cannot use these backends: disk",
+            "n3: unreachable from the leader for 12 s",
+        ]
+    );
+}
+
+#[test]
+fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is_told_of() {
+    let told = problems(|facts| {
+        seat(facts, 3).heard = None;
+        facts.received.remove(&NodeId(1));
+    });
+    assert_eq!(
+        told,
+        [
+            "n1: reachable but not reporting its status: it is starting, or its jobs are stuck",
+            "n3: unreachable from the leader"
+        ]
+    );
+}
+
+#[test]
+fn learners_and_those_who_leave_are_told_apart() {
+    let status = status(|facts| {
+        seat(facts, 3).role = MemberRole::Learner;
+        facts.nodes[2].1.vote = VoteWish::Learner;
+        facts.nodes[1].1.leaving = true;
+    });
+    let nodes: Vec<_> = status
+        .nodes
+        .iter()
+        .map(|node| (node.role, node.vote, node.leaving))
+        .collect();
+    assert_eq!(
+        nodes,
+        [
+            (Role::Leader, Vote::Automatic, false),
+            (Role::Follower, Vote::Automatic, true),
+            (Role::Learner, Vote::Learner, false)
+        ]
+    );
+}
+
+#[test]
+fn those_who_are_getting_a_vote_are_shown_so_and_are_needed_for_a_majority() {
+    let growing = |heard| {
+        status(|facts| {
+            for id in [2, 3] {
+                seat(facts, id).role = MemberRole::Promoting;
+                seat(facts, id).heard = heard;
+            }
+        })
+    };
+    let roles: Vec<_> = growing(Some(Duration::ZERO))
+        .nodes
+        .iter()
+        .map(|node| node.role)
+        .collect();
+    assert_eq!(roles, [Role::Leader, Role::Promoting, Role::Promoting]);
+    assert_eq!(growing(None).leader, None);
+}
+
+#[test]
+fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_of_itself() {
+    let alone = |facts: &mut Facts<'_>| {
+        // The view of a follower whose leader has died.
+        facts.overview = None;
+        facts.received.clear();
+    };
+    assert_eq!(
+        problems(alone),
+        [
+            ": no leader with a majority: writes are unavailable and reads are blocked on this node; ask another node too"
+        ]
+    );
+    let status = status(alone);
+    let told: Vec<_> = status.nodes.iter().map(|node| node.report.is_some()).collect();
+    assert_eq!(
+        (told.as_slice(), status.leader),
+        ([false, true, false].as_slice(), None)
+    );
+    let cut_off = self::status(|facts| {
+        seat(facts, 2).heard = Some(Duration::from_secs(9));
+        seat(facts, 3).heard = None;
+    });
+    assert_eq!((cut_off.leader, cut_off.problems.len()), (None, 3));
+}
+
+#[test]
+fn the_age_of_a_report_is_not_taken_for_a_clock_that_is_off() {
+    let offsets = |status: ClusterStatus| -> Vec<i64> {
+        let nodes = status.nodes.into_iter();
+        nodes.map(|node| node.report.unwrap().clock_offset_ms).collect()
+    };
+    let two_seconds = Duration::from_secs(2);
+    let aged = status(|facts| {
+        of(facts, 1).age = two_seconds;
+        of(facts, 1).report.about.clock_ms = NOW - 2000;
+        of(facts, 2).report.about.clock_ms = NOW + 3500;
+        of(facts, 3).report.about.clock_ms = NOW - 1500;
+    });
+    let told = aged.problems.clone();
+    assert_eq!(offsets(aged), [0, 3500, -1500]);
+    assert_eq!(told.len(), 1, "{told:?}");
+    assert_eq!(told[0].what, "its clock differs from the other nodes' by 3.5 s");
+}
+
+#[test]
+fn lag_is_what_a_node_does_not_have_or_has_not_applied() {
+    let lags = |change: fn(&mut Facts<'_>)| {
+        let status = status(change);
+        let reports = status.nodes.iter().map(|node| node.report.as_ref().unwrap().lag);
+        reports.collect::<Vec<_>>()
+    };
+    assert_eq!(lags(|facts| seat(facts, 3).matched = Some(40)), [0, 0, 60]);
+    // It has the whole log, and its disk hangs.
+    assert_eq!(lags(|facts| of(facts, 3).report.about.applied = 30), [0, 0, 70]);
+    // Entries written since the node's last report do not count as lag.
+    let since = |facts: &mut Facts<'_>| {
+        facts.overview.as_mut().unwrap().committed = 500;
+        (1..=3).for_each(|id| seat(facts, id).matched = Some(500));
+    };
+    assert_eq!(lags(since), [0, 0, 0]);
+}

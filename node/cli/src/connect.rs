@@ -1,0 +1,270 @@
+//! Connection options of `holdfast admin`: which node to query and how to reach it.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use api_admin::AdminClient;
+use clap::Args;
+use node_cluster::admin_socket::connect;
+use node_cluster::enrollment::{CONFIG_DIR, CONFIG_FILE};
+use node_config::tls::TlsError;
+use node_config::tls::expiry::{Ending, end_of_file};
+use node_config::{Problems, data_dir};
+use node_server::lifecycle::{AssembleError, chain};
+use node_server::peers::{AdminCredentials, AdminFiles, dial_as_admin};
+
+use crate::{AdminError, FAILED, UNAVAILABLE};
+
+const WHICH: &str = "no node specified: use --addr HOST:PORT with --ca, --cert and --key, or, for a node on this \
+                     machine, --config FILE or --data-dir DIR";
+const WITHOUT_FILES: &str = "--addr requires --ca, --cert and --key: the cluster CA, and an admin certificate and key \
+                             from `holdfast pki issue --admin`";
+
+// Which node to ask. No doc comment: clap would show it.
+#[derive(Args, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Node {
+    /// Admin address of a node (cluster.admin_addr). If several are given, the first that serves is used.
+    #[arg(
+        long,
+        global = true,
+        value_name = "HOST:PORT",
+        env = "HOLDFAST_ADMIN_ADDR",
+        hide_env_values = true,
+        value_delimiter = ','
+    )]
+    addr: Vec<String>,
+    /// Cluster CA certificate.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "HOLDFAST_ADMIN_CA",
+        hide_env_values = true
+    )]
+    ca: Option<PathBuf>,
+    /// Admin certificate.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "HOLDFAST_ADMIN_CERT",
+        hide_env_values = true
+    )]
+    cert: Option<PathBuf>,
+    /// Private key of the admin certificate.
+    // Not named `key`: global arguments share a namespace with the object key of `object stat`.
+    #[arg(
+        long = "key",
+        global = true,
+        value_name = "FILE",
+        env = "HOLDFAST_ADMIN_KEY",
+        hide_env_values = true
+    )]
+    private_key: Option<PathBuf>,
+    /// Connect to the local node that uses this configuration file. Overrides --addr.
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "data_dir")]
+    #[serde(skip)]
+    config: Option<PathBuf>,
+    /// Connect to the local node that uses this data directory. Overrides --addr.
+    #[arg(long, global = true, value_name = "DIR")]
+    #[serde(skip)]
+    data_dir: Option<PathBuf>,
+}
+
+/// Transport to a node: its Unix socket, or mutual TLS.
+pub(crate) enum Transport {
+    Local(PathBuf),
+    Remote {
+        addresses: Vec<String>,
+        credentials: AdminCredentials,
+        certificate: PathBuf,
+    },
+}
+
+/// Failure to connect to a node.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectError {
+    /// A file cannot be used.
+    #[error(transparent)]
+    Files(#[from] TlsError),
+    /// The data directory cannot be read from the configuration.
+    #[error(transparent)]
+    Config(#[from] Problems),
+    /// No node is listening on the socket, or this user lacks permission.
+    #[error("cannot connect to the node with data directory {}: {source}", path.display())]
+    Local {
+        /// Its data directory.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// None of the addresses leads to a node.
+    #[error("{0}")]
+    Remote(String),
+    /// The saved context cannot be read or written.
+    #[error("{0}")]
+    Context(String),
+}
+
+impl ConnectError {
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Self::Files(_) | Self::Config(_) | Self::Context(_) => FAILED,
+            Self::Local { .. } | Self::Remote(_) => UNAVAILABLE,
+        }
+    }
+}
+
+/// Where `save-context` keeps the connection options.
+fn context_file() -> Option<PathBuf> {
+    let set = |name| {
+        std::env::var_os(name)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
+    let folder = set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
+    set("HOLDFAST_CONTEXT").or_else(|| Some(folder?.join("holdfast/context.json")))
+}
+
+impl Node {
+    pub(crate) fn save(&self) -> Result<(), AdminError> {
+        if self.addr.is_empty() {
+            return Err(AdminError::Usage(
+                "save-context requires --addr, --ca, --cert and --key",
+            ));
+        }
+        let write = || {
+            let file = context_file().ok_or("HOME is not set")?;
+            let whole = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
+            let saved = Self {
+                addr: self.addr.clone(),
+                ca: whole(&self.ca)?,
+                cert: whole(&self.cert)?,
+                private_key: whole(&self.private_key)?,
+                config: None,
+                data_dir: None,
+            };
+            std::fs::create_dir_all(file.parent().unwrap_or(&file))?;
+            std::fs::write(&file, serde_json::to_vec_pretty(&saved)?)?;
+            eprintln!(
+                "holdfast: saved to {}; delete that file to forget it",
+                file.display()
+            );
+            Ok::<_, AssembleError>(())
+        };
+        Ok(write().map_err(|error| ConnectError::Context(format!("cannot save the context: {error}")))?)
+    }
+
+    /// Chooses the transport and reads the files that it needs.
+    pub(crate) fn way(&self) -> Result<Transport, AdminError> {
+        if let Some(path) = &self.data_dir {
+            return Ok(Transport::Local(path.clone()));
+        }
+        if let Some(file) = &self.config {
+            return Ok(Transport::Local(data_dir(file).map_err(ConnectError::Config)?));
+        }
+        if self.addr.is_empty() {
+            if let Some(file) = context_file().filter(|file| file.exists()) {
+                let read = || Ok::<Self, AssembleError>(serde_json::from_slice(&std::fs::read(&file)?)?);
+                let saved = read().map_err(|error| {
+                    ConnectError::Context(format!("cannot read {}: {error}", file.display()))
+                })?;
+                if !saved.addr.is_empty() {
+                    return saved.way();
+                }
+            }
+            let installed = Path::new(CONFIG_DIR).join(CONFIG_FILE);
+            if installed.try_exists().is_ok_and(|exists| !exists) {
+                return Err(AdminError::Usage(WHICH));
+            }
+            return Ok(Transport::Local(
+                data_dir(&installed).map_err(ConnectError::Config)?,
+            ));
+        }
+        let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.private_key) else {
+            return Err(AdminError::Usage(WITHOUT_FILES));
+        };
+        let files = AdminFiles {
+            ca_file: ca.clone(),
+            cert_file: cert.clone(),
+            key_file: key.clone(),
+        };
+        Ok(Transport::Remote {
+            certificate: cert.clone(),
+            addresses: self.addr.clone(),
+            credentials: AdminCredentials::read(&files).map_err(ConnectError::Files)?,
+        })
+    }
+}
+
+impl Transport {
+    pub(crate) fn certificate(&self) -> Option<&Path> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote { certificate, .. } => Some(certificate),
+        }
+    }
+
+    pub(crate) fn expiry_warning(&self) -> Option<String> {
+        let until = end_of_file(self.certificate()?)?;
+        let ending = Ending::of(
+            "your admin certificate",
+            until,
+            rustls::pki_types::UnixTime::now(),
+        )?;
+        Some(format!(
+            "{ending}; renew it with `holdfast admin renew-certificate`"
+        ))
+    }
+
+    /// Connects.
+    pub(crate) async fn open(&self) -> Result<AdminClient, AdminError> {
+        match self {
+            Self::Local(path) => {
+                let stream = connect(path).await.map_err(|source| ConnectError::Local {
+                    path: path.clone(),
+                    source,
+                })?;
+                Ok(AdminClient::over(stream).await?)
+            }
+            Self::Remote {
+                addresses,
+                credentials,
+                ..
+            } => remote(addresses, credentials).await,
+        }
+    }
+}
+
+/// Connects to the first node that serves. If none does, the first that responds reports the cause.
+async fn remote(addresses: &[String], credentials: &AdminCredentials) -> Result<AdminClient, AdminError> {
+    let mut failures = Vec::new();
+    let mut unready = None;
+    for address in addresses {
+        let mut client = match dial_as_admin(credentials, address).await {
+            Ok(stream) => AdminClient::over(stream.io).await?,
+            Err(error) => {
+                failures.push(chain(&error));
+                continue;
+            }
+        };
+        if addresses.len() == 1 || is_serving(&mut client).await {
+            return Ok(client);
+        }
+        unready.get_or_insert(client);
+    }
+    unready.ok_or_else(|| ConnectError::Remote(failures.join("\n")).into())
+}
+
+/// Whether the node has started and reaches a leader. Every role may read the settings.
+async fn is_serving(client: &mut AdminClient) -> bool {
+    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+    let response = tokio::time::timeout(PATIENCE, client.settings()).await;
+    !matches!(
+        response,
+        Err(_)
+            | Ok(Err(api_admin::CallError::Said(
+                api_admin::port::Error::Unavailable(_)
+            )))
+    )
+}

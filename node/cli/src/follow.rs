@@ -1,0 +1,162 @@
+//! Polls a backend attach or drain until it completes. The operation runs in the cluster regardless of this client.
+
+use std::time::Duration;
+
+use api_admin::port::{Backend, BackendState, Error};
+use api_admin::proto::Retirement;
+use api_admin::{AdminClient, CallError};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use tokio::time::{Instant, sleep};
+
+use crate::table::{bytes, span};
+
+/// Poll interval: half the leader's report interval.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Interval between progress lines when there is no terminal for a progress bar.
+const LINE_EVERY: Duration = Duration::from_secs(10);
+/// How long to keep polling without a leader; covers many elections.
+const WITHOUT_LEADER: Duration = Duration::from_secs(60);
+
+/// Waits until every reachable node can use the backend.
+pub(crate) async fn attachment(node: &mut AdminClient, name: &str, limit: Duration) -> Result<(), CallError> {
+    let began = Instant::now();
+    loop {
+        let backend = newest(node, name).await?;
+        if matches!(backend.state, BackendState::Active | BackendState::Draining)
+            && backend.unusable_from.is_empty()
+        {
+            return Ok(());
+        }
+        if began.elapsed() >= limit {
+            return Err(CallError::Said(Error::Late(format!(
+                "not every node has read the identity of backend {name} yet: `status` shows which nodes, and \
+                 their logs show why"
+            ))));
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Polls a long operation and shows its progress: as a bar on a terminal, otherwise as a line now and then.
+pub(crate) struct Follower {
+    bar: ProgressBar,
+    next_line: Instant,
+}
+
+impl Follower {
+    pub(crate) fn new() -> Self {
+        let style =
+            ProgressStyle::with_template("{bar:24} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let bar = ProgressBar::new(0)
+            .with_style(style)
+            .with_finish(ProgressFinish::AndClear);
+        Self {
+            bar,
+            next_line: Instant::now(),
+        }
+    }
+
+    /// Calls `get` after the poll interval, and again while there is no leader.
+    pub(crate) async fn poll<T>(
+        &self,
+        mut get: impl AsyncFnMut() -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        let began = Instant::now();
+        loop {
+            sleep(LOOK_EVERY).await;
+            match get().await {
+                Err(CallError::Said(Error::Unavailable(_))) if began.elapsed() < WITHOUT_LEADER => {}
+                result => return result,
+            }
+        }
+    }
+
+    pub(crate) fn show(&mut self, total: u64, left: u64, line: String) {
+        self.bar.set_length(total);
+        self.bar.set_position(total.saturating_sub(left));
+        if self.bar.is_hidden() && Instant::now() >= self.next_line {
+            eprintln!("holdfast: {line}");
+            self.next_line = Instant::now() + LINE_EVERY;
+        }
+        self.bar.set_message(line);
+    }
+}
+
+/// Repeats `step` until the machine or disk is retired, and shows the progress.
+pub(crate) async fn retirement(
+    mut step: impl AsyncFnMut() -> Result<tonic::Response<Retirement>, CallError>,
+) -> Result<(), CallError> {
+    let mut follower = Follower::new();
+    loop {
+        let progress = follower.poll(&mut step).await?.into_inner();
+        if progress.done {
+            return Ok(());
+        }
+        let line = progress_line(
+            progress.replicas_left,
+            progress.bytes_left,
+            progress.remaining_ms,
+            &progress.waits_for,
+        );
+        follower.show(progress.bytes, progress.bytes_left, line);
+    }
+}
+
+/// Shows the progress of a drain until it has reached its goal.
+pub(crate) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), CallError> {
+    let mut follower = Follower::new();
+    loop {
+        let drains = follower.poll(async || node.drains().await).await?;
+        let drain = drains.iter().find(|drain| drain.backend == name);
+        let Some(drain) = drain.filter(|drain| drain.removes || drain.replicas_left > 0) else {
+            break;
+        };
+        let line = progress_line(
+            drain.replicas_left,
+            drain.bytes_left,
+            drain.remaining_ms,
+            &drain.waits_for,
+        );
+        follower.show(drain.bytes, drain.bytes_left, line);
+    }
+    drop(follower);
+    match newest(node, name).await?.state {
+        BackendState::Draining => eprintln!("holdfast: backend {name} is drained and holds no replicas"),
+        BackendState::Removed => eprintln!(
+            "holdfast: backend {name} is removed and can be deleted from the settings. Its second sweep is \
+             skipped, so a write that arrives late is not cleaned up"
+        ),
+        _ => {
+            return Err(CallError::Said(Error::Changed(format!(
+                "the drain of backend {name} was cancelled"
+            ))));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the newest backend with this name; names can be reused after a removal.
+async fn newest(node: &mut AdminClient, name: &str) -> Result<Backend, CallError> {
+    let found = node
+        .backends()
+        .await?
+        .into_iter()
+        .rfind(|backend| backend.name == name);
+    found.ok_or_else(|| CallError::Said(Error::NotFound(format!("there is no backend {name}"))))
+}
+
+pub(crate) fn progress_line(
+    replicas: u64,
+    stored: u64,
+    remaining_ms: Option<u64>,
+    waits_for: &[String],
+) -> String {
+    let mut parts = vec![format!("{replicas} replicas ({}) left", bytes(stored))];
+    parts.extend(
+        remaining_ms
+            .filter(|left| *left > 0)
+            .map(|left| format!("about {}", span(left))),
+    );
+    parts.extend_from_slice(waits_for);
+    parts.join("; ")
+}

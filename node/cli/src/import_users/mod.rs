@@ -1,0 +1,102 @@
+//! `holdfast admin users import`.
+
+mod export;
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use api_admin::AdminClient;
+use api_admin::proto::ImportedUser;
+use api_admin::proto::accounts_client::AccountsClient;
+use clap::Args;
+use export::Export;
+use node_common::human::list_or;
+
+use crate::table::{table, text};
+use crate::{AdminError, OutputFormat, left_out};
+
+/// Where the same statements give other responses than in MinIO.
+const DIFFERENCES: &str = "\
+for users with rights by bucket policy, these requests differ from MinIO:
+  narrower: an upload or copy with tags also needs s3:PutObjectTagging
+  narrower: a Deny of s3:ListBucket or s3:ListBucketVersions refuses version listings
+  narrower: a Deny of an action on versions, such as s3:GetObjectVersionTagging, takes effect
+  narrower: ACLs cannot be changed, even with s3:*
+  wider: GetObjectAttributes needs only s3:GetObject
+  wider: HeadBucket and GetBucketLocation need either s3:ListBucket or s3:GetBucketLocation
+  other: a missing key is 404 or 403 depending on s3:ListBucket
+  other: ListBuckets is always allowed, and shows only the buckets shared with the user";
+
+#[derive(Args)]
+pub(crate) struct ImportUsersArgs {
+    /// The ZIP file from `mc admin cluster iam export`, at most 32 MiB.
+    file: PathBuf,
+    /// The name of MinIO's root user, to import its service accounts too.
+    #[arg(long, value_name = "NAME")]
+    root_user: Option<String>,
+    /// Only show what would be imported.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl ImportUsersArgs {
+    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let export = File::open(&self.file)
+            .map_err(|error| error.to_string())
+            .and_then(Export::read);
+        let export = export.map_err(|why| {
+            let file = self.file.display();
+            AdminError::Other(format!(
+                "cannot read {file}: {why}; pass the file from `mc admin cluster iam export`"
+            ))
+        })?;
+        let mut client = AccountsClient::new(node.channel());
+        let mut users = Vec::new();
+        for (name, request) in export.users(self.root_user.as_deref()) {
+            users.push(match request {
+                Ok(mut request) => {
+                    request.dry_run = self.dry_run;
+                    match client.import_user(request).await {
+                        Ok(response) => response.into_inner(),
+                        Err(status) => refused(name, left_out::reason(status)?),
+                    }
+                }
+                Err(why) => refused(name, why),
+            });
+        }
+        let omissions: Vec<_> = users
+            .iter()
+            .flat_map(|user| left_out::lines(&user.name, &user.left_out))
+            .collect();
+        form.write(&users, |users| show(users) + &left_out::show(&omissions))?;
+        eprintln!(
+            "holdfast: imported users do not own the existing buckets, so they cannot delete them, change their policy or Object Lock, or bypass governance retention"
+        );
+        if users.iter().any(|user| !user.policy_buckets.is_empty()) {
+            eprintln!("holdfast: {DIFFERENCES}");
+        }
+        left_out::check(&omissions, self.dry_run)
+    }
+}
+
+fn refused(name: String, why: String) -> ImportedUser {
+    let mut user = ImportedUser::default();
+    user.name = name;
+    user.state = left_out::REFUSED.to_owned();
+    user.left_out.push(why);
+    user
+}
+
+fn show(users: &[ImportedUser]) -> String {
+    let mut table = table(&["USER", "STATE", "ACCESS KEYS", "BUCKETS", "BY BUCKET POLICY"]);
+    for user in users {
+        table.add_row([
+            user.name.escape_debug().to_string(),
+            format!("{}{}", user.state, if user.disabled { ", disabled" } else { "" }),
+            list_or(&user.keys, "-"),
+            list_or(&user.buckets, "-"),
+            list_or(&user.policy_buckets, "-"),
+        ]);
+    }
+    text(&table)
+}

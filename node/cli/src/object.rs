@@ -1,0 +1,47 @@
+//! `holdfast admin object stat`.
+
+use api_admin::port::{ObjectStat, StatObject};
+use api_admin::proto::classes_client::ClassesClient;
+use api_admin::proto::{ListShardsRequest, StoredShard};
+use api_admin::{AdminClient, CallError};
+use serde::Serialize;
+
+use crate::classes::is_unknown_call;
+
+#[derive(Serialize)]
+pub(crate) struct ObjectReport {
+    #[serde(flatten)]
+    pub(crate) object: ObjectStat,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) shards: Vec<StoredShard>,
+}
+
+/// Fetches all pages of an object's blob list.
+pub(crate) async fn stat(node: &mut AdminClient, request: StatObject) -> Result<ObjectReport, CallError> {
+    let mut object = node.stat_object(request.clone()).await?;
+    let mut shards = shards_of(node, &object).await?;
+    while let Some(from) = object.next {
+        let more = StatObject {
+            from,
+            // Pin the version, in case the key is overwritten between pages.
+            version: Some(object.version.clone()),
+            ..request.clone()
+        };
+        let more = node.stat_object(more).await?;
+        shards.extend(shards_of(node, &more).await?);
+        object.blobs.extend(more.blobs);
+        object.next = more.next;
+    }
+    Ok(ObjectReport { object, shards })
+}
+
+async fn shards_of(node: &AdminClient, page: &ObjectStat) -> Result<Vec<StoredShard>, CallError> {
+    let mut request = ListShardsRequest::default();
+    request.blobs = page.blobs.iter().map(|blob| blob.id.clone()).collect();
+    match ClassesClient::new(node.channel()).list_shards(request).await {
+        Ok(list) => Ok(list.into_inner().shards),
+        // A cluster with a node of an earlier release has no shards.
+        Err(status) if is_unknown_call(&status) => Ok(Vec::new()),
+        Err(status) => Err(status.into()),
+    }
+}

@@ -1,0 +1,31 @@
+//! Standard output, which tests can capture.
+
+use std::io::{self, Write};
+
+/// Writes a line to standard output.
+pub fn write_line(text: &str) -> io::Result<()> {
+    #[cfg(feature = "testing")]
+    if let Some(output) = CAPTURED.take() {
+        CAPTURED.set(Some(output + text + "\n"));
+        return Ok(());
+    }
+    let mut out = io::stdout().lock();
+    match writeln!(out, "{text}").and_then(|()| out.flush()) {
+        // A broken pipe only means that the reader has stopped reading.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(feature = "testing")]
+thread_local! {
+    static CAPTURED: std::cell::Cell<Option<String>> = const { std::cell::Cell::new(None) };
+}
+
+/// Returns the result of `run`, and the lines that it wrote on this thread.
+#[cfg(feature = "testing")]
+pub fn capture<T>(run: impl FnOnce() -> T) -> (T, String) {
+    CAPTURED.set(Some(String::new()));
+    let result = run();
+    (result, CAPTURED.take().unwrap_or_default())
+}

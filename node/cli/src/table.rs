@@ -1,0 +1,65 @@
+//! Borderless text tables and CSV.
+
+use comfy_table::presets::NOTHING;
+use comfy_table::{CellAlignment, ContentArrangement, Table};
+pub(crate) use node_common::human::{bytes, moment, span};
+
+/// Spaces between two columns.
+const GAP: u16 = 2;
+
+/// Creates a table. A title that starts with `>` marks a right-aligned numeric column.
+pub(crate) fn table(titles: &[&str]) -> Table {
+    let mut table = Table::new();
+    table
+        .load_style(NOTHING)
+        .set_content_arrangement(ContentArrangement::Disabled)
+        .set_header(titles.iter().map(|title| title.trim_start_matches('>')));
+    for (column, title) in table.column_iter_mut().zip(titles) {
+        column.set_padding((0, GAP));
+        if title.starts_with('>') {
+            column.set_cell_alignment(CellAlignment::Right);
+        }
+    }
+    table
+}
+
+/// The table as text, without spaces at the ends of its lines.
+pub(crate) fn text(table: &Table) -> String {
+    table.trim_fmt()
+}
+
+/// Formats rows as CSV. A cell that a spreadsheet would run as a formula gets a leading apostrophe.
+pub(crate) fn csv(titles: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let cell = |text: &String| {
+        let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) {
+            "'"
+        } else {
+            ""
+        };
+        if text.contains([',', ';', '"', '\n']) {
+            format!("\"{guard}{}\"", text.replace('"', "\"\""))
+        } else {
+            format!("{guard}{text}")
+        }
+    };
+    let lines = rows.map(|row| row.iter().map(cell).collect::<Vec<_>>().join(","));
+    [titles.join(",")]
+        .into_iter()
+        .chain(lines)
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn csv_cells_stay_text() {
+        let row = ["=SUM(A1)", "@a,\"b\"", "7"].map(String::from).to_vec();
+        assert_eq!(
+            csv(&["a", "b", "c"], [row].into_iter()),
+            "a,b,c\n'=SUM(A1),\"'@a,\"\"b\"\"\",7"
+        );
+    }
+}

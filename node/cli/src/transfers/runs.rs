@@ -1,0 +1,190 @@
+//! Starts transfers and waits for them. Without options, this also works with a node that lacks `TransferRuns`.
+
+use api_admin::port::Error;
+use api_admin::proto::transfer_runs_client::TransferRunsClient;
+use api_admin::proto::transfers_client::TransfersClient;
+use api_admin::proto::{
+    EstimateRunRequest, EstimateTransferRequest, ListRunsRequest, ListTransfersRequest, RunRequest,
+    TransferEstimate, TransferOptions, TransferRequest,
+};
+use api_admin::{AdminClient, CallError};
+use node_common::human::printable;
+use tonic::{Code, Status};
+
+use super::report::Report;
+use crate::follow::Follower;
+use crate::table::bytes;
+use crate::{AdminError, OutputFormat};
+
+/// What a command line asks to transfer, and how.
+#[derive(Clone)]
+pub(crate) struct Runs {
+    pub(super) request: TransferRequest,
+    pub(crate) options: TransferOptions,
+    pub(crate) dry_run: bool,
+    pub(super) detach: bool,
+}
+
+impl Runs {
+    pub(super) async fn run(&self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        if self.dry_run {
+            return self.estimate(node, form).await;
+        }
+        let mut report = self.start(node).await?;
+        if !self.detach {
+            report = wait(node, report).await?;
+        }
+        form.write(&report, Report::summary)?;
+        report.check()
+    }
+
+    /// Migrates each bucket from its namesake at the remote. The flag tells whether the bucket can take versions.
+    pub(crate) async fn migrate_buckets(
+        &self,
+        node: &AdminClient,
+        remote: &str,
+        buckets: &[(String, bool)],
+    ) -> Result<Vec<Report>, AdminError> {
+        let mut reports = Vec::new();
+        for (bucket, is_versioned) in buckets {
+            let mut one = self.clone();
+            remote.clone_into(&mut one.request.store);
+            one.request.bucket.clone_from(bucket);
+            one.options.source_bucket = Some(bucket.clone());
+            one.options.versions &= *is_versioned;
+            reports.push(match one.start(node).await {
+                // One bucket does not hold up the others.
+                Err(CallError::Said(Error::Refused(why))) => Report::refused(one.request, why),
+                started => started?,
+            });
+        }
+        if !self.detach {
+            reports = wait_for_all(node, reports).await?;
+        }
+        Ok(reports)
+    }
+
+    fn message(&self) -> RunRequest {
+        let mut run = RunRequest::default();
+        run.transfer = Some(self.request.clone());
+        run.options = Some(self.options.clone());
+        run
+    }
+
+    fn can_fall_back(&self, status: &Status) -> bool {
+        status.code() == Code::Unimplemented && self.options == TransferOptions::default()
+    }
+
+    async fn start(&self, node: &AdminClient) -> Result<Report, CallError> {
+        let response = TransferRunsClient::new(node.channel())
+            .start_run(self.message())
+            .await;
+        if response.as_ref().is_err_and(|status| self.can_fall_back(status)) {
+            let started = TransfersClient::new(node.channel())
+                .start_transfer(self.request.clone())
+                .await?;
+            return Ok(started.into_inner().into());
+        }
+        let started = response?.into_inner();
+        warn(&started.warnings);
+        Ok(started.into())
+    }
+
+    async fn estimate(&self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let mut sum = self.estimate_page(node, String::new()).await?;
+        while let Some(after) = sum.next.take() {
+            let more = self.estimate_page(node, after).await?;
+            sum.objects += more.objects;
+            sum.bytes += more.bytes;
+            sum.requests += more.requests;
+            sum.copied_bytes += more.copied_bytes;
+            sum.next = more.next;
+        }
+        form.write(&sum, |sum| {
+            format!(
+                "{} objects ({}); would copy {} with about {} requests to {}",
+                sum.objects,
+                bytes(sum.bytes),
+                bytes(sum.copied_bytes),
+                sum.requests,
+                self.request.store
+            )
+        })
+    }
+
+    async fn estimate_page(&self, node: &AdminClient, after: String) -> Result<TransferEstimate, CallError> {
+        let mut request = EstimateRunRequest::default();
+        request.run = Some(self.message());
+        request.after.clone_from(&after);
+        let response = TransferRunsClient::new(node.channel())
+            .estimate_run(request)
+            .await;
+        if response.as_ref().is_err_and(|status| self.can_fall_back(status)) {
+            let request = EstimateTransferRequest {
+                transfer: Some(self.request.clone()),
+                after,
+            };
+            let page = TransfersClient::new(node.channel())
+                .estimate_transfer(request)
+                .await?;
+            return Ok(page.into_inner());
+        }
+        let page = response?.into_inner();
+        warn(&page.warnings);
+        Ok(page.estimate.unwrap_or_default())
+    }
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("holdfast: warning: {}", printable(warning));
+    }
+}
+
+pub(super) async fn list(node: &AdminClient) -> Result<Vec<Report>, CallError> {
+    let response = TransferRunsClient::new(node.channel())
+        .list_runs(ListRunsRequest::default())
+        .await;
+    // A node denies a call that it does not know to every role but admin.
+    let is_unknown = |status: &Status| matches!(status.code(), Code::Unimplemented | Code::PermissionDenied);
+    if response.as_ref().is_err_and(is_unknown) {
+        let all = TransfersClient::new(node.channel())
+            .list_transfers(ListTransfersRequest {})
+            .await?;
+        return Ok(all.into_inner().transfers.into_iter().map(Report::from).collect());
+    }
+    Ok(response?
+        .into_inner()
+        .transfers
+        .into_iter()
+        .map(Report::from)
+        .collect())
+}
+
+/// Shows the progress of a transfer until a run has ended.
+pub(super) async fn wait(node: &AdminClient, mut report: Report) -> Result<Report, CallError> {
+    let mut follower = Follower::new();
+    let name = report.name();
+    while report.is_running() {
+        let all = follower.poll(async || list(node).await).await?;
+        let now = all.into_iter().find(|other| other.name() == name);
+        report = now.ok_or_else(|| Error::Changed("the bucket was deleted".to_owned()))?;
+        let transfer = &report.transfer;
+        let done = if transfer.kind == "export" {
+            transfer.listed_bytes
+        } else {
+            transfer.copied_bytes
+        };
+        let line = format!("{}: {}", name.bucket, report.summary());
+        follower.show(done + transfer.left_bytes, transfer.left_bytes, printable(&line));
+    }
+    Ok(report)
+}
+
+pub(super) async fn wait_for_all(node: &AdminClient, started: Vec<Report>) -> Result<Vec<Report>, CallError> {
+    let mut ended = Vec::new();
+    for report in started {
+        ended.push(wait(node, report).await?);
+    }
+    Ok(ended)
+}

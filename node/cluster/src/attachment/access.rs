@@ -1,0 +1,152 @@
+//! What a node needs to reach its backends: provider credentials, and connections to other nodes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use node_backend::disk::{DiskServer, RemoteDisk};
+use node_backend::s3::ProviderClass;
+use node_config::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
+use node_config::{BackendKind, BackendSecrets, Config, NO_NODE};
+use node_server::peers::{Dialer, PeerTls};
+use node_storage::jobs::RemoteWorkers;
+use parking_lot::Mutex;
+use raft::PeerStream;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::{BackendName, NodeName};
+use tokio::sync::mpsc;
+
+/// Cheap to clone; clones share everything.
+#[derive(Clone, Debug)]
+pub struct BackendAccess {
+    pub secrets: BackendSecrets,
+    classes: Arc<Mutex<BTreeMap<BackendName, ProviderClass>>>,
+    pub own: NodeName,
+    pub disks: Arc<DiskServer>,
+    /// Accepts the leader's streams for replica copies, once the jobs have started.
+    pub work_queue: Arc<OnceLock<mpsc::Sender<PeerStream>>>,
+    /// `None` without a `cluster` section.
+    pub tls: Option<Arc<PeerTls>>,
+    /// Peer addresses from the file, and then from the metadata.
+    addresses: Arc<Mutex<BTreeMap<NodeName, String>>>,
+    /// The addresses of `cluster.join`, whose nodes are not known by name.
+    unnamed: Arc<[String]>,
+    /// The cluster's nodes; empty until the metadata is read.
+    members: Arc<Mutex<Vec<NodeName>>>,
+}
+
+impl BackendAccess {
+    /// Reads the node's certificates. Its disks are offered before it has metadata, because a restore needs them.
+    pub fn new(Config { node: local, cluster }: &Config) -> Result<Self, TlsError> {
+        let disks = Arc::new(DiskServer::default());
+        disks.reserve().set(cluster.disk_reserve);
+        local.backend_secrets.update(&cluster.credentials);
+        for backend in &cluster.backends {
+            if let BackendKind::Node { node, path } = &backend.kind
+                && *node == local.name
+            {
+                disks.offer(&backend.name, path);
+            }
+        }
+        let section = local.cluster.as_ref();
+        let peers = section
+            .iter()
+            .flat_map(|section| &section.peers)
+            .map(|peer| (peer.name.clone(), peer.addr.clone()));
+        let saved = cluster.file.saved.members.iter();
+        let saved = saved.filter_map(|(name, address)| Some((name.parse().ok()?, address.clone())));
+        Ok(Self {
+            secrets: local.backend_secrets.clone(),
+            classes: Arc::default(),
+            own: local.name.clone(),
+            disks,
+            work_queue: Arc::default(),
+            tls: section
+                .map(|section| PeerTls::load(section.tls.clone()))
+                .transpose()?
+                .map(Arc::new),
+            addresses: Arc::new(Mutex::new(saved.chain(peers).collect())),
+            unnamed: section
+                .and_then(|section| section.join.as_ref())
+                .map(|join| join.addresses.clone())
+                .unwrap_or_default()
+                .into(),
+            members: Arc::default(),
+        })
+    }
+
+    /// Loads the cluster's nodes and their addresses.
+    pub fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
+        let nodes: Vec<_> = queries::nodes(tables)?
+            .into_iter()
+            .map(|(_, node)| (node.name, node.address))
+            .collect();
+        *self.members.lock() = nodes.iter().map(|(name, _)| name.clone()).collect();
+        self.addresses
+            .lock()
+            .extend(nodes.into_iter().filter(|(_, address)| !address.is_empty()));
+        Ok(())
+    }
+
+    /// Adds the addresses of nodes that have none yet.
+    pub fn learn(&self, members: &[(NodeName, String)]) {
+        for (name, address) in members {
+            self.addresses
+                .lock()
+                .entry(name.clone())
+                .or_insert_with(|| address.clone());
+        }
+    }
+
+    pub(crate) fn class_of(&self, backend: &BackendName) -> ProviderClass {
+        self.classes.lock().entry(backend.clone()).or_default().clone()
+    }
+
+    pub fn members(&self) -> Vec<NodeName> {
+        self.members.lock().clone()
+    }
+
+    pub async fn dial(&self, protocol: &[u8], node: &NodeName) -> io::Result<PeerStream> {
+        if node.as_str() == NO_NODE {
+            return Err(io::Error::other("the disk was replaced"));
+        }
+        let tls = self.tls.clone().ok_or_else(|| {
+            io::Error::other(format!("this node needs a `cluster` section to reach {node}"))
+        })?;
+        let known = self.addresses.lock().get(node).cloned();
+        let mut failure = io::Error::other(format!(
+            "the address of {node} is unknown: it has not joined, and is not in `cluster.peers`"
+        ));
+        for address in known.map_or_else(|| self.unnamed.to_vec(), |address| vec![address]) {
+            match Dialer::new(Arc::clone(&tls))
+                .dial_for(protocol, node, &address)
+                .await
+            {
+                Ok(stream) => return Ok(stream),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    pub fn remote_workers(&self) -> RemoteWorkers {
+        let access = self.clone();
+        RemoteWorkers::new(Box::new(move |node: NodeName| {
+            let access = access.clone();
+            Box::pin(async move { access.dial(WORK_PROTOCOL, &node).await })
+        }))
+    }
+
+    pub(crate) fn remote_disk(&self, name: &BackendName, node: &NodeName) -> RemoteDisk {
+        let access = self.clone();
+        let node = node.clone();
+        RemoteDisk::new(
+            name.clone(),
+            Arc::new(move || {
+                let access = access.clone();
+                let node = node.clone();
+                Box::pin(async move { Ok(Box::new(access.dial(DISK_PROTOCOL, &node).await?.io) as _) })
+            }),
+        )
+    }
+}

@@ -1,0 +1,284 @@
+//! Attaches configured backends in the background, as soon as they are in the settings and reachable.
+//!
+//! Each backend has its own task, so a hung backend does not block the others. A task runs one check at a
+//! time, so a hung disk ties up only one thread.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_backend::BodyMemory;
+use node_backend::identity::{Found, Verdict};
+use node_config::{BackendKind, BackendSettings, ClusterSettings};
+use node_server::lifecycle::chain;
+use node_storage::jobs::LocalNodeStatus;
+use node_storage::metadata::Metadata;
+use node_storage::replicas::{AttachError, Backends, was_removed};
+use raft_types::BackendName;
+use raft_types::records::Identity;
+use tokio::task::JoinSet;
+
+use crate::attachment::access::BackendAccess;
+use crate::attachment::open::{Attacher, found_on};
+use crate::settings::agreement::Agreement;
+
+/// Poll interval for an unusable backend. Short compared with mounting a disk by hand or at boot.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum backoff for a provider that responds and bills each check. Shorter than the minute that `admin backends
+/// attach` waits.
+const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Time between checks that a local directory still has its identity.
+const DIRECTORY_CHECK: Duration = Duration::from_secs(10);
+
+/// A disk whose small write takes longer is compared with the others.
+const SLOW_WRITE: Duration = Duration::from_millis(250);
+
+/// The dependencies for attaching a backend.
+#[derive(Debug, Clone)]
+pub struct AttachParts {
+    pub metadata: Metadata,
+    pub identity: Identity,
+    pub backends: Arc<Backends>,
+    pub access: BackendAccess,
+    /// Idle timeout for backend requests.
+    pub timeout: Duration,
+    /// The memory budget shared by all bodies in flight.
+    pub memory: BodyMemory,
+    pub local_status: Arc<LocalNodeStatus>,
+}
+
+impl AttachParts {
+    /// Applies the settings that govern how this node uses its backends.
+    pub fn adopt(&self, settings: &ClusterSettings) {
+        self.access.secrets.update(&settings.credentials);
+        for backend in &settings.backends {
+            self.access
+                .class_of(&backend.name)
+                .set(settings.provider_classes.get(&backend.name).cloned());
+        }
+        self.backends.pace().configure(settings.background);
+        let directories = settings.backends.iter().filter_map(|backend| {
+            Some((
+                backend.name.to_string(),
+                self.local_directory(backend)?.to_owned(),
+            ))
+        });
+        self.local_status
+            .watch_disks(settings.disk_reserve, directories.collect());
+    }
+
+    fn local_directory<'a>(&self, backend: &'a BackendSettings) -> Option<&'a Path> {
+        match &backend.kind {
+            BackendKind::Node { node, .. } if *node != self.access.own => None,
+            BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => Some(path),
+            BackendKind::S3(_) | BackendKind::Memory => None,
+        }
+    }
+
+    /// Notices a directory that was emptied, which fails no write. The first read is not metered, so that an idle node
+    /// has no usage to report.
+    async fn check_directory(&self, backend: &BackendSettings) {
+        if let BackendKind::Node { path, .. } = &backend.kind {
+            self.check_writes(&backend.name, path).await;
+        }
+        if matches!(
+            found_on(backend, &self.access, None).await,
+            Ok(Found::Identity(_))
+        ) {
+            return;
+        }
+        let mut attached = self.backends.all().into_iter();
+        if let Some(attached) = attached.find(|attached| **attached.backend.name() == backend.name) {
+            // The guard keeps the result, and the next attempt to attach reports it.
+            let _ = attached.check_identity().await;
+        }
+    }
+
+    /// Notices a disk that hangs, is slow or refuses writes, even while only other nodes write to it.
+    async fn check_writes(&self, name: &BackendName, path: &Path) {
+        let mut write = std::pin::pin!(crate::enrollment::directory::try_write(path));
+        let outcome = tokio::time::timeout(SLOW_WRITE, &mut write).await;
+        if !matches!(outcome, Ok(Ok(_))) {
+            self.backends.suspect_disk(name);
+        }
+        if outcome.is_err() {
+            // Waiting keeps a hung disk from taking another thread at each check.
+            drop(write.await);
+        }
+    }
+
+    /// What an operator can do about a directory of this node that is missing or empty.
+    fn remedy(&self, backend: &BackendSettings, error: &AttachError) -> Option<String> {
+        let path = self.local_directory(backend)?.display();
+        let is_gone = match error {
+            AttachError::NotOurs { verdict, .. } => *verdict == Verdict::Missing,
+            AttachError::Backend { source, .. } => source.is_not_found(),
+            _ => false,
+        };
+        let command = match backend.node() {
+            Some(_) => format!(
+                "mount a new disk there and run `holdfast admin disks replace {}`",
+                backend.name
+            ),
+            None => format!("see `holdfast admin backends lost --without {}`", backend.name),
+        };
+        is_gone.then(|| format!("; mount its disk at {path} or, if the data is gone, {command}"))
+    }
+
+    pub fn attacher(&self) -> Attacher<'_> {
+        Attacher {
+            metadata: &self.metadata,
+            identity: &self.identity,
+            backends: &self.backends,
+            access: &self.access,
+            timeout: self.timeout,
+            memory: &self.memory,
+        }
+    }
+}
+
+/// Keeps the configured backends attached until it is dropped.
+#[derive(Debug)]
+pub struct KeepAttaching {
+    _tasks: JoinSet<()>,
+}
+
+impl KeepAttaching {
+    /// `backends` are the backends configured at startup.
+    pub fn start(parts: &AttachParts, agreement: Arc<Agreement>, backends: &[BackendSettings]) -> Self {
+        let keepers = backends.iter().map(|settings| {
+            (
+                settings.name.clone(),
+                Keeper::start(parts, settings, Adapter::Current),
+            )
+        });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(follow(parts.clone(), agreement, keepers.collect()));
+        Self { _tasks: tasks }
+    }
+}
+
+/// Keeps one backend attached until it is dropped.
+struct Keeper {
+    settings: BackendSettings,
+    task: JoinSet<()>,
+}
+
+/// Whether the adapter in use, if any, was opened with the current settings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Adapter {
+    Current,
+    /// The old adapter stays in use until the identity has been verified with the new settings.
+    Outdated,
+}
+
+impl Keeper {
+    fn start(parts: &AttachParts, settings: &BackendSettings, adapter: Adapter) -> Self {
+        let mut task = JoinSet::new();
+        task.spawn(keep(parts.clone(), settings.clone(), adapter));
+        Self {
+            settings: settings.clone(),
+            task,
+        }
+    }
+}
+
+/// Starts and stops keepers as the settings change. A backend removed from the settings keeps its adapter, for uploads
+/// still in progress.
+async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTreeMap<BackendName, Keeper>) {
+    let mut followed = None;
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        // Other readers of the metadata report a failure.
+        let _ = parts.access.follow(&parts.metadata.local());
+        if agreement.revision().ok() == followed {
+            continue;
+        }
+        // Settings that cannot be read are reported by `Adopted`.
+        let Ok((revision, settings)) = agreement.present() else {
+            continue;
+        };
+        followed = Some(revision);
+        parts.adopt(&settings);
+        let mut earlier = std::mem::take(&mut keepers);
+        for backend in settings
+            .backends
+            .iter()
+            .filter(|backend| !settings.replaced.contains_key(&backend.name))
+        {
+            let same = earlier
+                .remove(&backend.name)
+                .filter(|keeper| keeper.settings.kind == backend.kind);
+            let keeper = same.unwrap_or_else(|| Keeper::start(&parts, backend, Adapter::Outdated));
+            keepers.insert(backend.name.clone(), keeper);
+        }
+        for (dropped, mut keeper) in earlier {
+            // A task that is only aborted could still report its problem again.
+            keeper.task.shutdown().await;
+            parts.local_status.set_problem(dropped.as_str(), None);
+        }
+    }
+}
+
+async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
+    let mut told = None;
+    let mut pause = INTERVAL;
+    let mut checked = Instant::now();
+    loop {
+        tokio::time::sleep(pause).await;
+        let waited = std::mem::replace(&mut pause, INTERVAL);
+        if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
+            if told.take().is_some() {
+                parts.local_status.set_problem(settings.name.as_str(), None);
+            }
+            if checked.elapsed() >= DIRECTORY_CHECK && parts.local_directory(&settings).is_some() {
+                parts.check_directory(&settings).await;
+                checked = Instant::now();
+            }
+            continue;
+        }
+        let Err(error) = attach(&parts, &settings).await else {
+            adapter = Adapter::Current;
+            parts.local_status.set_problem(settings.name.as_str(), None);
+            continue;
+        };
+        if matches!(settings.kind, BackendKind::S3(_)) && error.is_persistent() {
+            pause = (waited * 2)
+                .min(LONGEST_INTERVAL)
+                .max(error.retry_after().unwrap_or_default());
+        }
+        // Log each error once, until it changes.
+        let why = chain(&error) + &parts.remedy(&settings, &error).unwrap_or_default();
+        let problem = (!matches!(error, AttachError::Removed(_))).then(|| why.clone());
+        parts.local_status.set_problem(settings.name.as_str(), problem);
+        if told.as_ref() != Some(&why) {
+            tracing::warn!(backend = %settings.name, error = why, "backend cannot be used yet");
+            told = Some(why);
+        }
+    }
+}
+
+/// Whether a backend must be opened or reopened. A directory's adapter holds its root open, and that descriptor stays
+/// invalid after the disk is remounted.
+pub fn needs_opening(backends: &Backends, settings: &BackendSettings) -> bool {
+    let is_directory = matches!(settings.kind, BackendKind::Fs { .. } | BackendKind::Node { .. });
+    !backends.takes_writes(&settings.name) || (is_directory && backends.is_cut_off(&settings.name))
+}
+
+async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), AttachError> {
+    // Check first: a removed backend must not receive any more requests.
+    if was_removed(&parts.metadata, &settings.name)? {
+        return Err(AttachError::Removed(settings.name.clone()));
+    }
+    // No timeout, so that a hung disk blocks one thread instead of one more on every retry.
+    found_on(
+        settings,
+        &parts.access,
+        Some(parts.backends.usage().account(&settings.name)),
+    )
+    .await?;
+    parts.attacher().attach(settings).await
+}

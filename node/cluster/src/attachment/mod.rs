@@ -1,0 +1,7 @@
+//! Opens the configured backends and keeps them attached.
+
+pub mod access;
+pub mod existing_cluster;
+pub mod keep_attaching;
+pub mod open;
+pub mod stores;

@@ -1,0 +1,328 @@
+//! Opens the configured backends and attaches them.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_backend::backoff::Backoff;
+use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+use node_backend::identity::{Found, read_identity};
+use node_backend::limit::{Limit, LimitOptions};
+use node_backend::memory::MemoryBackend;
+use node_backend::meter::{Meter, Metered};
+use node_backend::observe::Observe;
+use node_backend::s3::{S3Backend, S3Options};
+use node_backend::timeout::Timeout;
+use node_backend::{Backend, BodyMemory, ErrorKind, Operation};
+use node_config::{BackendKind, BackendSettings};
+use node_server::lifecycle::chain;
+use node_server::telemetry::names::BACKEND_METRICS;
+use node_storage::metadata::Metadata;
+use node_storage::replicas::{AttachError, Attachment, Backends, enter, was_removed};
+use raft_machine::queries;
+use raft_types::records::{BackendState, Identity};
+use raft_types::{BackendName, ClusterId, Incarnation};
+use tokio::time::timeout;
+
+use crate::attachment::access::BackendAccess;
+
+/// How long startup waits for a backend that it can do without. A hung backend is attached later, when it responds.
+const LONGEST_ATTACH: Duration = Duration::from_secs(5);
+
+/// Timeout for reading a bucket's identity. Unlike disk I/O, a request to a provider can time out without leaking a
+/// thread.
+const LONGEST_LOOK: Duration = Duration::from_secs(30);
+
+/// Requests that may wait for one of a backend's `max_connections`.
+const MAX_WAITING: usize = 4096;
+
+/// Attaches backends on behalf of one session.
+pub struct Attacher<'a> {
+    pub metadata: &'a Metadata,
+    pub identity: &'a Identity,
+    pub backends: &'a Backends,
+    pub access: &'a BackendAccess,
+    /// Idle timeout for backend requests.
+    pub timeout: Duration,
+    /// The memory budget shared by all bodies in flight.
+    pub memory: &'a BodyMemory,
+}
+
+impl Attacher<'_> {
+    /// Attaches every backend that this node can use. An unusable backend does not block access to data on
+    /// the others.
+    ///
+    /// # Errors
+    /// No backend is usable or expected to recover on its own, or the metadata prevents attaching.
+    pub async fn attach_all(&self, backends: &[BackendSettings]) -> Result<(), AttachError> {
+        let mut usable = 0;
+        let mut is_provider_away = false;
+        let mut first = None;
+        let mut silent = Vec::new();
+        for settings in backends {
+            if was_removed(self.metadata, &settings.name)? {
+                continue;
+            }
+            let is_provider = matches!(settings.kind, BackendKind::S3(_))
+                || settings.node().is_some_and(|node| *node != self.access.own);
+            let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
+                tracing::error!(
+                    backend = %settings.name,
+                    "backend is not responding: data stored only there is unreadable until it recovers"
+                );
+                is_provider_away |= is_provider;
+                silent.push(settings);
+                continue;
+            };
+            match attached {
+                Ok(()) => usable += 1,
+                Err(error) if error.is_of_the_backend() => {
+                    tracing::error!(
+                        backend = %settings.name,
+                        error = chain(&error),
+                        "backend is unusable: until it is available, it receives no writes and data \
+                         stored only there is unreadable"
+                    );
+                    // A provider that was in use can also refuse requests for a while, at a usage cap for example.
+                    let row = queries::backend_by_name(&self.metadata.local(), &settings.name)?;
+                    let was_in_use = row.is_some_and(|(_, row)| row.state != BackendState::Attaching);
+                    let refuses = was_in_use && matches!(error, AttachError::Backend { .. });
+                    let is_over_budget =
+                        matches!(&error, AttachError::Backend { source, .. } if source.is_over_budget());
+                    is_provider_away |= is_over_budget || (is_provider && (error.is_outage() || refuses));
+                    first.get_or_insert(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        // An outage ends without an operator, and the cluster needs this node's vote meanwhile.
+        if usable > 0 || is_provider_away {
+            return Ok(());
+        }
+        // No backend is usable, so wait for those that timed out.
+        for settings in silent {
+            match self.attach(settings).await {
+                Ok(()) => return Ok(()),
+                Err(error) => {
+                    first.get_or_insert(error);
+                }
+            }
+        }
+        first.map_or(Ok(()), Err)
+    }
+
+    /// Attaches a backend, reusing its record if it has one.
+    ///
+    /// # Errors
+    /// The backend is unusable. If only its identity object is missing, it is still attached for reads.
+    pub async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
+        let meter = self.backends.usage().account(&settings.name);
+        let adapter = open(settings, self.timeout, self.memory, self.access, Some(meter)).await?;
+        if let Some(limit) = self.access.secrets.max_connections(&settings.name) {
+            self.backends.share_connections(&settings.name, limit.get());
+        }
+        let attachment = Attachment {
+            metadata: self.metadata,
+            identity: self.identity,
+            backends: self.backends,
+        };
+        attachment
+            .attach(&settings.name, kind(&settings.kind), settings.prefix(), adapter)
+            .await
+    }
+}
+
+/// Creates a backend's record, even if a removed backend had the same name.
+///
+/// # Errors
+/// The metadata command failed.
+pub async fn enter_backend(metadata: &Metadata, settings: &BackendSettings) -> Result<(), AttachError> {
+    enter(metadata, &settings.name, kind(&settings.kind), &settings.prefix())
+        .await
+        .map(drop)
+}
+
+pub fn kind(kind: &BackendKind) -> &'static str {
+    match kind {
+        BackendKind::Fs { .. } => "fs",
+        BackendKind::S3(_) => "s3",
+        BackendKind::Memory => "memory",
+        BackendKind::Node { .. } => "node",
+    }
+}
+
+pub async fn open(
+    settings: &BackendSettings,
+    limit: Duration,
+    memory: &BodyMemory,
+    access: &BackendAccess,
+    meter: Option<Arc<dyn Meter>>,
+) -> Result<Arc<dyn Backend>, AttachError> {
+    match &settings.kind {
+        BackendKind::Memory => Ok(decorated(
+            Metered::new(MemoryBackend::new(settings.name.clone()), meter),
+            limit,
+        )),
+        BackendKind::S3(options) => open_bucket(&settings.name, options, access, limit, meter).await,
+        BackendKind::Node { node, .. } if *node != access.own => Ok(decorated(
+            Metered::new(access.remote_disk(&settings.name, node), meter),
+            limit,
+        )),
+        BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
+            if settings.node().is_some() {
+                access.disks.offer(&settings.name, path);
+            }
+            let opening = timeout(limit, open_folder(&settings.name, path)).await;
+            let opened = opening.unwrap_or_else(|elapsed| {
+                let name = Arc::new(settings.name.clone());
+                let error = node_backend::Error::new(ErrorKind::Unavailable, Operation::Open, &name);
+                Err(AttachError::Backend {
+                    name: settings.name.clone(),
+                    source: error.with_source(elapsed),
+                })
+            });
+            Ok(decorated(
+                Metered::new(
+                    opened?
+                        .with_memory(memory.clone())
+                        .with_reserve(access.disks.reserve().clone()),
+                    meter,
+                ),
+                limit,
+            ))
+        }
+    }
+}
+
+async fn open_bucket(
+    name: &BackendName,
+    options: &S3Options,
+    access: &BackendAccess,
+    limit: Duration,
+    meter: Option<Arc<dyn Meter>>,
+) -> Result<Arc<dyn Backend>, AttachError> {
+    let opened = match access.secrets.source(name) {
+        Some(keys) => S3Backend::open(name.clone(), options.clone(), keys, limit).await,
+        None => {
+            let error = node_backend::Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone()));
+            Err(error.with_source(
+                "this node's configuration file has no credentials for the backend: add the backend to \
+                 the file and reload",
+            ))
+        }
+    };
+    let bucket = opened.map_err(|source| AttachError::Backend {
+        name: name.clone(),
+        source,
+    })?;
+    let bucket = bucket.with_meter(meter).with_class(access.class_of(name));
+    // Inside the timeout, so that two bodies that each wait for the other's connection fail instead of hanging.
+    let adapter = match access.secrets.max_connections(name) {
+        Some(concurrent) => decorated(
+            Limit::new(
+                bucket,
+                LimitOptions {
+                    concurrent,
+                    waiting: MAX_WAITING,
+                },
+            ),
+            limit,
+        ),
+        None => decorated(bucket, limit),
+    };
+    Ok(Arc::new(Backoff::new(adapter)))
+}
+
+async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, AttachError> {
+    let options = FsOptions {
+        path: path.to_owned(),
+        root: RootPolicy::MustExist,
+    };
+    let opened = FsBackend::open(name.clone(), options).await;
+    opened.map_err(|source| AttachError::Backend {
+        name: name.clone(),
+        source,
+    })
+}
+
+/// Reads a backend's identity without attaching it. Waits indefinitely for a disk.
+///
+/// # Errors
+/// The backend cannot be opened or read.
+pub async fn found_on(
+    settings: &BackendSettings,
+    access: &BackendAccess,
+    meter: Option<Arc<dyn Meter>>,
+) -> Result<Found, AttachError> {
+    let name = &settings.name;
+    let prefix = settings.prefix();
+    let found = match &settings.kind {
+        // A memory backend always starts empty.
+        BackendKind::Memory => Ok(Found::Missing),
+        BackendKind::Node { node, .. } if *node != access.own => {
+            read_identity(
+                &Timeout::new(access.remote_disk(name, node), LONGEST_LOOK),
+                &prefix,
+            )
+            .await
+        }
+        BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
+            read_identity(&open_folder(name, path).await?, &prefix).await
+        }
+        BackendKind::S3(options) => {
+            let bucket = open_bucket(name, options, access, LONGEST_LOOK, meter).await?;
+            read_identity(&*bucket, &prefix).await
+        }
+    };
+    found.map_err(|source| AttachError::Backend {
+        name: settings.name.clone(),
+        source,
+    })
+}
+
+/// The incarnation of `cluster` that currently owns a backend, or `None` if this node cannot determine it.
+pub async fn incarnation_on(
+    settings: &BackendSettings,
+    access: &BackendAccess,
+    cluster: ClusterId,
+) -> Option<Incarnation> {
+    match found_on(settings, access, None).await {
+        Ok(Found::Identity(found)) if found.cluster == cluster => Some(found.incarnation),
+        _ => None,
+    }
+}
+
+fn decorated(backend: impl Backend, limit: Duration) -> Arc<dyn Backend> {
+    Arc::new(Observe::new(Timeout::new(backend, limit), BACKEND_METRICS))
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::Loader;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn every_kind_of_backend_is_bounded_by_the_timeout_of_the_settings() {
+        let folder = tempfile::tempdir().unwrap();
+        let yaml = format!(
+            "server: {{backend_timeout: 7s}}\nbackends: [{{name: a, type: memory}}, {{name: b, path: {}}}, \
+             {{name: c, endpoint: 'http://localhost', bucket: c, access_key_id: c, secret_access_key: c}}]",
+            folder.path().display()
+        );
+        let loaded = Loader::new().text("test.yaml", &yaml).load().unwrap();
+        let access = BackendAccess::new(&loaded.config).unwrap();
+        let settings = loaded.config.cluster;
+        let memory = BodyMemory::unbounded();
+        for backend in &settings.backends {
+            let opened = open(backend, settings.backend_timeout, &memory, &access, None)
+                .await
+                .unwrap();
+            let stack = format!("{opened:?}");
+            assert!(
+                stack.contains("Timeout") && stack.contains("limit: 7s"),
+                "{stack}"
+            );
+        }
+    }
+}

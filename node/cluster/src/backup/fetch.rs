@@ -1,0 +1,234 @@
+//! Reads a state from the automatic backups on the backends, without a running node.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use node_config::{Config, NodeConfig};
+use node_crypto::ClusterSecret;
+use node_identity::secret;
+use node_server::lifecycle::{AssembleError as Error, chain};
+use raft::{RollForward, Store};
+use raft_machine::queries;
+use raft_types::current::Proposal;
+use raft_types::records::BackendState;
+use raft_types::{BackendName, IncarnationCounter, MillisUtc};
+use tempfile::{NamedTempFile, TempDir};
+
+use super::archive;
+use super::seal::SealedPieces;
+use super::stored::{Reached, Reader, Stored};
+use crate::attachment::access::BackendAccess;
+
+/// A state in a temporary folder.
+pub struct Fetched {
+    pub state: RollForward,
+    folder: TempDir,
+    /// Whether a newer state may exist that could not be read.
+    pub may_be_stale: bool,
+}
+
+impl Fetched {
+    pub fn from_store(store: &Store) -> Result<Self, Error> {
+        let folder = temporary_folder()?;
+        Ok(Self {
+            state: store.export(folder.path())?,
+            folder,
+            may_be_stale: false,
+        })
+    }
+
+    /// Its incarnation and last log index.
+    pub fn position(&self) -> (IncarnationCounter, u64) {
+        (self.state.identity().1.counter, self.state.next() - 1)
+    }
+
+    /// Turns the state into a temporary backup file.
+    pub fn into_file(self, local: &NodeConfig) -> Result<NamedTempFile, Error> {
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(|error| error.to_string())?;
+        let mut file = NamedTempFile::with_prefix("holdfast-backup")?;
+        for piece in SealedPieces::new(self.state.finish()?, Arc::new(cluster_secret(local)?), id) {
+            file.write_all(&piece?)?;
+        }
+        self.folder.close()?;
+        Ok(file)
+    }
+}
+
+pub fn temporary_folder() -> Result<TempDir, Error> {
+    let folder = tempfile::Builder::new().prefix("holdfast-backup").tempdir();
+    Ok(folder.map_err(|error| {
+        format!("cannot create a temporary folder; set TMPDIR to a writable directory: {error}")
+    })?)
+}
+
+fn cluster_secret(local: &NodeConfig) -> Result<ClusterSecret, String> {
+    secret::of_earlier_incarnation(local).map_err(|error| {
+        format!(
+            "the backups need the cluster secret at {}: {error}",
+            secret::place(local).display()
+        )
+    })
+}
+
+/// The newest state up to `until`, `only` of one incarnation if given;
+/// `None` if the backends hold no backup. Reports to `warn` what it could not use, and
+/// blocks on the disk.
+pub async fn fetch(
+    config: &Config,
+    until: MillisUtc,
+    only: Option<IncarnationCounter>,
+    warn: &dyn Fn(String),
+) -> Result<Option<Fetched>, Error> {
+    let access = BackendAccess::new(config)?;
+    let mut stored = Stored::list(config, &access).await;
+    stored
+        .files
+        .retain(|name, _| only.is_none_or(|only| name.incarnation == only.0));
+    if stored.files.is_empty() {
+        report_unread(&stored.unread, warn);
+        return Ok(None);
+    }
+    let reader = Reader {
+        stored: &stored,
+        secret: cluster_secret(&config.node)?,
+        warn,
+    };
+    let snapshots = || archive::snapshots(&stored.files);
+    let mut failure = match snapshots().map(|snapshot| snapshot.end).min() {
+        Some(time) => format!(
+            "no complete snapshot is that old; choose a time after {}",
+            node_common::human::moment(time + 999)
+        ),
+        None => "the backends hold no complete snapshot".to_owned(),
+    };
+    for snapshot in snapshots().rev().filter(|snapshot| snapshot.end <= until.0) {
+        let folder = temporary_folder()?;
+        let state = match reader.load(snapshot, &folder).await {
+            Ok(state) => state,
+            Err(error) => {
+                warn(format!("cannot use snapshot {snapshot}: {}", chain(&*error)));
+                failure = "no snapshot can be used".into();
+                continue;
+            }
+        };
+        let reached = reader
+            .replay(&state, |segment| Ok(state.apply(segment, until)?))
+            .await;
+        if reached == Reached::Time {
+            return Ok(Some(Fetched {
+                state,
+                folder,
+                may_be_stale: false,
+            }));
+        }
+        let unread = unread_backends(config, &stored, &state)?;
+        report_unread(&unread, warn);
+        let newest = stored.newest_incarnation;
+        let successor = snapshots().find(|other| other.incarnation > snapshot.incarnation);
+        let has_later_incarnation = only.is_none()
+            && newest > snapshot.incarnation
+            && successor.is_none_or(|successor| successor.end <= until.0);
+        if has_later_incarnation {
+            warn(format!(
+                "the cluster went on as incarnation {newest}, of which no backup can be read"
+            ));
+        }
+        let may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
+        return Ok(Some(Fetched {
+            state,
+            folder,
+            may_be_stale,
+        }));
+    }
+    report_unread(&stored.unread, warn);
+    Err(failure.into())
+}
+
+/// The backends of `state` whose files are unknown, with the reason.
+fn unread_backends(
+    config: &Config,
+    stored: &Stored,
+    state: &RollForward,
+) -> Result<Vec<(BackendName, String)>, Error> {
+    let rows = queries::backends(&state.view())?;
+    let mut unread = stored.unread.clone();
+    unread.retain(|(name, _)| {
+        let row = rows.iter().rfind(|(_, row)| row.name == *name);
+        row.is_none_or(|(_, row)| row.state != BackendState::Removed)
+    });
+    for (_, row) in rows {
+        let is_configured = config
+            .cluster
+            .backends
+            .iter()
+            .any(|settings| settings.name == row.name);
+        if row.state == BackendState::Active && !is_configured {
+            unread.push((row.name, "it is not in this configuration".to_owned()));
+        }
+    }
+    Ok(unread)
+}
+
+fn report_unread(unread: &[(BackendName, String)], warn: &dyn Fn(String)) {
+    for (name, why) in unread {
+        warn(format!(
+            "backend {name} may hold a newer backup, but cannot be read: {why}"
+        ));
+    }
+}
+
+/// Reads every copy of the automatic backups. Returns their number, and how many cannot be used.
+pub async fn verify_all(config: &Config, warn: &dyn Fn(String)) -> Result<(usize, usize), Error> {
+    let access = BackendAccess::new(config)?;
+    let stored = Stored::list(config, &access).await;
+    let reader = Reader {
+        stored: &stored,
+        secret: cluster_secret(&config.node)?,
+        warn,
+    };
+    Ok(reader.verify_all().await)
+}
+
+/// Replays the backed-up log after `earlier`, and shows `seen` each proposal with the state after its entry.
+pub async fn trace_after(
+    config: &Config,
+    earlier: &Fetched,
+    warn: &dyn Fn(String),
+    mut seen: impl FnMut(&Proposal, &raft::View) -> Result<(), raft_machine::Fault>,
+) -> Result<(), Error> {
+    let access = BackendAccess::new(config)?;
+    let stored = Stored::list(config, &access).await;
+    let reader = Reader {
+        stored: &stored,
+        secret: cluster_secret(&config.node)?,
+        warn,
+    };
+    let (incarnation, index) = earlier.position();
+    let start = (incarnation.0, index);
+    let snapshots = || archive::snapshots(&stored.files);
+    let first = snapshots().rfind(|snapshot| (snapshot.incarnation, snapshot.index) <= start);
+    let mut reached = (0, 0);
+    // A later snapshot continues after a gap, or in another incarnation.
+    for snapshot in snapshots().filter(|snapshot| Some(*snapshot) >= first) {
+        if (snapshot.incarnation, snapshot.index) < reached {
+            continue;
+        }
+        let folder = temporary_folder()?;
+        let Ok(state) = reader.load(snapshot, &folder).await else {
+            continue;
+        };
+        let apply = |segment: &raft::LogSegment| {
+            while let Some(proposals) = state.apply_next(segment)? {
+                if (snapshot.incarnation, state.next() - 1) > start {
+                    let view = state.view();
+                    proposals.iter().try_for_each(|proposal| seen(proposal, &view))?;
+                }
+            }
+            Ok(true)
+        };
+        reader.replay(&state, apply).await;
+        reached = (snapshot.incarnation, state.next());
+    }
+    Ok(())
+}

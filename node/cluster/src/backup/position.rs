@@ -1,0 +1,126 @@
+//! The progress of the automatic backups, which lets a new leader go on without a gap.
+
+use node_server::lifecycle::AssembleError as Error;
+use node_storage::metadata::Metadata;
+use prost::Message;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::BackendId;
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::Command;
+
+use super::archive::{Kind, Name};
+
+/// The row in `jobs` that holds the [`Position`].
+pub const JOB: &str = "backup";
+
+/// More would not fit the row.
+const LOST_SNAPSHOTS: usize = 32;
+
+/// The state of the backups stored on the backends.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Position {
+    #[prost(uint32, tag = "1")]
+    pub incarnation: u32,
+    /// The index after the last entry that is backed up; 0 before the first snapshot.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// When the last file was written, in milliseconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub written_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub snapshot_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub snapshot_bytes: u64,
+    /// Size of the log since the snapshot, in bytes.
+    #[prost(uint64, tag = "6")]
+    pub(crate) log_bytes: u64,
+    /// The backends that hold the snapshot or that log.
+    #[prost(uint32, repeated, tag = "7")]
+    pub holders: Vec<u32>,
+    /// Whether one of those files has fewer copies than it should.
+    #[prost(bool, tag = "8")]
+    pub is_short: bool,
+    /// Snapshots in a row that were taken to get more copies.
+    #[prost(uint32, tag = "9")]
+    pub retries: u32,
+    /// The time of the oldest snapshot from which the log is complete; 0 if there is none.
+    #[prost(uint64, tag = "10")]
+    pub since_ms: u64,
+    /// The backends that were active and reachable when the files were last listed; empty after a snapshot.
+    #[prost(uint32, repeated, tag = "11")]
+    pub(crate) surveyed: Vec<u32>,
+    /// The time from which the request budgets allow the next log file.
+    #[prost(uint64, tag = "12")]
+    pub affordable_ms: u64,
+    /// How many requests of `holdfast admin jobs run backup` have been served.
+    #[prost(uint64, tag = "13")]
+    pub runs: u64,
+    /// When the files were last listed.
+    #[prost(uint64, tag = "14")]
+    pub(crate) surveyed_ms: u64,
+    /// When every copy was last read back.
+    #[prost(uint64, tag = "15")]
+    pub(crate) scrubbed_ms: u64,
+    /// The log up to this index does not count, because one of its files has no intact copy.
+    #[prost(uint64, tag = "16")]
+    pub(crate) log_lost_until: u64,
+    /// The indexes of the snapshots that have no intact copy, in ascending order.
+    #[prost(uint64, repeated, tag = "17")]
+    pub(crate) lost_snapshots: Vec<u64>,
+    /// Whether there are snapshots from before `since_ms`, which damaged or missing files cut off.
+    #[prost(bool, tag = "18")]
+    pub has_gap: bool,
+}
+
+impl Position {
+    /// The default until this incarnation has a snapshot.
+    pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let stored = Self::decode(queries::job(tables, JOB)?.cursor).ok();
+        let incarnation = queries::identity(tables)?.map(|identity| identity.incarnation.counter.0);
+        Ok(stored
+            .filter(|stored| Some(stored.incarnation) == incarnation)
+            .unwrap_or_default())
+    }
+
+    /// Whether the backend may hold files that no other has.
+    pub fn needs(&self, BackendId(id): BackendId) -> bool {
+        self.since_ms == 0
+            || self.surveyed.is_empty()
+            || self.surveyed.contains(&id)
+            || self.holders.contains(&id)
+    }
+
+    /// Records that a file of this incarnation has no intact copy.
+    pub(super) fn record_loss(&mut self, name: &Name) {
+        if name.kind == Kind::Log {
+            self.log_lost_until = self.log_lost_until.max(name.end);
+        } else if let Err(place) = self.lost_snapshots.binary_search(&name.index) {
+            self.lost_snapshots.insert(place, name.index);
+        }
+        if self.lost_snapshots.len() > LOST_SNAPSHOTS {
+            self.log_lost_until = self.log_lost_until.max(self.lost_snapshots.remove(0) + 1);
+        }
+    }
+
+    pub(super) fn is_lost(&self, name: &Name) -> bool {
+        name.incarnation == self.incarnation
+            && match name.kind {
+                Kind::Log => name.end <= self.log_lost_until,
+                _ => name.index < self.log_lost_until || self.lost_snapshots.contains(&name.index),
+            }
+    }
+
+    /// If another leader has saved its position meanwhile, the next step resumes from there.
+    pub async fn save(&self, metadata: &Metadata) -> Result<(), Error> {
+        let from = queries::job(&metadata.local(), JOB)?.cursor;
+        let to = self.encode_to_vec().into();
+        let change = JobChange::MoveCursor(MoveCursor { from, to });
+        metadata
+            .execute(Command::ControlJob(ControlJob {
+                job: JOB.to_owned(),
+                change,
+            }))
+            .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,192 @@
+//! Reads back every copy of the backup files, and rewrites those that are damaged or missing. A file without an intact
+//! copy is recorded in the [`Position`], so that the restorable span leaves it out.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use node_backend::Operation;
+use node_backend::meter::{cost, housekeeping};
+use node_common::names;
+use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::replicas::AttachedBackend;
+use raft_machine::Fault;
+
+use super::archive::{self, CopyFault, FileCopy, Kind, Name};
+use super::open::Continuation;
+use super::position::Position;
+use super::shipper::{Shipper, now_ms};
+
+/// The time between passes over all backends.
+pub(super) const INTERVAL_MS: u64 = 86_400_000;
+
+/// Files are read for this long in each step, because the log waits meanwhile.
+const SLICE: Duration = Duration::from_millis(100);
+
+/// The subject of this module's problem in `admin status`.
+pub(super) const SUBJECT: &str = "backup scrub";
+
+pub(super) type Copies = Vec<(Arc<AttachedBackend>, FileCopy)>;
+
+/// Which copies a pass reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Those that cost nothing to read.
+    Free,
+    /// All, as far as the budgets allow.
+    All,
+}
+
+/// A pass in progress.
+#[derive(Debug)]
+pub(super) struct Scrub {
+    extent: Extent,
+    /// The next file is last.
+    queue: Vec<(Name, Copies)>,
+    newest: Option<Name>,
+    /// Whether every backend was listed. Otherwise a damaged file may have another copy.
+    knows_all_copies: bool,
+    /// The files of the newest backup of which no copy could be read.
+    unread: usize,
+    continuation: Option<Continuation>,
+}
+
+/// What a step of a pass has found.
+#[derive(Default)]
+pub(super) struct Losses {
+    pub(super) any_file: bool,
+    pub(super) newest_snapshot: bool,
+}
+
+impl Scrub {
+    pub(super) fn new(extent: Extent, mut files: BTreeMap<Name, Copies>, knows_all_copies: bool) -> Self {
+        let newest = archive::snapshots(&files).next_back();
+        // A budget may run out. So the newest backup goes first, and the others in a different order each time.
+        let random = RandomState::new();
+        let mut backups = archive::backups(&files);
+        backups.sort_by_key(|name| (Some(*name) < newest).then(|| random.hash_one(name.index)));
+        let names = backups.into_iter().flat_map(Name::pieces);
+        let mut queue: Vec<_> = names.filter_map(|name| files.remove_entry(&name)).collect();
+        queue.reverse();
+        Self {
+            knows_all_copies,
+            unread: 0,
+            extent,
+            queue,
+            newest,
+            continuation: None,
+        }
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.queue.is_empty()
+    }
+}
+
+impl Shipper {
+    pub async fn is_scrubbing(&self) -> bool {
+        self.progress.lock().await.scrub.is_some()
+    }
+
+    pub(super) async fn scrub_some(&self, scrub: &mut Scrub) -> Result<Losses, Error> {
+        let before = Position::read(&self.backup.metadata.local())?;
+        let mut position = before.clone();
+        let mut losses = Losses::default();
+        let began = Instant::now();
+        while began.elapsed() < SLICE
+            && let Some((name, copies)) = scrub.queue.pop()
+        {
+            if housekeeping(Box::pin(self.scrub_file(scrub, name, &copies))).await? {
+                continue;
+            }
+            tracing::error!(file = %name, "no copy of a backup file is intact");
+            if name.incarnation == position.incarnation {
+                position.record_loss(&name);
+                losses.any_file = true;
+                losses.newest_snapshot |=
+                    name.kind != Kind::Log && scrub.newest.is_some_and(|newest| newest.index == name.index);
+            }
+        }
+        if scrub.is_finished() && scrub.extent == Extent::All {
+            position.scrubbed_ms = now_ms();
+            let problem = (scrub.unread > 0).then(|| {
+                format!(
+                    "{} files of the newest metadata backup could not be read back; check the backends and \
+                     housekeeping.share, then run `holdfast admin jobs run backup`",
+                    scrub.unread
+                )
+            });
+            self.status.set_problem(SUBJECT, problem);
+        }
+        if position != before {
+            position.save(&self.backup.metadata).await?;
+        }
+        Ok(losses)
+    }
+
+    /// Returns `false` if every copy is damaged.
+    async fn scrub_file(&self, scrub: &mut Scrub, name: Name, copies: &Copies) -> Result<bool, Fault> {
+        let after = scrub.continuation.take().filter(|_| name.number > 0);
+        if name.number > 0 && after.is_none() {
+            // It cannot be verified without the previous piece.
+            return Ok(true);
+        }
+        let mut intact = None;
+        let mut holders = Vec::new();
+        let mut damaged = Vec::new();
+        for (holder, copy) in copies {
+            // A billed copy is worth its price once the free ones are damaged.
+            let is_needed = intact.is_none() && !damaged.is_empty();
+            let is_included = scrub.extent == Extent::All || self.is_free(holder) || is_needed;
+            if is_included
+                && self
+                    .backends
+                    .affords_housekeeping(holder.id, cost(Operation::Get, copy.size))
+            {
+                metrics::counter!(names::INTEGRITY_CHECKS, "operation" => "backup").increment(1);
+                match copy.read(&name, after, &self.backup.secret).await {
+                    Ok(read) => intact = Some(read),
+                    Err(fault) => {
+                        tracing::warn!(file = %name, backend = %holder.backend.name(), %fault, "cannot use a copy of a backup file");
+                        if let CopyFault::Damaged(_) = fault {
+                            metrics::counter!(names::INTEGRITY_ERRORS, "operation" => "backup").increment(1);
+                            damaged.push(Arc::clone(holder));
+                        }
+                    }
+                }
+            }
+            holders.push(Arc::clone(holder));
+        }
+        let Some((bytes, continuation)) = intact else {
+            let is_lost = scrub.knows_all_copies && damaged.len() == copies.len();
+            let is_newest = scrub.newest.is_some_and(|newest| name.is_needed_from(&newest));
+            scrub.unread += usize::from(is_newest && !is_lost);
+            return Ok(!is_lost);
+        };
+        scrub.continuation = continuation;
+        for target in damaged.into_iter().chain(self.further_targets(holders)?) {
+            self.rewrite(target, name, bytes.clone()).await;
+        }
+        Ok(true)
+    }
+
+    /// A failure is left for the next pass.
+    async fn rewrite(&self, target: Arc<AttachedBackend>, name: Name, bytes: Bytes) {
+        let backend = Arc::clone(target.backend.name());
+        if !self
+            .backends
+            .affords_housekeeping(target.id, cost(Operation::Put, bytes.len() as u64))
+        {
+            tracing::warn!(file = %name, %backend, "housekeeping.share does not allow rewriting a backup file");
+            return;
+        }
+        match self.put_copy(target, name, bytes).await {
+            Ok(_) => tracing::info!(file = %name, %backend, "rewrote a copy of a backup file"),
+            Err(error) => {
+                tracing::warn!(file = %name, %backend, error = chain(&*error), "cannot rewrite a backup file");
+            }
+        }
+    }
+}

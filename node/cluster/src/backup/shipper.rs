@@ -1,0 +1,384 @@
+//! The leader's task that keeps automatic backups on the backends.
+//!
+//! It follows the log in memory, and writes it once it holds a change that is worth a request. Its own bookkeeping, and
+//! the usage that its requests cause, are no such changes, so an idle cluster sends nothing. The log is written whole,
+//! whether or not a snapshot covers it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt};
+use node_common::names;
+use node_config::{BackupConfig, MetadataConfig};
+use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::jobs::{Backups, LocalNodeStatus, next_tick};
+use node_storage::replicas::Backends;
+use prost::Message;
+use raft::{Clock, LogSegment, SystemClock, View};
+use raft_machine::{Fault, queries};
+use raft_types::BackendId;
+use raft_types::current::Feature;
+use raft_types::records::Identity;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+use super::Backup;
+use super::archive::{FILE_BYTES, Kind, Name};
+use super::position::{JOB, Position};
+use super::scrub::Scrub;
+use super::seal::SealedPieces;
+use super::tail::Tail;
+use super::targets::NO_TARGET;
+
+const TICK: Duration = Duration::from_millis(250);
+const LONGEST_DELAY: Duration = Duration::from_secs(60);
+/// A log that is longer than this and than its snapshot is not worth replaying.
+const LONG_LOG: u64 = 64 << 20;
+
+#[derive(Debug)]
+pub struct Shipper {
+    pub backup: Backup,
+    pub backends: Arc<Backends>,
+    pub identity: Identity,
+    pub status: Arc<LocalNodeStatus>,
+    pub config: BackupConfig,
+    pub log: MetadataConfig,
+    pub progress: Mutex<Progress>,
+}
+
+#[derive(Debug, Default)]
+pub struct Progress {
+    tail: Option<Tail>,
+    /// When a failed survey is repeated.
+    survey_after: Option<Instant>,
+    /// Whether this leader has listed the files.
+    pub(super) has_surveyed: bool,
+    /// Whether this leader has begun to read them back.
+    pub(super) has_scrubbed: bool,
+    pub(super) scrub: Option<Scrub>,
+    /// The backups that an unfinished survey has made independent of draining backends.
+    pub(super) rescued: BTreeSet<Name>,
+    /// Whether the newest snapshot has no intact copy.
+    needs_snapshot: bool,
+}
+
+impl Shipper {
+    pub async fn run(self: Arc<Self>) {
+        let mut delay = TICK;
+        loop {
+            tokio::time::sleep(delay - TICK).await;
+            next_tick(TICK).await;
+            let failure = Box::pin(self.step()).await.err().map(|error| chain(&*error));
+            delay = if failure.is_some() {
+                (2 * delay).min(LONGEST_DELAY)
+            } else {
+                TICK
+            };
+            if let Some(error) = &failure {
+                tracing::warn!(error, "cannot back up the metadata; will retry");
+            }
+            let problem = failure.filter(|_| delay >= LONGEST_DELAY / 8).map(|why| {
+                format!("metadata backups are failing, and deleted data is kept until they succeed: {why}")
+            });
+            self.status.set_problem("metadata backup", problem);
+            let changed = self
+                .progress
+                .lock()
+                .await
+                .tail
+                .as_ref()
+                .and_then(|tail| tail.changed);
+            metrics::gauge!(names::BACKUP_LAG)
+                .set(changed.map_or(Duration::ZERO, |changed| changed.elapsed()));
+            // The step has reported a state that cannot be read.
+            let _ = self.report(changed);
+        }
+    }
+
+    fn report(&self, changed: Option<Instant>) -> Result<(), Fault> {
+        let position = Position::read(&self.backup.metadata.local())?;
+        metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
+        let wait = Duration::from_millis(position.affordable_ms.saturating_sub(now_ms()));
+        let is_far_behind = !wait.is_zero()
+            && changed.is_some_and(|changed| {
+                changed.elapsed() + wait > self.config.log_interval.max(15 * LONGEST_DELAY)
+            });
+        let problem = if !self.backup.metadata.leads() {
+            None
+        } else if self.config.backends.is_some() && self.named()?.is_empty() {
+            Some(
+                "none of backup.backends is active, so the metadata backups go to other backends; update that list",
+            )
+        } else if position.is_short && position.retries > 1 {
+            Some("the metadata backup has fewer than backup.copies; a backend is down, full or over budget")
+        } else if is_far_behind {
+            Some(
+                "a request budget delays the metadata backup by over 15 minutes; raise housekeeping.share, or set backup.backends",
+            )
+        } else {
+            None
+        };
+        self.status
+            .set_lasting_problem("backup copies", problem.map(str::to_owned));
+        Ok(())
+    }
+
+    /// Does what is due: the log first, so that a slow or failing snapshot does not hold it up.
+    pub async fn step(&self) -> Result<(), Error> {
+        let metadata = &self.backup.metadata;
+        let mut progress = self.progress.lock().await;
+        if !metadata.leads() || queries::rebuild_pending(&metadata.local())? {
+            *progress = Progress::default();
+            self.status.set_problem("backup files", None);
+            self.status.set_problem(super::scrub::SUBJECT, None);
+            return Ok(());
+        }
+        if let Some(mut scrub) = progress.scrub.take() {
+            let losses = self.scrub_some(&mut scrub).await?;
+            progress.has_surveyed &= !losses.any_file;
+            progress.needs_snapshot |= losses.newest_snapshot;
+            progress.scrub = Some(scrub).filter(|scrub| !scrub.is_finished());
+        }
+        let mut position = Position::read(&metadata.local())?;
+        let tail = self.follow(&mut progress, &position).await?;
+        let is_continuous = position.next > 0 && !tail.has_gap;
+        let has_waited = tail
+            .changed
+            .is_some_and(|changed| changed.elapsed() >= self.config.log_interval);
+        let is_due =
+            (has_waited && position.is_affordable(now_ms())) || tail.is_full() || tail.is_long(&self.log);
+        if !is_continuous {
+            tail.changed.get_or_insert_with(Instant::now);
+        } else if is_due {
+            self.write_log(&mut progress, &mut position).await?;
+            if !position.is_short {
+                // The outage is over, and the next one starts with a short backoff.
+                position.retries = 0;
+            }
+            position.save(metadata).await?;
+        }
+
+        let age = Duration::from_millis(now_ms().saturating_sub(position.snapshot_ms));
+        let is_outgrown =
+            age >= self.config.interval || position.log_bytes > position.snapshot_bytes.max(LONG_LOG);
+        let can_improve = self.can_add_copies(&position, age)?;
+        let runs = queries::job(&metadata.local(), JOB)?.runs_requested;
+        let is_requested = std::mem::replace(&mut position.runs, runs) < runs;
+        if is_requested {
+            position.scrubbed_ms = 0;
+        } else if position.next == 0 {
+            position.scrubbed_ms = now_ms();
+        }
+        if !is_continuous
+            || can_improve
+            || progress.needs_snapshot
+            || is_requested
+            || (is_due && is_outgrown)
+            || self.has_lost_files(&position)?
+        {
+            position.retries = if can_improve { position.retries + 1 } else { 0 };
+            self.renew(&mut progress, &mut position).await?;
+        }
+
+        if progress.survey_after.is_none_or(|time| time <= Instant::now()) {
+            let failure = self.survey_if_due(&mut progress, position).await.err();
+            progress.survey_after = failure.as_ref().map(|_| Instant::now() + 5 * LONGEST_DELAY);
+            let problem = failure.map(|error| {
+                format!(
+                    "cannot move the metadata backups off a draining backend: {}",
+                    chain(&*error)
+                )
+            });
+            self.status.set_problem("backup files", problem);
+        }
+        Ok(())
+    }
+
+    /// Writes the last changes. A follower does so too, because all nodes may be stopping, and needs no quorum for it.
+    pub async fn finish(&self) -> Result<(), Error> {
+        let mut position = Position::read(&self.backup.metadata.local())?;
+        let mut progress = self.progress.lock().await;
+        let tail = self.follow(&mut progress, &position).await?;
+        if position.next == 0 || tail.has_gap {
+            drop(progress);
+            self.step().await?;
+        } else if tail.changed.is_some() || tail.is_full() {
+            self.write_log(&mut progress, &mut position).await?;
+            self.write_head(&position, true).await;
+        } else if position.written_ms > position.surveyed_ms {
+            self.write_head(&position, true).await;
+        }
+        Ok(())
+    }
+
+    async fn follow<'a>(
+        &self,
+        progress: &'a mut Progress,
+        position: &Position,
+    ) -> Result<&'a mut Tail, Error> {
+        let known = progress
+            .tail
+            .take()
+            .filter(|tail| tail.segment.first == position.next);
+        let mut tail = known.unwrap_or_else(|| Tail::new(&self.identity, position.next));
+        if position.next > 0 {
+            tail = tail.follow(&self.backup.metadata).await?;
+        }
+        Ok(progress.tail.insert(tail))
+    }
+
+    /// Writes the entries that are applied now, as far as the log still has them.
+    async fn write_log(&self, progress: &mut Progress, position: &mut Position) -> Result<(), Error> {
+        let applied = self.backup.metadata.applied_index();
+        while position.next <= applied {
+            let Tail { segment, .. } = self.follow(progress, position).await?;
+            if segment.end() == segment.first {
+                break;
+            }
+            self.write_segment(segment, position).await?;
+            self.write_head(position, false).await;
+            progress.tail = None;
+        }
+        Ok(())
+    }
+
+    async fn write_segment(&self, segment: &LogSegment, position: &mut Position) -> Result<(), Error> {
+        let name = Name {
+            incarnation: position.incarnation,
+            index: segment.first,
+            end: segment.end() - 1,
+            number: 0,
+            kind: Kind::Log,
+        };
+        let plain = segment.encode_to_vec();
+        let secret = Arc::clone(&self.backup.secret);
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(|error| error.to_string())?;
+        let seal = move || SealedPieces::new(&plain[..], secret, id).collect::<Result<Vec<_>, _>>();
+        let sealed = spawn_blocking(seal).await??.concat();
+        position.log_bytes += sealed.len() as u64;
+        self.put(name, sealed.into(), position).await?;
+        position.next = segment.end();
+        position.charge(self.spacing()?, now_ms());
+        Ok(())
+    }
+
+    /// Writes a snapshot, and the log up to it.
+    async fn renew(&self, progress: &mut Progress, position: &mut Position) -> Result<(), Error> {
+        if !queries::has_feature(&self.backup.metadata.local(), Feature::JobControl)? {
+            return Err(format!(
+                "they need feature level {}; see `holdfast admin upgrade`",
+                Feature::JobControl.since()
+            )
+            .into());
+        }
+        let snapshot = self.write_snapshot().await?;
+        let after_snapshot = snapshot.next;
+        *position = Position {
+            next: position.next,
+            retries: position.retries,
+            runs: position.runs,
+            affordable_ms: position.affordable_ms,
+            since_ms: position.since_ms,
+            scrubbed_ms: position.scrubbed_ms,
+            log_lost_until: position.log_lost_until,
+            lost_snapshots: std::mem::take(&mut position.lost_snapshots),
+            ..snapshot
+        };
+        progress.needs_snapshot = false;
+        self.write_log(progress, position).await?;
+        if position.next < after_snapshot {
+            position.next = after_snapshot;
+            position.since_ms = 0;
+            progress.tail = None;
+        }
+        position.save(&self.backup.metadata).await?;
+        tracing::info!(
+            index = after_snapshot - 1,
+            bytes = position.snapshot_bytes,
+            "wrote a metadata snapshot to the backends"
+        );
+        Ok(())
+    }
+
+    async fn write_snapshot(&self) -> Result<Position, Error> {
+        if self.targets()?.is_empty() {
+            return Err(NO_TARGET.into());
+        }
+        let mut stream = self.backup.unregistered().await?;
+        // Read after the copy, so that nothing in the snapshot is later than its name says.
+        let about = stream.about().clone();
+        let time = queries::clock(&self.backup.metadata.local())?;
+        let mut name = Name {
+            incarnation: about.incarnation.counter.0,
+            index: about.index,
+            end: time.0,
+            number: 0,
+            kind: Kind::Part,
+        };
+        let mut position = Position {
+            incarnation: name.incarnation,
+            next: about.index + 1,
+            snapshot_ms: now_ms(),
+            snapshot_bytes: about.bytes,
+            ..Default::default()
+        };
+        let mut file = BytesMut::new();
+        while let Some(piece) = stream.next().await {
+            if file.len() >= FILE_BYTES {
+                self.put(name, file.split().freeze(), &mut position).await?;
+                name.number += 1;
+            }
+            file.extend_from_slice(&piece?);
+        }
+        self.put(
+            Name {
+                kind: Kind::Last,
+                ..name
+            },
+            file.freeze(),
+            &mut position,
+        )
+        .await?;
+        Ok(position)
+    }
+}
+
+impl Backups for Shipper {
+    fn next_index(&self, view: &View) -> Result<u64, Fault> {
+        if !queries::has_feature(view, Feature::JobControl)? {
+            // There can be no backup to keep data for.
+            return Ok(u64::MAX);
+        }
+        Ok(Position::read(view)?.next)
+    }
+
+    fn restore_window(&self) -> Duration {
+        self.config.restore_window
+    }
+
+    fn needs(&self, view: &View, backend: BackendId) -> Result<bool, Fault> {
+        Ok(Position::read(view)?.needs(backend))
+    }
+
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        let flush = async {
+            let mut progress = self.progress.lock().await;
+            let mut position = Position::read(&self.backup.metadata.local())?;
+            if position.next > 0 {
+                self.write_log(&mut progress, &mut position).await?;
+                position.save(&self.backup.metadata).await?;
+            }
+            Ok::<_, Error>(())
+        };
+        // The next step meets the same failure, and reports it.
+        flush.map(drop).boxed()
+    }
+}
+
+pub(super) fn now_ms() -> u64 {
+    SystemClock.now().0
+}

@@ -1,0 +1,275 @@
+//! Lists the backup files from time to time. Moves them off draining backends, deletes the expired ones, and finds out
+//! how far back the rest reaches. If the newest backup is incomplete, the next step writes a snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node_backend::listing::MAX_DELETE_BATCH;
+use node_backend::{KeyPrefix, Listing, Target};
+use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::jobs::RestoreFloor;
+use node_storage::replicas::AttachedBackend;
+use raft_machine::{RecoveryHold, queries};
+use raft_types::records::BackendState;
+
+use super::archive::{self, CopyFault, FileCopy, Name};
+use super::position::{JOB, Position};
+use super::scrub::{self, Copies, Extent, Scrub};
+use super::shipper::{Progress, Shipper, now_ms};
+
+/// Files are moved for this long at a time, because the log waits meanwhile.
+const MOVE_SLICE: Duration = Duration::from_secs(10);
+const DRAIN_RETRIES: usize = 2;
+
+/// The time between surveys while files are written.
+const INTERVAL_MS: u64 = 3_600_000;
+/// Under a request budget, surveys are this much rarer than files.
+const FILES_PER_SURVEY: u64 = 100;
+
+struct Holder {
+    attached: Arc<AttachedBackend>,
+    folder: KeyPrefix,
+    is_draining: bool,
+    is_listed: bool,
+    /// With their sizes.
+    files: BTreeMap<Name, u64>,
+    /// Every version and incomplete upload of them.
+    targets: Vec<(Name, Target)>,
+}
+
+impl Shipper {
+    pub(super) async fn survey_if_due(
+        &self,
+        progress: &mut Progress,
+        mut position: Position,
+    ) -> Result<(), Error> {
+        let metadata = &self.backup.metadata;
+        let reachable: Vec<_> = self
+            .active()?
+            .into_iter()
+            .filter(|id| self.backends.is_usable(*id))
+            .map(|id| id.0)
+            .collect();
+        let is_first = !std::mem::replace(&mut progress.has_surveyed, true);
+        // A copy on a backend that is still being attached would look missing.
+        let is_all_reachable = reachable.len() == self.active()?.len();
+        let unscrubbed_for = now_ms().abs_diff(position.scrubbed_ms);
+        let patience = if is_all_reachable { 0 } else { INTERVAL_MS };
+        let extent = if progress.scrub.is_some() {
+            None
+        } else if unscrubbed_for > scrub::INTERVAL_MS + patience {
+            Some(Extent::All)
+        } else {
+            (is_all_reachable && !progress.has_scrubbed).then_some(Extent::Free)
+        };
+        let unlisted_for = position.written_ms.saturating_sub(position.surveyed_ms);
+        let is_old = unlisted_for > INTERVAL_MS && unlisted_for > FILES_PER_SURVEY * self.spacing()?;
+        if reachable.is_empty()
+            || (reachable == position.surveyed && !is_first && !is_old && extent.is_none())
+        {
+            return Ok(());
+        }
+        if RestoreFloor::read(&metadata.local())?.time_ms == 0 {
+            // Nothing is known of earlier deletions.
+            let floor = RestoreFloor {
+                time_ms: now_ms(),
+                reason: String::new(),
+            };
+            metadata.execute(floor.command(&metadata.local())?).await?;
+        }
+
+        let holders = self.list_holders().await?;
+        let mut all: BTreeMap<_, _> = holders.iter().flat_map(|holder| holder.files.clone()).collect();
+        all.retain(|name, _| !position.is_lost(name));
+        let limit =
+            now_ms().saturating_sub(self.config.retention.max(self.config.restore_window).as_millis() as u64);
+        let oldest = archive::snapshots(&all)
+            .rfind(|snapshot| snapshot.end <= limit && snapshot.incarnation <= position.incarnation);
+        // After a recovery, the backups of earlier incarnations can be the only record of later changes.
+        let is_held = RecoveryHold::on(&metadata.local(), JOB)?.is_some();
+        let incarnation = position.incarnation;
+        let is_needed = |name: &Name| {
+            (is_held && name.incarnation < incarnation)
+                || oldest.is_none_or(|oldest| name.is_needed_from(&oldest))
+        };
+
+        let mut kept = all;
+        kept.retain(|name, _| is_needed(name));
+        let copies = self.copies_of(&kept, &holders);
+        if !self.rescue(progress, &holders, &kept, &copies).await? {
+            return Ok(());
+        }
+        if let Some(extent) = extent {
+            progress.has_scrubbed = true;
+            let knows_all_copies = is_all_reachable
+                && holders
+                    .iter()
+                    .all(|holder| holder.is_listed && !holder.is_draining);
+            progress.scrub = Some(Scrub::new(extent, copies, knows_all_copies));
+        }
+        // A snapshot that was just written exists even if no listing shows it.
+        let unlisted = if position.surveyed.is_empty() {
+            position.written_ms
+        } else {
+            0
+        };
+        position.since_ms =
+            archive::complete_since(&kept, position.incarnation, position.next).unwrap_or(unlisted);
+        for holder in &holders {
+            holder.delete(|name| holder.is_draining || !is_needed(name)).await;
+        }
+        let mut listed = holders.iter().flat_map(|holder| holder.files.keys());
+        position.has_gap = listed.any(|name| {
+            name.kind == archive::Kind::Last
+                && name.incarnation == incarnation
+                && is_needed(name)
+                && name.end < position.since_ms
+        });
+        progress.rescued.clear();
+        self.write_head(&position, true).await;
+        position.surveyed = reachable;
+        position.surveyed_ms = now_ms();
+        position.save(metadata).await
+    }
+
+    /// Moves the `needed` files off draining backends, unless a `staying` copy is intact. Returns whether it has finished.
+    async fn rescue(
+        &self,
+        progress: &mut Progress,
+        holders: &[Holder],
+        needed: &BTreeMap<Name, u64>,
+        staying: &BTreeMap<Name, Copies>,
+    ) -> Result<bool, Error> {
+        let leaving = |name: &Name| -> Vec<FileCopy> {
+            let draining = holders.iter().filter(|holder| holder.is_draining);
+            draining
+                .filter_map(|holder| Some(holder.copy(*holder.files.get(name)?)))
+                .collect()
+        };
+        let secret = &self.backup.secret;
+        let began = Instant::now();
+        for last in archive::backups(needed) {
+            if progress.rescued.contains(&last) || last.pieces().all(|name| leaving(&name).is_empty()) {
+                continue;
+            }
+            if began.elapsed() > MOVE_SLICE {
+                return Ok(false);
+            }
+            let mut after = None;
+            for name in last.pieces() {
+                let kept: Vec<_> = staying
+                    .get(&name)
+                    .into_iter()
+                    .flatten()
+                    .map(|(_, copy)| copy.clone())
+                    .collect();
+                if let Ok((_, next)) = archive::read_any(&kept, &name, after, secret).await {
+                    after = next;
+                    continue;
+                }
+                match archive::read_any(&leaving(&name), &name, after, secret).await {
+                    Ok((bytes, next)) => {
+                        self.put_copies(name, bytes).await?;
+                        after = next;
+                    }
+                    // The next survey determines how much this shortens the restorable span.
+                    Err(CopyFault::Damaged(_)) => {
+                        progress.has_scrubbed = false;
+                        break;
+                    }
+                    Err(fault) => return Err(fault.into()),
+                }
+            }
+            progress.rescued.insert(last);
+        }
+        Ok(true)
+    }
+
+    /// The copies of these files that stay where they are, those that are free to read first.
+    fn copies_of(&self, files: &BTreeMap<Name, u64>, holders: &[Holder]) -> BTreeMap<Name, Copies> {
+        let mut staying: Vec<_> = holders.iter().filter(|holder| !holder.is_draining).collect();
+        staying.sort_by_key(|holder| !self.is_free(&holder.attached));
+        let mut copies = BTreeMap::<Name, Copies>::new();
+        for holder in staying {
+            for (name, size) in holder.files.iter().filter(|(name, _)| files.contains_key(name)) {
+                let copy = holder.copy(*size);
+                copies
+                    .entry(*name)
+                    .or_default()
+                    .push((Arc::clone(&holder.attached), copy));
+            }
+        }
+        copies
+    }
+
+    async fn list_holders(&self) -> Result<Vec<Holder>, Error> {
+        let mut holders = Vec::new();
+        for (id, row) in queries::backends(&self.backup.metadata.local())? {
+            let is_in_use = row.state.takes_replicas() && !row.is_abandoned() && self.backends.is_usable(id);
+            let Some(attached) = self.backends.get(id).filter(|_| is_in_use) else {
+                continue;
+            };
+            let mut holder = Holder {
+                folder: archive::folder(&attached.prefix, self.identity.cluster)?,
+                attached,
+                is_draining: row.state == BackendState::Draining,
+                is_listed: false,
+                files: BTreeMap::new(),
+                targets: Vec::new(),
+            };
+            let mut listed = holder.list().await;
+            // A draining backend is not listed again. But it may be a lost disk, which must not block its own removal.
+            for _ in 0..DRAIN_RETRIES {
+                if listed.is_err() && holder.is_draining {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    listed = holder.list().await;
+                }
+            }
+            holder.is_listed = listed.is_ok();
+            if let Err(error) = listed {
+                tracing::warn!(backend = %row.name, error = chain(&*error), "cannot list the backups");
+            }
+            holders.push(holder);
+        }
+        Ok(holders)
+    }
+}
+
+impl Holder {
+    fn copy(&self, size: u64) -> FileCopy {
+        FileCopy {
+            backend: Arc::clone(&self.attached.backend),
+            folder: self.folder.clone(),
+            size,
+        }
+    }
+
+    async fn list(&mut self) -> Result<(), Error> {
+        for listing in [Listing::Objects, Listing::Versions, Listing::Incomplete] {
+            for (name, size, target) in archive::list(&*self.attached.backend, &self.folder, listing).await? {
+                if listing != Listing::Objects {
+                    self.targets.push((name, target));
+                } else if name != Name::HEAD {
+                    self.files.insert(name, size);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Failed deletions are left for the next survey.
+    async fn delete(&self, is_unneeded: impl Fn(&Name) -> bool) {
+        let unneeded: Vec<_> = self
+            .targets
+            .iter()
+            .filter(|(name, _)| is_unneeded(name))
+            .map(|(_, target)| target.clone())
+            .collect();
+        for batch in unneeded.chunks(MAX_DELETE_BATCH) {
+            if let Err(error) = self.attached.backend.delete(batch).await {
+                tracing::warn!(error = chain(&error), "cannot delete expired backups");
+            }
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Chooses the backends for backup files, and writes to them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use node_backend::meter::cost;
+use node_backend::{Body, Operation, PutMode, PutOptions};
+use node_server::lifecycle::AssembleError as Error;
+use node_storage::replicas::AttachedBackend;
+use raft_machine::{Fault, queries};
+use raft_types::records::BackendState;
+use raft_types::{BackendId, BackendName};
+
+use super::archive::{self, Kind, Name};
+use super::position::Position;
+use super::shipper::{Shipper, now_ms};
+
+pub(super) const NO_TARGET: &str = "no backend is active and reachable";
+
+impl Shipper {
+    /// The active backends, in the default order of preference.
+    pub(super) fn active(&self) -> Result<Vec<BackendId>, Fault> {
+        let rows = queries::backends(&self.backup.metadata.local())?;
+        let policy = self.backends.policy();
+        let mut listed = policy.backends.clone();
+        listed.sort_by_key(|listed| policy.classes.is_cold(&listed.name));
+        // One copy goes to a provider, where it outlives the machines.
+        if rows.iter().any(|(_, row)| row.kind == "node")
+            && let Some(provider) = listed.iter().position(|listed| listed.is_provider)
+        {
+            listed[..=provider].rotate_right(1);
+        }
+        listed.sort_by_key(|listed| !policy.is_offsite(&listed.name));
+        self.active_among(listed.iter().map(|listed| listed.name.as_str()))
+    }
+
+    /// The active ones of `backup.backends`.
+    pub(super) fn named(&self) -> Result<Vec<BackendId>, Fault> {
+        self.active_among(self.config.backends.iter().flatten().map(String::as_str))
+    }
+
+    fn active_among<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<Vec<BackendId>, Fault> {
+        let rows = queries::backends(&self.backup.metadata.local())?;
+        let find = |name| {
+            rows.iter()
+                .find(|(_, row)| row.name.as_str() == name && row.state == BackendState::Active)
+        };
+        Ok(names.filter_map(find).map(|(id, _)| *id).collect())
+    }
+
+    fn candidates(&self) -> Result<Vec<BackendId>, Fault> {
+        let named = self.named()?;
+        if named.is_empty() {
+            self.active()
+        } else {
+            Ok(named)
+        }
+    }
+
+    /// The largest m of any erasure-coded class.
+    fn parity(&self) -> Option<usize> {
+        let classes = self.backends.policy().class_placements(None);
+        classes
+            .iter()
+            .filter_map(|class| class.coding)
+            .map(|coding| usize::from(coding.parity))
+            .max()
+    }
+
+    /// Backups survive as many losses as erasure-coded data does.
+    pub(super) fn copies(&self) -> usize {
+        self.config.copies.max(self.parity().unwrap_or(0) + 1)
+    }
+
+    fn wanted(&self) -> Result<usize, Fault> {
+        Ok(self.copies().min(self.candidates()?.len()))
+    }
+
+    /// The candidates that are reachable. The reserve of a spent budget is used only if all budgets are spent.
+    pub(super) fn targets(&self) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
+        let usable = self
+            .candidates()?
+            .into_iter()
+            .filter(|id| self.backends.is_usable(*id));
+        let (funded, spent): (Vec<_>, Vec<_>) =
+            usable.filter_map(|id| self.backends.get(id)).partition(|target| {
+                self.backends
+                    .usage()
+                    .account(target.backend.name())
+                    .affords(cost(Operation::Put, 1))
+            });
+        let targets = if funded.is_empty() { spent } else { funded };
+        let policy = self.backends.policy();
+        let machine = |target: &Arc<AttachedBackend>| Some(policy.locate(target.backend.name())?.1.machine());
+        let targets = distinct_domains_first(targets, machine);
+        Ok(distinct_domains_first(targets, |target| self.domain_of(target)))
+    }
+
+    fn domain_of(&self, target: &AttachedBackend) -> Option<String> {
+        let name: &BackendName = target.backend.name();
+        let policy = self.backends.policy();
+        policy
+            .backends
+            .iter()
+            .find(|listed| listed.name == *name)?
+            .domain
+            .clone()
+    }
+
+    /// Whether requests to the backend are neither billed nor budgeted.
+    pub(super) fn is_free(&self, target: &AttachedBackend) -> bool {
+        let name: &BackendName = target.backend.name();
+        let policy = self.backends.policy();
+        let is_provider = policy
+            .backends
+            .iter()
+            .any(|listed| listed.name == *name && listed.is_provider);
+        !is_provider && self.backends.usage().account(name).settings().budgets.is_empty()
+    }
+
+    /// Where a file on `holders` needs copies to be in as many backends and failure domains as a new file.
+    pub(super) fn further_targets(
+        &self,
+        mut holders: Vec<Arc<AttachedBackend>>,
+    ) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
+        let domains = |holders: &[Arc<AttachedBackend>]| -> BTreeSet<_> {
+            holders
+                .iter()
+                .map(|holder| self.domain_of(holder).ok_or(holder.id))
+                .collect()
+        };
+        let existing = holders.len();
+        let targets = self.targets()?;
+        for target in &targets {
+            let covered = domains(&holders);
+            if covered.len() < self.copies() && !covered.contains(&self.domain_of(target).ok_or(target.id)) {
+                holders.push(Arc::clone(target));
+            }
+        }
+        for target in targets {
+            if holders.len() < self.copies() && holders.iter().all(|holder| holder.id != target.id) {
+                holders.push(target);
+            }
+        }
+        Ok(holders.split_off(existing))
+    }
+
+    /// Whether a new snapshot may get more copies than the files have now.
+    pub(super) fn can_add_copies(&self, position: &Position, age: Duration) -> Result<bool, Fault> {
+        let wanted = self.wanted()?;
+        let usable = position
+            .holders
+            .iter()
+            .filter(|holder| self.backends.is_usable(BackendId(**holder)));
+        let is_short = position.is_short || usable.count() < position.holders.len().max(wanted);
+        // A backend can look usable and still refuse writes.
+        let backoff = (self.config.log_interval * (1 << position.retries.min(20))).min(self.config.interval);
+        Ok(is_short && age >= backoff && self.targets()?.len() >= wanted)
+    }
+
+    /// Whether files of the newest backup are out of reach, or on a backend that is leaving.
+    pub(super) fn has_lost_files(&self, position: &Position) -> Result<bool, Fault> {
+        let active = self.active()?;
+        let is_incomplete = position.since_ms == 0 && !position.surveyed.is_empty();
+        Ok(is_incomplete
+            || position
+                .holders
+                .iter()
+                .any(|holder| !active.contains(&BackendId(*holder))))
+    }
+
+    /// Writes a file of the newest backup.
+    pub(super) async fn put(&self, name: Name, bytes: Bytes, position: &mut Position) -> Result<(), Error> {
+        let holders = self.put_copies(name, bytes).await?;
+        position.is_short |= holders.len() < self.wanted()?;
+        position.written_ms = now_ms();
+        for BackendId(holder) in holders {
+            if !position.holders.contains(&holder) {
+                // The log is of no use there without its snapshot.
+                position.is_short |= name.kind == Kind::Log;
+                position.holders.push(holder);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all copies at once, so that a backend that hangs does not hold up the others. Fails if none is written.
+    pub(super) async fn put_copies(&self, name: Name, bytes: Bytes) -> Result<Vec<BackendId>, Error> {
+        let copies = self.copies();
+        let mut targets = self.targets()?.into_iter();
+        let mut writing = FuturesUnordered::new();
+        let mut holders = Vec::new();
+        let mut failure = Error::from(NO_TARGET);
+        loop {
+            for target in targets.by_ref().take(copies - holders.len() - writing.len()) {
+                writing.push(self.put_copy(target, name, bytes.clone()));
+            }
+            match writing.next().await {
+                Some(Ok(holder)) => holders.push(holder),
+                Some(Err(error)) => failure = error,
+                None if holders.is_empty() => return Err(failure),
+                None => return Ok(holders),
+            }
+        }
+    }
+
+    pub(super) async fn put_copy(
+        &self,
+        target: Arc<AttachedBackend>,
+        name: Name,
+        bytes: Bytes,
+    ) -> Result<BackendId, Error> {
+        let key = name.key(&archive::folder(&target.prefix, self.identity.cluster)?)?;
+        let options = PutOptions {
+            mode: PutMode::Replace,
+            checksum: None,
+        };
+        target.backend.put(&key, Body::from_bytes(bytes), options).await?;
+        Ok(target.id)
+    }
+}
+
+/// Moves a target to the end if an earlier one is in its failure domain. `None` is a domain of its own.
+fn distinct_domains_first<T, D: Ord>(targets: Vec<T>, domain: impl Fn(&T) -> Option<D>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    let (mut first, rest): (Vec<_>, Vec<_>) = targets
+        .into_iter()
+        .partition(|target| domain(target).is_none_or(|domain| seen.insert(domain)));
+    first.extend(rest);
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_is_repeated_last() {
+        let ordered =
+            distinct_domains_first(vec![11, 12, 1, 21, 2], |id: &u32| (*id > 10).then_some(id / 10));
+        assert_eq!(ordered, [11, 1, 21, 2, 12]);
+    }
+}

@@ -1,0 +1,277 @@
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use futures_util::TryStreamExt;
+use node_crypto::{ClusterSecret, SEALED_OVERHEAD};
+use node_storage::testing::{World, bytes};
+use raft_machine::queries;
+
+use super::seal::SealedPieces;
+use super::*;
+
+fn secret(seed: u64) -> ClusterSecret {
+    let bytes = bytes(seed, 32);
+    ClusterSecret::new(bytes.as_ref().try_into().unwrap()).unwrap()
+}
+
+/// The pieces of a backup of `length` bytes; the first is the prologue.
+fn sealed(length: usize, id: u8) -> Vec<Vec<u8>> {
+    let body = bytes(7, length);
+    let pieces = SealedPieces::new(&body[..], Arc::new(secret(1)), [id; 16]);
+    pieces.map(|piece| piece.unwrap().to_vec()).collect()
+}
+
+fn open(backup: &[u8], secret: &ClusterSecret) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    SealedReader::new(backup, secret)?.read_to_end(&mut body)?;
+    Ok(body)
+}
+
+fn refused(backup: &[u8]) -> InvalidBackup {
+    let error = open(backup, &secret(1)).expect_err("it was opened");
+    error
+        .get_ref()
+        .and_then(|error| error.downcast_ref())
+        .cloned()
+        .unwrap()
+}
+
+#[test]
+fn a_backup_opens_to_what_was_sealed_whatever_its_length() {
+    for (length, pieces) in [
+        (0, 1),
+        (1, 1),
+        (PIECE_BYTES - 1, 1),
+        (PIECE_BYTES, 1),
+        (PIECE_BYTES + 1, 2),
+        (3 * PIECE_BYTES, 3),
+    ] {
+        let sealed = sealed(length, 1);
+        assert_eq!(sealed.len(), 1 + pieces, "{length}");
+        assert_eq!(
+            open(&sealed.concat(), &secret(1)).unwrap(),
+            bytes(7, length),
+            "{length}"
+        );
+    }
+}
+
+#[test]
+fn another_secret_is_told_from_damage() {
+    let backup = sealed(100, 1).concat();
+    let error = open(&backup, &secret(2)).unwrap_err();
+    assert!(error.to_string().contains("another cluster"), "{error}");
+    assert_eq!(
+        refused(b"PK\x03\x04 and so on, far longer than a prologue is, which has eighty bytes or less"),
+        InvalidBackup::NotOne
+    );
+    assert_eq!(refused(b"short"), InvalidBackup::NotOne);
+    let mut newer = backup;
+    newer[8] = 2;
+    assert_eq!(
+        refused(&newer),
+        InvalidBackup::Newer {
+            found: 2,
+            supported: 1
+        }
+    );
+}
+
+#[test]
+fn every_changed_byte_is_found() {
+    let backup = sealed(200, 1).concat();
+    for at in 0..backup.len() {
+        for flip in [1, 0x80] {
+            let mut changed = backup.clone();
+            changed[at] ^= flip;
+            assert!(
+                open(&changed, &secret(1)).is_err(),
+                "byte {at} flipped by {flip:#x}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_backup_that_was_cut_reordered_or_mixed_is_refused() {
+    let own = sealed(2 * PIECE_BYTES + 5, 1);
+    let other = sealed(2 * PIECE_BYTES + 5, 2);
+    let [prologue, first, second, last] = &own[..] else {
+        panic!()
+    };
+    let whole = own.concat();
+    for length in [
+        prologue.len(),
+        prologue.len() + 3,
+        whole.len() - last.len(),
+        whole.len() - 1,
+    ] {
+        assert!(
+            matches!(refused(&whole[..length]), InvalidBackup::CutShort(_)),
+            "{length}"
+        );
+    }
+    let damaged = |pieces: &[&[u8]]| {
+        let found = refused(&pieces.concat());
+        assert!(matches!(found, InvalidBackup::Damaged(_)), "{found}");
+    };
+    damaged(&[prologue, second, first, last]);
+    damaged(&[prologue, first, last]);
+    damaged(&[prologue, first, &other[2], last]);
+    damaged(&[&other[0], first, second, last]);
+    assert_eq!(refused(&[&whole[..], b"x"].concat()), InvalidBackup::Trailing);
+    assert_eq!(first.len(), 5 + PIECE_BYTES + SEALED_OVERHEAD);
+}
+
+#[tokio::test]
+async fn a_running_node_is_backed_up_and_keeps_what_the_backup_needs() {
+    let world = World::new().await;
+    let own = Arc::new(secret(1));
+    let backup = Backup::new(world.metadata.clone(), Arc::clone(&own));
+    let stream = backup.stream().await.unwrap();
+    let about = stream.about().clone();
+    let known = queries::backups(&world.metadata.local()).unwrap();
+    assert!(known.begun.iter().all(|mark| mark.index <= about.index) && known.completed.is_none());
+    assert_eq!(known.begun.len(), 1);
+    let pieces: Vec<_> = stream.try_collect().await.unwrap();
+    let mut opened = SealedReader::new(io::Cursor::new(pieces.concat()), &own).unwrap();
+    assert_eq!(raft::check_copy(&mut opened).unwrap(), about);
+    // The backup does not count yet: the client may lack the space to store it.
+    assert_eq!(queries::backups(&world.metadata.local()).unwrap(), known);
+    backup.confirm(about.index).await.unwrap();
+    let known = queries::backups(&world.metadata.local()).unwrap();
+    assert_eq!(known.completed.map(|mark| mark.index), Some(about.index));
+    assert!(known.begun.is_empty());
+
+    // A stream that is dropped early does not count as a backup.
+    drop(backup.stream().await.unwrap());
+    let after = queries::backups(&world.metadata.local()).unwrap();
+    assert_eq!((after.completed, after.begun.len()), (known.completed, 1));
+    let future = backup.confirm(1 << 40).await;
+    assert!(matches!(future, Err(BackupError::Unknown(_))), "{future:?}");
+    world.finish().await;
+}
+
+/// A backup of a world, and the secret that opens it.
+async fn back_up(world: &World) -> (Vec<u8>, Arc<ClusterSecret>) {
+    let own = Arc::new(secret(1));
+    let backup = Backup::new(world.metadata.clone(), Arc::clone(&own));
+    let stream = backup.stream().await.unwrap();
+    let index = stream.about().index;
+    let pieces: Vec<_> = stream.try_collect().await.unwrap();
+    backup.confirm(index).await.unwrap();
+    (pieces.concat(), own)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c3_a_restore_finds_every_byte_and_what_it_does_not_know_stays() {
+    let old = World::new().await;
+    let body = |seed: u64| bytes(seed, 10_000 + seed as usize);
+    for (seed, key) in (0..).zip(["kept", "overwritten", "deleted"]) {
+        old.put(key, &body(seed)).await.unwrap();
+    }
+    // Client requests continue during the backup.
+    let load = async {
+        for seed in 100..140 {
+            old.put(&format!("meanwhile-{seed}"), &body(seed)).await.unwrap();
+        }
+    };
+    let ((backup, secret), ()) = tokio::join!(back_up(&old), load);
+    old.put("overwritten", &body(10)).await.unwrap();
+    old.delete("deleted").await.unwrap();
+    old.put("later", &body(11)).await.unwrap();
+    let before = old.attempts_on(0);
+    old.jobs.release().await;
+    old.jobs.collect().await;
+    assert_eq!(old.attempts_on(0), before, "the backup needs all of it");
+
+    let mut copy = SealedReader::new(&backup[..], &secret).unwrap();
+    let mut new = old
+        .next_life(&mut copy, 0, node_storage::testing::Options::default())
+        .await;
+    assert_eq!(new.identity.incarnation.counter.0, 2);
+    for (seed, key) in (0..).zip(["kept", "overwritten", "deleted"]) {
+        assert_eq!(new.get(key).await.unwrap(), body(seed), "{key}");
+    }
+    assert!(new.get("later").await.is_err());
+
+    // The earlier incarnation is still running, but no longer deletes any data.
+    old.delete("kept").await.unwrap();
+    old.epochs.rotate();
+    old.jobs.release().await;
+    old.jobs.collect().await;
+    old.jobs.sweep().await;
+    assert_eq!(new.get("kept").await.unwrap(), body(0));
+
+    // The new incarnation collects its own garbage, but keeps data that it has no record of.
+    let before = new.attempts_on(0);
+    new.delete("kept").await.unwrap();
+    new.put("new", &body(12)).await.unwrap();
+    new.jobs.set_times(node_storage::jobs::JobTimes {
+        backup_hold: std::time::Duration::ZERO,
+        ..node_storage::testing::Options::default().times
+    });
+    new.quiet().await;
+    for _ in 0..3 {
+        new.jobs.release().await;
+        new.jobs.collect().await;
+        new.jobs.sweep().await;
+    }
+    let after = new.attempts_on(0);
+    assert_eq!(before.difference(&after).count(), 1);
+    assert_eq!(after.difference(&before).count(), 1);
+    old.shutdown().await;
+    new.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c3_the_end_of_a_quarantine_deletes_what_the_restored_state_has_never_heard_of() {
+    let old = World::new().await;
+    old.put("kept", &bytes(1, 5_000)).await.unwrap();
+    let (backup, secret) = back_up(&old).await;
+    old.put("in an epoch that the backup knows", &bytes(2, 5_000))
+        .await
+        .unwrap();
+    old.epochs.rotate();
+    old.put("in a later one", &bytes(3, 5_000)).await.unwrap();
+    // The backup was restored before, and that incarnation was lost too.
+    let restore = async |above| {
+        let mut copy = SealedReader::new(&backup[..], &secret).unwrap();
+        let options = node_storage::testing::Options::default();
+        old.next_life(&mut copy, above, options).await
+    };
+    let lost = restore(0).await;
+    lost.put("in a life of which nobody knows", &bytes(4, 5_000))
+        .await
+        .unwrap();
+    lost.shutdown().await;
+    let new = restore(2).await;
+    assert_eq!(new.identity.incarnation.counter.0, 3);
+    new.put("new", &bytes(5, 5_000)).await.unwrap();
+    let sweep = async || {
+        for _ in 0..3 {
+            new.jobs.sweep().await;
+        }
+    };
+    sweep().await;
+    assert_eq!(new.attempts_on(0).len(), 5, "everything is kept");
+
+    let end = raft_types::commands::EndQuarantine {
+        incarnation: raft_types::IncarnationCounter(1),
+    };
+    let ended = new
+        .metadata
+        .execute(raft_types::current::Command::EndQuarantine(end))
+        .await;
+    assert_eq!(ended.unwrap(), raft_types::current::Outcome::Done);
+    sweep().await;
+    assert_eq!(new.attempts_on(0).len(), 2);
+    assert_eq!(new.get("kept").await.unwrap(), bytes(1, 5_000));
+    assert_eq!(new.get("new").await.unwrap(), bytes(5, 5_000));
+    assert!(
+        new.rows().epochs.values().all(|epoch| !epoch.whole_life),
+        "it is swept and forgotten"
+    );
+    old.shutdown().await;
+    new.shutdown().await;
+}

@@ -1,0 +1,19 @@
+//! What makes a node part of a cluster: settings, backend attachment, metadata backups, enrollment and certificate
+//! renewal.
+//!
+//! Internal to Holdfast: items are public only for the other crates of the workspace.
+
+#![doc(hidden)]
+
+pub mod admin_socket;
+pub mod attachment;
+pub mod backup;
+pub mod ballast;
+pub mod enrollment;
+pub mod joining;
+pub mod peer_client;
+pub mod renewal;
+pub mod settings;
+#[cfg(test)]
+mod sts_tests;
+pub mod warnings;

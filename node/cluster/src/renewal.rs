@@ -1,0 +1,115 @@
+//! Renews node certificates over the peer port.
+//!
+//! The caller proves its name and key in the handshake. A node with the CA key answers with a new certificate for both,
+//! if that name is a member of the cluster, and closes the stream.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_config::ClusterConfig;
+use node_config::tls::RENEWAL_PROTOCOL;
+use node_server::lifecycle::{AssembleError, chain};
+use node_server::peers::{PeerCall, PeerTls};
+use node_server::pki::{Authority, Existing, write_file};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
+
+use crate::attachment::access::BackendAccess;
+
+/// The validity of a certificate from `init` or a renewal.
+pub const DAYS: u32 = 365;
+pub const RENEW_WITHIN: Duration = Duration::from_secs(120 * 86_400);
+/// The delay between checks doubles from the first to the longest.
+const FIRST_DELAY: Duration = Duration::from_secs(2);
+const LONGEST_DELAY: Duration = Duration::from_secs(6 * 3600);
+const TIMEOUT: Duration = Duration::from_secs(20);
+const LONGEST_CERTIFICATE: u64 = 16 << 10;
+
+#[derive(Clone)]
+pub struct Renewal {
+    pub access: BackendAccess,
+    pub cluster: ClusterConfig,
+}
+
+impl Renewal {
+    pub async fn serve(
+        self,
+        PeerCall {
+            certificate,
+            mut stream,
+            ..
+        }: PeerCall,
+    ) {
+        let key = self
+            .cluster
+            .ca_key_file
+            .as_ref()
+            .filter(|key| key.exists() && self.access.members().contains(&stream.name));
+        let renewed = key.map(|key| {
+            Authority::read(&self.cluster.tls.ca_file, key)?.renew(stream.name.clone(), &certificate, DAYS)
+        });
+        let renewed = renewed.transpose().inspect_err(
+            |error| tracing::warn!(node = %stream.name, error = chain(error), "cannot renew a certificate"),
+        );
+        let answer = async {
+            stream
+                .io
+                .write_all(renewed.ok().flatten().unwrap_or_default().as_bytes())
+                .await?;
+            stream.io.shutdown().await
+        };
+        // The caller asks again.
+        let _ = timeout(TIMEOUT, answer).await;
+    }
+
+    pub async fn keep_own_valid(self, tls: Arc<PeerTls>) {
+        let mut delay = FIRST_DELAY;
+        loop {
+            sleep(delay).await;
+            delay = (2 * delay).min(LONGEST_DELAY);
+            if tls.expiry().own > rustls::pki_types::UnixTime::now().as_secs() + RENEW_WITHIN.as_secs() {
+                continue;
+            }
+            match self.renew(&tls).await {
+                Ok(()) => tracing::info!("renewed this node's certificate"),
+                Err(error) => tracing::warn!(
+                    error = chain(&*error),
+                    "cannot renew this node's certificate; will retry"
+                ),
+            }
+        }
+    }
+
+    async fn renew(&self, tls: &PeerTls) -> Result<(), AssembleError> {
+        let file = &self.cluster.tls.cert_file;
+        for node in self.access.members() {
+            let mut pem = String::new();
+            let asked = async {
+                self.access
+                    .dial(RENEWAL_PROTOCOL, &node)
+                    .await?
+                    .io
+                    .take(LONGEST_CERTIFICATE)
+                    .read_to_string(&mut pem)
+                    .await
+            };
+            if !matches!(timeout(TIMEOUT, asked).await, Ok(Ok(_)))
+                || CertificateDer::from_pem_slice(pem.as_bytes()).is_err()
+            {
+                continue;
+            }
+            // An unusable file would keep the node from starting, so the certificate is checked under another name.
+            let trial = file.with_extension("new");
+            write_file(&trial, &pem, 0o644, Existing::Replace)?;
+            PeerTls::load(node_server::peers::PeerFiles {
+                cert_file: trial.clone(),
+                ..self.cluster.tls.clone()
+            })?;
+            std::fs::rename(trial, file)?;
+            return Ok(tls.reload()?);
+        }
+        Err("no reachable node has the CA key; put it at `cluster.tls.ca_key_file` on one of them".into())
+    }
+}

@@ -1,0 +1,229 @@
+//! Applies changes to the cluster settings on a running node.
+//!
+//! The settings change when a node reloads a modified file or an admin replaces them. Each node detects this
+//! independently. Changes that need a restart are listed by `holdfast admin status`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use node_config::{ClusterSettings, Problems, SettingChange};
+use node_server::lifecycle::chain;
+use node_storage::jobs::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus, next_tick};
+use node_storage::node_report::Drift;
+use node_storage::objects::Access;
+use node_storage::replicas::Backends;
+use raft::Admission;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinHandle;
+
+use crate::settings::agreement::{Agreed, Agreement, SettingsError};
+use crate::settings::buckets::{self, BucketsError};
+use crate::settings::validator::unshared;
+use crate::settings::{standalone, storage_policy};
+
+/// Poll interval for settings changes. Each poll costs one lookup.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Why settings were not fully applied. If they are readable, their permissions are already in effect.
+#[derive(Debug, thiserror::Error)]
+pub enum AdoptError {
+    /// The settings could not be determined.
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    /// A configured bucket could not be created.
+    #[error(transparent)]
+    Buckets(#[from] BucketsError),
+    /// Comparing the settings failed.
+    #[error("cannot compare the settings")]
+    Compare(#[from] Problems),
+}
+
+/// The settings in use.
+#[derive(Debug)]
+pub struct Adopted {
+    agreement: Arc<Agreement>,
+    access: Arc<Access>,
+    backends: Arc<Backends>,
+    settings_status: SharedSettingsStatus,
+    /// Whether the newest settings cannot be read here. Requests are refused then.
+    unreadable: AtomicBool,
+    /// Whether instances may join through this node.
+    admission: watch::Sender<Admission>,
+    /// Locked during a change, to serialize changes.
+    texts: Mutex<Texts>,
+}
+
+#[derive(Debug)]
+struct Texts {
+    /// The settings that this node started with.
+    started_with: ClusterSettings,
+    /// The settings in this node's file.
+    file: ClusterSettings,
+}
+
+impl Adopted {
+    /// Starts from the settings that the node was assembled with.
+    pub fn new(
+        agreement: Arc<Agreement>,
+        access: Arc<Access>,
+        backends: Arc<Backends>,
+        settings_status: SharedSettingsStatus,
+        admission: watch::Sender<Admission>,
+        file: &ClusterSettings,
+        started_with: &ClusterSettings,
+    ) -> Self {
+        admission.send_replace(admission_under(started_with));
+        Self {
+            agreement,
+            access,
+            backends,
+            settings_status,
+            unreadable: AtomicBool::new(false),
+            admission,
+            texts: Mutex::new(Texts {
+                started_with: started_with.clone(),
+                file: file.clone(),
+            }),
+        }
+    }
+
+    /// Whether this node can read the settings of the cluster.
+    pub fn are_readable(&self) -> bool {
+        !self.unreadable.load(Ordering::Relaxed)
+    }
+
+    pub fn agreement(&self) -> &Agreement {
+        &self.agreement
+    }
+
+    /// Proposes the file's current settings to the cluster, then applies whichever settings are in effect.
+    ///
+    /// # Errors
+    /// The settings were not applied, or only in part.
+    pub async fn offer(&self, file: &ClusterSettings) -> Result<Agreed, AdoptError> {
+        let mut texts = self.texts.lock().await;
+        let before = self.admission.borrow().clone();
+        if let closed @ Admission::Closed(_) = admission_under(file) {
+            // Close admission first, so that no node joins that could not use these settings.
+            self.admission.send_replace(closed);
+        }
+        let agreed = match self.agreement.reach(file).await {
+            Ok(agreed) => agreed,
+            Err(error) => {
+                self.admission.send_replace(before);
+                return Err(error.into());
+            }
+        };
+        texts.file = file.clone();
+        self.adopt(&texts).await?;
+        let is_partial = file.file.is_managed() || file.file.is_standalone;
+        let is_in_step = is_partial && self.settings_status.load().drift.is_empty();
+        Ok(if is_in_step { Agreed::Own } else { agreed })
+    }
+
+    /// Applies the cluster settings if they differ from those in use.
+    pub async fn follow(&self) -> Result<(), AdoptError> {
+        if self.agreement.revision().map_err(SettingsError::from)? == self.settings_status.load().revision {
+            return Ok(());
+        }
+        let texts = self.texts.lock().await;
+        self.adopt(&texts).await
+    }
+
+    async fn adopt(&self, texts: &Texts) -> Result<(), AdoptError> {
+        let tables = self.agreement.metadata.local();
+        let present = self.agreement.settings_in(&tables);
+        self.unreadable.store(present.is_err(), Ordering::Relaxed);
+        let (revision, present) = present?;
+        // Update permissions before any step that can fail, so that revocations always take effect on this node.
+        self.access.renew(
+            self.agreement
+                .granted(&tables, revision, &present)
+                .map_err(SettingsError::from)?,
+        );
+        drop(tables);
+        // Before the policy lets a new backend take writes.
+        self.backends.quotas().adopt(revision, present.quotas());
+        let policy = storage_policy(&present, &self.agreement.metadata.handle().identity().name);
+        // A reloaded file has no caller to warn.
+        for warning in super::redundancy::weakened(&self.backends.policy(), &policy) {
+            tracing::warn!(revision, warning, "the new settings lower redundancy");
+        }
+        self.backends.set_policy(policy);
+        self.backends.set_min_spread(present.min_spread);
+        self.admission.send_replace(admission_under(&present));
+        // The buckets were created before the settings were proposed, but an owner may have deleted one since.
+        buckets::ensure(&self.agreement.metadata, &present).await?;
+        let source = &texts.file.file;
+        // Only the keys that a managed file or the environment sets can differ.
+        let partial = if source.is_managed() {
+            present.with_keys(&source.cluster_keys).ok()
+        } else if source.is_standalone {
+            present.edited(|json| standalone::overlay(json, source)).ok()
+        } else {
+            None
+        };
+        let drift = present.changes_to(partial.as_ref().unwrap_or(&texts.file))?;
+        let later = texts.started_with.changes_to(&present)?;
+        let later = later.into_iter().filter(|change| change.at_restart);
+        self.settings_status.store(Arc::new(SettingsStatus {
+            revision,
+            drift: drift.into_iter().map(as_drift).collect(),
+            awaiting_restart: later.map(|change| change.key).collect(),
+        }));
+        tracing::info!(revision, "applied cluster settings");
+        Ok(())
+    }
+}
+
+/// Whether other nodes can work with these settings.
+fn admission_under(settings: &ClusterSettings) -> Admission {
+    match unshared(settings) {
+        None => Admission::Open,
+        Some(backend) => Admission::Closed(format!(
+            "backend {} is node-local; in a multi-node cluster every node must be able to access every \
+             backend, and a directory needs shared: true",
+            backend.name
+        )),
+    }
+}
+
+fn as_drift(change: SettingChange) -> Drift {
+    Drift {
+        key: change.key,
+        cluster: change.before,
+        file: change.after,
+    }
+}
+
+/// Keeps applying changes to the cluster settings until dropped.
+#[derive(Debug)]
+pub struct KeepAdopted(JoinHandle<()>);
+
+impl KeepAdopted {
+    pub fn start(adopted: Arc<Adopted>, status: Arc<LocalNodeStatus>) -> Self {
+        Self(tokio::spawn(async move {
+            let mut told = None;
+            loop {
+                let failed = adopted.follow().await.err().map(|error| chain(&error));
+                // Log each cause once.
+                if let Some(why) = failed.as_ref().filter(|why| told.as_ref() != Some(*why)) {
+                    tracing::error!(error = why, "cannot apply the cluster settings on this node");
+                }
+                let problem = failed
+                    .as_ref()
+                    .map(|why| format!("it cannot apply the cluster settings: {why}"));
+                status.set_problem("cluster settings", problem);
+                told = failed;
+                next_tick(INTERVAL).await;
+            }
+        }))
+    }
+}
+
+impl Drop for KeepAdopted {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

@@ -1,0 +1,370 @@
+//! Reconciles this node's configuration file with the replicated cluster settings.
+//!
+//! The founding node's file provides the initial settings. On a later start or reload, a node proposes the
+//! cluster-wide part of its file if that has changed since it last reported it. The proposal is accepted only
+//! if the settings still match the previous version of that file, so a stale file never wins. A node whose
+//! file differs uses the cluster settings and reports the drift.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use node_config::{ClusterSettings, Problems};
+use node_crypto::{ClusterSecret, Purpose, SealError};
+use node_identity::grants::names::NameError;
+use node_identity::grants::{Grants, names};
+use node_storage::metadata::Metadata;
+use node_storage::objects::{Granted, ReadGranted};
+use raft::{ExecuteError, View};
+use raft_machine::{Fault, queries};
+use raft_types::commands::{ProposeSettings, SettingsProposal};
+use raft_types::current::{Outcome, Rejection};
+use raft_types::keys::Table;
+use raft_types::records::SettingsRecord;
+use raft_types::{BackendName, Digest, NodeId, SettingsVerdict};
+
+use crate::settings::buckets::{self, BucketsError};
+use crate::settings::role_stamps;
+use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
+use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
+
+/// Failure to read or change the cluster settings.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    /// The state could not be read.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+    /// The file's settings could not be proposed.
+    #[error("cannot propose the settings to the cluster")]
+    Execute(#[from] ExecuteError),
+    /// The proposal had an unexpected outcome.
+    #[error("the settings proposal returned unexpected outcome {0:?}")]
+    Refused(Outcome),
+    /// The settings could not be sealed or opened.
+    #[error(
+        "the cluster settings are encrypted with a different secret than this node's: copy \
+         `cluster.secret` from another node"
+    )]
+    Secret(#[source] SealError),
+    /// The settings could not be sealed.
+    #[error("cannot encrypt the settings")]
+    Seal(#[source] SealError),
+    /// The settings are not valid UTF-8.
+    #[error("cannot read the cluster settings")]
+    Text(#[from] std::str::Utf8Error),
+    /// This release cannot parse the settings.
+    #[error("this release cannot use the cluster settings")]
+    Problems(#[from] Problems),
+    /// The settings omit a backend that holds data.
+    #[error(transparent)]
+    Backends(#[from] UnnamedBackends),
+    /// The settings omit a backend that is empty but not yet removed.
+    #[error(
+        "backend {0} is still attached: add it back to the configuration, and delete it only after \
+         `holdfast admin backends remove {0}`"
+    )]
+    NotRemoved(BackendName),
+    /// The current nodes cannot use the settings.
+    #[error(transparent)]
+    Unfit(#[from] InvalidSettings),
+    /// A configured bucket could not be created.
+    #[error(transparent)]
+    Buckets(#[from] BucketsError),
+    /// A new user or bucket would inherit rights.
+    #[error(transparent)]
+    Names(#[from] NameError),
+    /// The settings were replaced after they were read.
+    #[error("the settings were changed concurrently; review them and retry")]
+    Changed,
+    /// The cluster has no settings, even after a proposal.
+    #[error("the cluster has no settings")]
+    Missing,
+}
+
+/// The settings that this node must use.
+#[derive(Debug)]
+pub enum Agreed {
+    /// The settings in this node's file.
+    Own,
+    /// The cluster's settings, which differ from the file.
+    Others(Box<ClusterSettings>),
+}
+
+/// Reconciles one node's settings with the cluster's, using the cluster secret.
+#[derive(Debug)]
+pub struct Agreement {
+    pub metadata: Metadata,
+    pub node: NodeId,
+    pub secret: Arc<ClusterSecret>,
+    pub rules: SettingsValidator,
+}
+
+impl Agreement {
+    /// Proposes this node's file if it has changed since it was last reported. Returns the settings in effect.
+    ///
+    /// # Errors
+    /// The settings in effect cannot be determined, or the cluster cannot use them: see [`validate`](Self::validate).
+    pub async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        if own.file.is_managed() {
+            return Box::pin(self.reach_managed(own)).await;
+        }
+        let fingerprint = self.fingerprint(own);
+        if !self.was_shown(fingerprint)? {
+            self.check_secret()?;
+            // Validate before proposing, so that settings rejected here never take effect on other nodes.
+            if self.would_be_taken()? {
+                self.validate(own)?;
+                Box::pin(self.prepare(own)).await?;
+            }
+            self.offer(own, fingerprint).await?;
+        }
+        let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+        if present.fingerprint == fingerprint {
+            self.check_backends(own)?;
+            return Ok(Agreed::Own);
+        }
+        if own.file.is_standalone {
+            return Box::pin(self.reach_standalone(&own.file)).await;
+        }
+        tracing::warn!(
+            file = %fingerprint,
+            cluster = %present.fingerprint,
+            revision = present.revision,
+            by = %present.node,
+            "this node's configuration file differs from the cluster settings; using the cluster settings"
+        );
+        let others = self.open(&present)?;
+        self.check_backends(&others)?;
+        Ok(Agreed::Others(Box::new(others)))
+    }
+
+    /// With a different secret, an unchanged file looks new and would become settings that no other node can decrypt. A
+    /// single node is exempt: it locks out no peer, and has no other way to recover from a lost secret.
+    pub(super) fn check_secret(&self) -> Result<(), SettingsError> {
+        let view = self.metadata.local();
+        let Some(present) = queries::settings(&view)? else {
+            return Ok(());
+        };
+        let Err(error) = self
+            .secret
+            .open(Purpose::Settings, &present.fingerprint.0, &present.content)
+        else {
+            return Ok(());
+        };
+        if queries::nodes(&view)?.len() > 1 {
+            return Err(SettingsError::Secret(error));
+        }
+        tracing::warn!(
+            "the cluster secret has changed: back up the new one, and keep the old one for existing \
+             backups"
+        );
+        Ok(())
+    }
+
+    /// Whether proposing this node's file would replace the settings, according to the local state.
+    fn would_be_taken(&self) -> Result<bool, Fault> {
+        let view = self.metadata.local();
+        let Some(present) = queries::settings(&view)? else {
+            return Ok(true);
+        };
+        let seen = queries::node(&view, self.node)?.and_then(|node| node.seen);
+        Ok(seen == Some(present.fingerprint))
+    }
+
+    /// Checks that the cluster can use these settings in its current state.
+    ///
+    /// # Errors
+    /// The settings omit a backend that is in use, or the current nodes cannot use them.
+    pub fn validate(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        self.fits(new)?;
+        if let Some(identity) = queries::identity(&self.metadata.local())? {
+            validate_level(new, identity.feature_level)?;
+        }
+        self.check_backends(new)?;
+        self.check_declarations(new)?;
+        // Missing or unreadable settings must not block their own replacement.
+        let Ok((_, present)) = self.present() else {
+            return Ok(());
+        };
+        if let Some(name) = dropped_early(&self.metadata.local(), &present, new)? {
+            return Err(SettingsError::NotRemoved(name));
+        }
+        super::used_classes::check(&self.metadata.local(), &present, new)
+    }
+
+    /// Refuses new users and buckets that would inherit rights, and reports the warnings about the change.
+    pub async fn check_names(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        // The first settings, also those after a rebuild, define what the names mean.
+        if let Ok((_, present)) = self.present() {
+            Box::pin(names::check_settings(&self.metadata, &self.secret, &present, new)).await?;
+            for warning in super::warnings::about(&self.metadata.local(), &present, new)? {
+                tracing::warn!(warning, "warning about the new settings");
+                crate::warnings::add([warning]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs before settings are proposed: checks their names, records the users that they remove, and creates their
+    /// buckets, so that a new key never finds its bucket missing. If the proposal is refused, the buckets stay empty.
+    pub async fn prepare(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        self.check_names(new).await?;
+        if let Ok((_, present)) = self.present() {
+            Box::pin(names::record_removed_users(&self.metadata, &present, new)).await?;
+        }
+        Ok(buckets::ensure(&self.metadata, new).await?)
+    }
+
+    /// Checks that the current nodes can use these settings.
+    ///
+    /// # Errors
+    /// The settings are invalid for the current nodes.
+    pub fn fits(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        let nodes = queries::nodes(&self.metadata.local())?.len();
+        Ok(self.rules.validate(new, nodes)?)
+    }
+
+    pub(super) fn check_backends(&self, settings: &ClusterSettings) -> Result<(), SettingsError> {
+        match unnamed(&self.metadata.local(), settings)? {
+            Some(unnamed) => Err(unnamed.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the cluster has settings and has seen this version of the node's file.
+    fn was_shown(&self, fingerprint: Digest) -> Result<bool, Fault> {
+        let view = self.metadata.local();
+        let seen = queries::node(&view, self.node)?.and_then(|node| node.seen);
+        Ok(seen == Some(fingerprint) && queries::settings(&view)?.is_some())
+    }
+
+    pub(super) async fn offer(
+        &self,
+        own: &ClusterSettings,
+        fingerprint: Digest,
+    ) -> Result<(), SettingsError> {
+        let offer = ProposeSettings {
+            node: self.node,
+            content: self.seal(own, fingerprint)?,
+            fingerprint,
+            proposal: SettingsProposal::Offer,
+        };
+        let command = self.command_for(offer, own)?;
+        match self.metadata.execute(command).await? {
+            Outcome::SettingsTaken(SettingsVerdict::Taken) => {
+                tracing::info!(%fingerprint, "updated the cluster settings from this node's configuration file");
+                Ok(())
+            }
+            Outcome::SettingsTaken(_) => Ok(()),
+            other => Err(SettingsError::Refused(other)),
+        }
+    }
+
+    /// Replaces the settings, unless they have changed since `present` was read.
+    pub async fn replace(
+        &self,
+        present: &SettingsRecord,
+        new: &ClusterSettings,
+    ) -> Result<(), SettingsError> {
+        let fingerprint = self.fingerprint(new);
+        let replace = ProposeSettings {
+            node: self.node,
+            content: self.seal(new, fingerprint)?,
+            fingerprint,
+            proposal: SettingsProposal::Replace(present.fingerprint),
+        };
+        let command = self.command_for(replace, new)?;
+        match self.metadata.execute(command).await? {
+            Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
+            Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),
+            outcome => Err(SettingsError::Refused(outcome)),
+        }
+    }
+
+    /// Edits the document of the current settings, retrying if they change meanwhile.
+    pub async fn edit(&self, edit: impl Fn(&mut serde_json::Value)) -> Result<(), SettingsError> {
+        loop {
+            let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+            let new = self.open(&present)?.edited(&edit)?;
+            self.validate(&new)?;
+            Box::pin(self.prepare(&new)).await?;
+            match self.replace(&present, &new).await {
+                Err(SettingsError::Changed) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Revision of the settings of the cluster; 0 where there are none.
+    pub fn revision(&self) -> Result<u64, Fault> {
+        let present = queries::settings(&self.metadata.local())?;
+        Ok(present.map_or(0, |present| present.revision))
+    }
+
+    /// The settings of the cluster, and their revision.
+    ///
+    /// # Errors
+    /// There are none, or they cannot be used.
+    pub fn present(&self) -> Result<(u64, ClusterSettings), SettingsError> {
+        self.settings_in(&self.metadata.local())
+    }
+
+    /// Like [`present`](Self::present), in a given view.
+    pub fn settings_in(&self, tables: &View) -> Result<(u64, ClusterSettings), SettingsError> {
+        let present = queries::settings(tables)?.ok_or(SettingsError::Missing)?;
+        Ok((present.revision, self.open(&present)?))
+    }
+
+    /// What the settings of a revision and the users in `tables` grant together.
+    pub fn granted(
+        &self,
+        tables: &View,
+        revision: u64,
+        settings: &ClusterSettings,
+    ) -> Result<Granted, Fault> {
+        let grants = Grants::with_users(settings, tables, &self.secret)?;
+        Ok(Granted {
+            revision: revision.max(queries::revision(tables, Table::Principals)?),
+            policy: Arc::new(grants.with_sessions(Arc::clone(&self.secret))),
+        })
+    }
+
+    pub fn fingerprint(&self, settings: &ClusterSettings) -> Digest {
+        fingerprint(settings, &self.secret)
+    }
+
+    /// Seals the settings for storage in the cluster state.
+    ///
+    /// # Errors
+    /// They could not be sealed.
+    pub fn seal(&self, settings: &ClusterSettings, fingerprint: Digest) -> Result<Bytes, SettingsError> {
+        let sealed = self
+            .secret
+            .seal(Purpose::Settings, &fingerprint.0, settings.document());
+        Ok(sealed.map_err(SettingsError::Seal)?.into())
+    }
+
+    pub fn open(&self, present: &SettingsRecord) -> Result<ClusterSettings, SettingsError> {
+        open(present, &self.secret)
+    }
+}
+
+pub fn fingerprint(settings: &ClusterSettings, secret: &ClusterSecret) -> Digest {
+    let mac = |statement: &[u8]| secret.mac(Purpose::Fingerprints, statement);
+    Digest(settings.fingerprint(mac).0)
+}
+
+/// The settings that a row holds.
+pub fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<ClusterSettings, SettingsError> {
+    let opened = secret.open(Purpose::Settings, &row.fingerprint.0, &row.content);
+    let document = opened.map_err(SettingsError::Secret)?;
+    let mut settings = ClusterSettings::read(std::str::from_utf8(&document)?)?;
+    role_stamps::assign(&mut settings.oidc, &row.roles, secret);
+    Ok(settings)
+}
+
+impl ReadGranted for Agreement {
+    fn read(&self, tables: &View) -> Result<Granted, Box<dyn std::error::Error + Send + Sync>> {
+        let (revision, settings) = self.settings_in(tables)?;
+        Ok(self.granted(tables, revision, &settings)?)
+    }
+}

@@ -1,0 +1,120 @@
+//! The settings of a node with `cluster.settings_file`: it follows the cluster, and keeps that file current.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_config::{ClusterSettings, Config, SavedCluster, merge};
+use node_server::lifecycle::{AssembleError, chain};
+use node_server::pki::{Existing, write_file};
+use node_storage::jobs::{LocalNodeStatus, next_tick};
+use parking_lot::Mutex;
+use raft_machine::queries;
+use raft_types::keys::Table;
+
+use super::agreement::{Agreed, Agreement, SettingsError};
+
+const SAVE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// This node's configuration as of its last reload.
+pub type LoadedConfig = Arc<Mutex<Config>>;
+
+impl Agreement {
+    /// Returns the cluster settings. The saved copy is proposed only to a cluster that has none, so a node that was
+    /// down never brings old settings back.
+    ///
+    /// Cluster keys in the node's file follow the rule for whole files: an edit is applied if the file agreed with the
+    /// cluster before.
+    pub(super) async fn reach_managed(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        self.check_secret()?;
+        if self.revision()? == 0 && !own.backends.is_empty() {
+            self.validate(own)?;
+            Box::pin(self.prepare(own)).await?;
+            self.offer(own, self.fingerprint(own)).await?;
+        }
+        let (_, present) = self.present()?;
+        // A node gets a vote only after its first offer, which changes nothing.
+        if queries::node(&self.metadata.local(), self.node)?.is_none_or(|node| node.seen.is_none()) {
+            self.offer(&present, self.fingerprint(&present)).await?;
+        }
+        let agrees = |keys| {
+            present
+                .with_keys(keys)
+                .is_ok_and(|wanted| wanted.document() == present.document())
+        };
+        let has_buckets = |keys: &serde_json::Value| keys.get("buckets").is_some();
+        let had_buckets = own.file.saved.file_keys.as_ref().is_some_and(has_buckets);
+        if had_buckets && !has_buckets(&own.file.cluster_keys) && !present.declared_buckets.is_empty() {
+            tracing::warn!(
+                "`buckets` was removed from this node's file, but the declared policies and rules stay in force in \
+                 the cluster settings; remove them with `holdfast admin settings apply`"
+            );
+        }
+        if own.file.saved.file_keys.as_ref().is_some_and(agrees) && !agrees(&own.file.cluster_keys) {
+            self.edit(|json| merge(json, &own.file.cluster_keys)).await?;
+        }
+        Ok(Agreed::Others(Box::new(self.present()?.1)))
+    }
+
+    /// What a machine without metadata must know of the cluster. `own` are the settings of this node's file.
+    pub fn describe(&self, own: &ClusterSettings) -> Result<SavedCluster, SettingsError> {
+        let view = self.metadata.local();
+        let settings = self.settings_in(&view)?.1.with_credentials_of(own)?;
+        // After a restore, the other machines still hold disks but are not members yet.
+        let owners = settings.backends.iter().filter_map(|backend| backend.node());
+        let known = owners.filter_map(|node| own.file.saved.members.get_key_value(node.as_str()));
+        let mut members: BTreeMap<_, _> = known
+            .map(|(name, address)| (name.clone(), address.clone()))
+            .collect();
+        for (_, node) in queries::nodes(&view)? {
+            if !node.address.is_empty() {
+                members.insert(node.name.to_string(), node.address);
+            }
+        }
+        Ok(SavedCluster {
+            settings: std::str::from_utf8(settings.document())?.to_owned(),
+            members,
+            is_founded: true,
+            ..SavedCluster::default()
+        })
+    }
+}
+
+/// Rewrites `cluster.settings_file` whenever the settings, the members or the node's own file change.
+pub async fn keep_saved(agreement: Arc<Agreement>, config: LoadedConfig, status: Arc<LocalNodeStatus>) {
+    let mut saved = None;
+    loop {
+        let file = Arc::clone(&config.lock().cluster.file);
+        let revisions = [Table::Settings, Table::Nodes]
+            .map(|table| queries::revision(&agreement.metadata.local(), table).ok());
+        if !saved
+            .as_ref()
+            .is_some_and(|(at, of)| *at == revisions && Arc::ptr_eq(of, &file))
+        {
+            let own = config.lock().cluster.clone();
+            let failure = save(&agreement, &own).await.err();
+            saved = failure.is_none().then_some((revisions, file));
+            let problem = failure.map(|error| {
+                format!(
+                    "it cannot update cluster.settings_file, which a restore needs: {}",
+                    chain(&*error)
+                )
+            });
+            status.set_problem("settings file", problem);
+        }
+        next_tick(SAVE_INTERVAL).await;
+    }
+}
+
+async fn save(agreement: &Agreement, own: &ClusterSettings) -> Result<(), AssembleError> {
+    let Some(path) = own.file.settings_file.clone() else {
+        return Ok(());
+    };
+    let saved = SavedCluster {
+        founders: own.file.saved.founders.clone(),
+        file_keys: Some(own.file.cluster_keys.clone()),
+        ..agreement.describe(own)?
+    };
+    let text = saved.seal(&agreement.secret)?;
+    Ok(tokio::task::spawn_blocking(move || write_file(&path, &text, 0o600, Existing::Replace)).await??)
+}

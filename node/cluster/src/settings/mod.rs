@@ -1,0 +1,17 @@
+//! The cluster settings: agreeing on them, validating them and applying them to a running node.
+
+pub mod adopted;
+pub mod agreement;
+pub mod buckets;
+mod declarations;
+pub mod managed;
+pub mod redundancy;
+pub mod role_stamps;
+pub mod standalone;
+pub mod storage_policy;
+pub(crate) mod used_backends;
+mod used_classes;
+pub mod validator;
+
+pub use storage_policy::storage_policy;
+pub(crate) mod warnings;

@@ -1,0 +1,67 @@
+//! The settings of `holdfast serve DIR`: the environment's key pair and buckets apply on top of what an admin has set.
+
+use node_config::{ClusterSettings, FileSource};
+use serde_json::Value as Json;
+
+use super::agreement::{Agreed, Agreement, SettingsError};
+
+impl Agreement {
+    /// Brings the environment into settings that an admin has replaced.
+    pub(super) async fn reach_standalone(&self, source: &FileSource) -> Result<Agreed, SettingsError> {
+        let (_, present) = self.present()?;
+        let wanted = present.edited(|json| overlay(json, source))?;
+        if wanted.document() != present.document() {
+            self.edit(|json| overlay(json, source)).await?;
+            tracing::info!("updated the cluster settings from the environment");
+        }
+        self.check_backends(&wanted)?;
+        Ok(Agreed::Others(Box::new(wanted)))
+    }
+}
+
+/// Sets the root user's key pair and adds the missing buckets.
+pub(super) fn overlay(settings: &mut Json, source: &FileSource) {
+    let root = &source.cluster_keys["users"][0];
+    let mut users = items(settings, "users");
+    // Restored settings may have the key under another name.
+    let position = ["name", "access_key_id"]
+        .into_iter()
+        .find_map(|key| users.iter().position(|user| user[key] == root[key]));
+    if let Some(position) = position {
+        for key in ["access_key_id", "secret_access_key"] {
+            users[position][key] = root[key].clone();
+        }
+    } else {
+        users.push(root.clone());
+    }
+    settings["users"] = users.into();
+
+    let mut buckets = items(settings, "buckets");
+    let mut missing = items(&source.cluster_keys, "buckets");
+    missing.retain(|new| buckets.iter().all(|old| old["name"] != new["name"]));
+    if !missing.is_empty() {
+        buckets.append(&mut missing);
+        settings["buckets"] = buckets.into();
+    }
+}
+
+fn items(settings: &Json, key: &str) -> Vec<Json> {
+    settings[key].as_array().cloned().unwrap_or_default()
+}
+
+/// Refuses a change of the root user's key pair, which the next start would undo, and of its name, by which a rotation
+/// finds the old pair. `own` are the settings that this node has loaded.
+pub fn check_root(own: &ClusterSettings, new: &ClusterSettings) -> Result<(), &'static str> {
+    let Some(root) = own.users.first().filter(|_| own.file.is_standalone) else {
+        return Ok(());
+    };
+    let is_kept = new.users.iter().any(|user| {
+        user.name == root.name
+            && user.credential.access_key_id == root.credential.access_key_id
+            && user.credential.secret_access_key.expose() == root.credential.secret_access_key.expose()
+    });
+    is_kept.then_some(()).ok_or(
+        "`serve DIR` takes the user `root` from the environment; keep its name and key pair as `holdfast admin \
+         settings show` prints them, and change the pair in the environment",
+    )
+}

@@ -1,0 +1,34 @@
+//! Translates the cluster settings for the storage layer.
+
+use node_config::{BackendKind, ClusterSettings};
+use node_storage::replicas::{ListedBackend, StoragePolicy};
+
+pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) -> StoragePolicy {
+    let backends = settings.backends.iter().map(|backend| ListedBackend {
+        name: backend.name.clone(),
+        domain: if settings.offsite.as_ref() == Some(&backend.name) {
+            Some(ListedBackend::OFFSITE.to_owned())
+        } else {
+            backend.failure_domain()
+        },
+        is_local: backend.node() == Some(own),
+        node: backend.node().cloned(),
+        is_provider: matches!(backend.kind, BackendKind::S3(_)),
+        host: match &backend.kind {
+            BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),
+            BackendKind::Fs { .. } | BackendKind::Memory | BackendKind::Node { .. } => None,
+        },
+    });
+    StoragePolicy {
+        routing: settings.routing,
+        replication: settings.replication,
+        breaker: settings.breaker,
+        maintenance: settings.maintenance,
+        automation: settings.automation.clone(),
+        budgets: settings.budgets.clone(),
+        buckets: settings.bucket_policies.clone(),
+        classes: settings.classes.clone(),
+        compression: settings.compression.clone(),
+        backends: backends.collect(),
+    }
+}

@@ -1,0 +1,98 @@
+//! Validates cluster settings against the constraints of this node and the running cluster.
+
+use node_config::{BackendSettings, ClusterSettings, EncryptionMode};
+use raft_types::records::StorageClass;
+use raft_types::{BackendName, BucketName, FeatureLevel};
+
+/// The constraints that this node puts on the settings.
+#[derive(Clone, Debug, Default)]
+pub struct SettingsValidator {
+    /// Reserved bucket names.
+    pub reserved_buckets: Vec<String>,
+    /// Whether there is a master key.
+    pub has_master_key: bool,
+}
+
+/// Why the cluster cannot use the given settings.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSettings {
+    /// The bucket name is reserved by the node.
+    #[error("the bucket name {0} is reserved")]
+    Reserved(String),
+    /// The declared configuration of a bucket conflicts with the cluster's state.
+    #[error("cannot configure bucket {0}: {1}")]
+    Declaration(BucketName, String),
+    /// Its objects would silently move to the backends of `STANDARD`.
+    #[error(
+        "bucket {1} has objects or uploads in the storage class {0}: keep the class, with a backend that the bucket may \
+         use, or first copy them to another class"
+    )]
+    ClassInUse(StorageClass, BucketName),
+    /// Encryption needs a master key, and none is configured.
+    #[error("cannot enable encryption: this node has no master key")]
+    NoMasterKey,
+    /// Nodes of the earlier release could not read them.
+    #[error(
+        "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin upgrade finalize`"
+    )]
+    Level(FeatureLevel, &'static str),
+    /// The backend is not shared: each node would see different storage.
+    #[error(
+        "backend {backend} is not accessible to all {nodes} nodes of the cluster: a directory needs \
+         shared: true"
+    )]
+    Unshared {
+        /// The number of nodes.
+        nodes: usize,
+        /// The first such backend.
+        backend: BackendName,
+    },
+}
+
+impl SettingsValidator {
+    /// Checks that a cluster of `nodes` nodes can use these settings.
+    ///
+    /// # Errors
+    /// The settings are invalid for this node or cluster size.
+    pub fn validate(&self, new: &ClusterSettings, nodes: usize) -> Result<(), InvalidSettings> {
+        let is_reserved = |name: &str| self.reserved_buckets.iter().any(|reserved| reserved == name);
+        if let Some(bucket) = new
+            .buckets
+            .iter()
+            .find(|bucket| is_reserved(bucket.name.as_str()))
+        {
+            return Err(InvalidSettings::Reserved(bucket.name.to_string()));
+        }
+        if new.encryption.mode == EncryptionMode::On && !self.has_master_key {
+            return Err(InvalidSettings::NoMasterKey);
+        }
+        match unshared(new) {
+            Some(backend) if nodes > 1 => Err(InvalidSettings::Unshared {
+                nodes,
+                backend: backend.name.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether every release that may run at `level` can read these settings.
+pub fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
+    let early = new
+        .features()
+        .into_iter()
+        .map(|feature| (feature.since(), feature.summary()));
+    let later = new
+        .features_v2()
+        .into_iter()
+        .map(|feature| (feature.since(), feature.summary()));
+    let missing = early.chain(later).find(|(since, _)| level < *since);
+    missing.map_or(Ok(()), |(since, summary)| {
+        Err(InvalidSettings::Level(since, summary))
+    })
+}
+
+/// Finds a backend that would refer to different storage on each node.
+pub fn unshared(settings: &ClusterSettings) -> Option<&BackendSettings> {
+    settings.backends.iter().find(|backend| !backend.is_shared())
+}

@@ -1,0 +1,44 @@
+//! The warnings about a change of the settings, whichever way it is made.
+
+use node_config::{ClusterSettings, OPERATOR};
+use node_identity::grants::namespace;
+use raft_machine::{Fault, ReadTables, queries};
+
+pub fn about(
+    tables: &impl ReadTables,
+    old: &ClusterSettings,
+    new: &ClusterSettings,
+) -> Result<Vec<String>, Fault> {
+    let mut warnings = new.warnings.clone();
+    warnings.retain(|warning| !old.warnings.contains(warning));
+    if let Some(offsite) = new.offsite.as_ref().filter(|_| new.offsite != old.offsite) {
+        warnings.push(format!(
+            "every stored object will be copied to the off-site backend {offsite}"
+        ));
+    }
+    let is_kept = |url: &str| new.oidc.issuers.iter().any(|issuer| issuer.url == url);
+    for issuer in old.oidc.issuers.iter().filter(|issuer| !is_kept(&issuer.url)) {
+        let prefix = namespace(&issuer.url);
+        let mut owned = queries::buckets_after(tables, None, usize::MAX)?;
+        owned.retain(|(_, bucket)| bucket.owner.as_str().starts_with(&prefix));
+        if let Some((_, first)) = owned.first() {
+            warnings.push(format!(
+                "user names depend on the URL of issuer {}, so {} buckets, such as {}, lose their owner, and policies stop \
+                 applying to its people; restore the URL {}, or run `holdfast admin buckets set-owner`",
+                issuer.name, owned.len(), first.name, issuer.url
+            ));
+        }
+    }
+    for bucket in &new.buckets {
+        let name = &bucket.name;
+        if old.buckets.iter().all(|declared| declared.name != *name)
+            && queries::bucket_by_name(tables, name)?
+                .is_some_and(|(_, record)| record.owner.as_str() == OPERATOR)
+        {
+            warnings.push(format!(
+                "declaring bucket {name} makes everyone who is granted it an owner; to set only limits, add `limits_only: true`"
+            ));
+        }
+    }
+    Ok(warnings)
+}

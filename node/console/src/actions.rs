@@ -1,0 +1,293 @@
+//! The forms that pages post, other than those on objects.
+
+use api_admin::port::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
+use api_admin::proto::{
+    BucketNames, CordonRequest, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, LogLevel,
+    NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+};
+use http::StatusCode;
+use maud::{Markup, html};
+use node_common::human::bytes;
+use node_config::{parse_duration, parse_size};
+use node_identity::expiry::parse_expiry;
+use node_storage::jobs::JobId;
+use raft_types::records::Action;
+use serde_json::json;
+
+use crate::context::{ConsoleContext, Params, Problem};
+use crate::html::{copyable, facts, notice, prose, url};
+use crate::{Reply, calls, credentials, objects, reply};
+
+/// The result of an action, which `console.js` shows.
+#[derive(Default)]
+pub(crate) struct Done {
+    message: String,
+    /// Shown in a dialog.
+    details: Option<Markup>,
+    /// The page to go to.
+    location: Option<String>,
+}
+
+impl Done {
+    pub(crate) fn message(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn details(details: Markup) -> Self {
+        Self {
+            details: Some(details),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn with_warnings(mut self, warnings: &[String]) -> Self {
+        if !warnings.is_empty() {
+            self.details = Some(html! {
+                @if let Some(details) = &self.details { (details) } @else { h2 { (self.message) } }
+                @for warning in warnings { (notice("warn", "Warning", prose(warning))) }
+            });
+        }
+        self
+    }
+
+    pub(crate) fn then(self, location: String) -> Self {
+        Self {
+            location: Some(location),
+            ..self
+        }
+    }
+}
+
+impl From<Done> for Reply {
+    fn from(
+        Done {
+            message,
+            details,
+            location,
+        }: Done,
+    ) -> Self {
+        let done =
+            json!({"message": message, "details": details.map(Markup::into_string), "location": location});
+        reply(StatusCode::OK, "application/json", done.to_string())
+    }
+}
+
+pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
+    let form = &context.params;
+    let name = form.text("name");
+    let is_on = form.has("on");
+    let message = match action {
+        "probe" => {
+            return Ok(Done::details(show_probe(
+                &name,
+                &context.call::<calls::ProbeBackend>(name.clone()).await?,
+            )));
+        }
+        "cordon" => {
+            context
+                .call::<calls::Cordon>(CordonRequest {
+                    backend: name,
+                    cordoned: is_on,
+                })
+                .await?;
+            if is_on {
+                "The backend takes no new replicas."
+            } else {
+                "The backend takes new replicas again."
+            }
+        }
+        "drain" => {
+            let action = if is_on {
+                BackendAction::Drain
+            } else {
+                BackendAction::Cancel
+            };
+            context
+                .call::<calls::ChangeBackend>(ChangeBackend {
+                    backend: name,
+                    action,
+                })
+                .await?;
+            if is_on {
+                "Drain started."
+            } else {
+                "Drain cancelled."
+            }
+        }
+        "add-backend" => return Box::pin(crate::new_backend::add(context)).await,
+        "invite-node" => return Box::pin(crate::invitations::invite(context)).await,
+        "revoke-invitation" => return Box::pin(crate::invitations::revoke(context)).await,
+        "run-job" => control(context, name, JobAction::Run)
+            .await
+            .map(|()| "Job started.")?,
+        "pause-job" => control(context, name, JobAction::Pause)
+            .await
+            .map(|()| "Job paused.")?,
+        "resume-job" => control(context, name, JobAction::Resume)
+            .await
+            .map(|()| "Job resumed.")?,
+        "rotate-bucket-key" => {
+            context
+                .call::<calls::RotateBucketKey>(RotateBucketKeyRequest { bucket: name })
+                .await?;
+            control(context, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
+            "The bucket has a new key. Its data keys are being rewrapped."
+        }
+        "log-level" => {
+            context
+                .call::<calls::SetLogLevel>(LogLevel {
+                    level: form.text("level"),
+                })
+                .await?;
+            "Log level changed."
+        }
+        "create-user" => {
+            context.call::<calls::CreateUser>(user_change(form)?).await?;
+            return Ok(Done::message("User created.").then(url("user", &[("name", &name)])));
+        }
+        "edit-user" => context
+            .call::<calls::UpdateUser>(user_change(form)?)
+            .await
+            .map(|_| "User saved.")?,
+        "enable-user" => {
+            context
+                .call::<calls::UpdateUser>(UserChange {
+                    name,
+                    disabled: Some(!is_on),
+                    ..UserChange::default()
+                })
+                .await?;
+            if is_on { "User enabled." } else { "User disabled." }
+        }
+        "delete-user" => {
+            context
+                .call::<calls::DeleteUser>(DeleteUserRequest { name })
+                .await?;
+            return Ok(Done::message("User deleted.").then("users".to_owned()));
+        }
+        "create-key" => {
+            return Ok(show_secret(
+                &context.call::<calls::CreateAccessKey>(new_key(form)?).await?,
+            ));
+        }
+        "create-own-key" => return Box::pin(credentials::create_key(context)).await,
+        "delete-own-key" => return Box::pin(credentials::delete_key(context)).await,
+        "temporary-credentials" => return Box::pin(credentials::temporary(context)).await,
+        "rotate-key" => {
+            let grace_ms = form
+                .parsed("grace", parse_duration)?
+                .unwrap_or_default()
+                .as_millis() as u64;
+            let request = RotateAccessKeyRequest { id: name, grace_ms };
+            return Ok(show_secret(
+                &context.call::<calls::RotateAccessKey>(request).await?,
+            ));
+        }
+        "enable-key" => {
+            context
+                .call::<calls::UpdateAccessKey>(UpdateAccessKeyRequest {
+                    id: name,
+                    disabled: !is_on,
+                })
+                .await?;
+            if is_on {
+                "Access key enabled."
+            } else {
+                "Access key disabled."
+            }
+        }
+        "delete-key" => {
+            context
+                .call::<calls::DeleteAccessKey>(DeleteAccessKeyRequest { id: name })
+                .await?;
+            "Access key deleted."
+        }
+        _ => return Box::pin(objects::run(context, action)).await,
+    };
+    Ok(Done::message(message))
+}
+
+async fn control(context: &ConsoleContext<'_>, job: String, action: JobAction) -> Result<(), Problem> {
+    context
+        .call::<calls::ControlJob>(ControlJob { job, action })
+        .await
+}
+
+fn user_change(form: &Params) -> Result<UserChange, Problem> {
+    let names = form
+        .get("buckets")
+        .split([',', ' '])
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect();
+    let rate = |text: &str| {
+        text.parse()
+            .map_err(|_| "expected a whole number of requests per second")
+    };
+    Ok(UserChange {
+        name: form.text("name"),
+        disabled: None,
+        role: form.optional("role"),
+        buckets: Some(BucketNames { names }),
+        create_buckets: Some(form.has("create_buckets")),
+        request_rate: Some(form.parsed("rate", rate)?.unwrap_or(0)),
+        quota_bytes: Some(form.parsed("quota", parse_size)?.unwrap_or(0)),
+    })
+}
+
+pub(crate) fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
+    let actions = Action::ALL
+        .iter()
+        .map(|action| action.name())
+        .filter(|name| form.has(name));
+    let actions: Vec<_> = actions.map(str::to_owned).collect();
+    if actions.is_empty() {
+        return Err(Problem::invalid("Allow at least one action."));
+    }
+    Ok(CreateAccessKeyRequest {
+        user: form.text("name"),
+        actions: if actions.len() == Action::ALL.len() {
+            Vec::new()
+        } else {
+            actions
+        },
+        scopes: form
+            .get("scopes")
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .map(str::to_owned)
+            .collect(),
+        expires_ms: form.parsed("expiry", parse_expiry)?,
+        description: form.text("description"),
+    })
+}
+
+fn show_secret(key: &NewAccessKey) -> Done {
+    Done::details(html! {
+        h2 { "New access key" }
+        p { "Save the secret now. It is not shown again." }
+        (copyable("Access key", &key.access_key_id))
+        (copyable("Secret key", &key.secret_access_key))
+    })
+}
+
+fn show_probe(backend: &str, probe: &Probe) -> Markup {
+    let yes = |is: bool| if is { "yes" } else { "no" };
+    html! {
+        h2 { "Capabilities of " (backend) }
+        (facts(&[
+            ("Probed from", &probe.node),
+            ("Conditional PUT", &yes(probe.conditions)),
+            ("CRC64-NVME", &probe.checksums),
+            ("ETag is the MD5", &yes(probe.etag_is_md5)),
+            ("Server-side copy", &yes(probe.server_side_copy)),
+            ("Ordered listing", &yes(probe.ordered_listing)),
+            ("Largest PUT", &probe.largest_put.map_or_else(|| "unknown".to_owned(), bytes)),
+            ("Versioning", &probe.versioning),
+        ]))
+    }
+}

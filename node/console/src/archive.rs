@@ -1,0 +1,218 @@
+//! Downloads a folder or a selection as a ZIP file, streamed without compression.
+
+use std::collections::HashSet;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use api_s3::port::{BucketName, Error, ObjectKey, UnixMillis};
+use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
+use http::StatusCode;
+use http::header::CONTENT_DISPOSITION;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use parking_lot::Mutex;
+use raft_types::records::Action;
+use tokio::sync::mpsc;
+use zip::write::SimpleFileOptions;
+use zip::{CompressionMethod, DateTime, ZipWriter};
+
+use crate::context::{ConsoleContext, Problem};
+use crate::objects::{attachment, file_name, folder_of};
+use crate::selection::Selection;
+use crate::store::{ObjectRef, Store};
+use crate::{Reply, reply};
+
+/// The entry that names the objects that could not be read.
+const OMISSIONS: &str = "NOT-INCLUDED.txt";
+
+type Sender = mpsc::Sender<Result<Bytes, Error>>;
+
+pub(crate) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Problem> {
+    let bucket = context.params.bucket()?;
+    let prefix = context.params.get("prefix");
+    if !context.can(Action::Read, &bucket, prefix) {
+        return Err(Error::AccessDenied.into());
+    }
+    context.store.admit()?;
+    let name = format!(
+        "{}.zip",
+        Some(file_name(prefix))
+            .filter(|name| !name.is_empty())
+            .unwrap_or(bucket.as_str())
+    );
+    let archive = Archive {
+        store: context.store.clone(),
+        bucket,
+        skipped: folder_of(prefix).len(),
+        keys: Selection::of(&context.params).keys(context).await?,
+    };
+    let (sender, mut receiver) = mpsc::channel(1);
+    // Ends at its next send once the response is dropped. An error breaks the connection.
+    tokio::spawn(async move {
+        if let Err(error) = archive.write(&sender).await {
+            tracing::info!(%error, "a folder download broke off");
+            let _ = sender.send(Err(Error::Internal)).await;
+        }
+    });
+    let body =
+        StreamBody::new(stream::poll_fn(move |context| receiver.poll_recv(context)).map_ok(Frame::data));
+    let mut response = reply(StatusCode::OK, "application/zip", "").map(|_| body.boxed_unsync());
+    response
+        .headers_mut()
+        .insert(CONTENT_DISPOSITION, attachment(&name)?);
+    Ok(response)
+}
+
+struct Archive {
+    store: Store,
+    bucket: BucketName,
+    /// Bytes of each key that name the folder.
+    skipped: usize,
+    keys: Vec<ObjectKey>,
+}
+
+impl Archive {
+    async fn write(&self, sender: &Sender) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let pending = Pending::default();
+        let mut paths = HashSet::new();
+        let mut zip = ZipWriter::new_stream(pending.clone());
+        let flush = async || {
+            let bytes = std::mem::take(&mut *pending.0.lock());
+            sender.send(Ok(bytes.into())).await
+        };
+        let mut omissions = Vec::new();
+        for key in &self.keys {
+            let object = ObjectRef {
+                bucket: self.bucket.clone(),
+                key: key.clone(),
+                version: None,
+            };
+            let mut download = match self.store.get(&object, u64::MAX).await.map_err(Problem::from) {
+                Ok(download) => download,
+                Err(problem)
+                    if problem.status.is_server_error()
+                        || problem.status == StatusCode::TOO_MANY_REQUESTS =>
+                {
+                    return Err(problem.message.into());
+                }
+                Err(problem) => {
+                    omissions.push(format!("{:?}: {}\n", key.as_str(), problem.message));
+                    continue;
+                }
+            };
+            if download.info.size == 0 && key.as_str().ends_with('/') {
+                // A folder marker is not a file. Reading to its end logs the request as complete.
+                download.piece().await?;
+                continue;
+            }
+            let path = unique(&mut paths, safe_path(&key.as_str()[self.skipped..]));
+            let length = download.info.size;
+            let options = SimpleFileOptions::default()
+                .compression_method(CompressionMethod::Stored)
+                .large_file(length >= u32::MAX.into());
+            zip.start_file(
+                path,
+                options.last_modified_time(zip_time(download.info.last_modified).unwrap_or_default()),
+            )?;
+            while let Some(piece) = download.piece().await? {
+                zip.write_all(&piece)?;
+                flush().await?;
+            }
+        }
+        if !omissions.is_empty() {
+            zip.start_file(
+                unique(&mut paths, OMISSIONS.to_owned()),
+                SimpleFileOptions::default().compression_method(CompressionMethod::Stored),
+            )?;
+            for line in omissions {
+                zip.write_all(line.as_bytes())?;
+                flush().await?;
+            }
+        }
+        zip.finish()?;
+        Ok(flush().await?)
+    }
+}
+
+/// What the ZIP writer has produced and the response has not taken yet.
+#[derive(Clone, Default)]
+struct Pending(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Pending {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn unique(taken: &mut HashSet<String>, mut path: String) -> String {
+    while !taken.insert(path.clone()) {
+        path.push('~');
+    }
+    path
+}
+
+/// A path that stays inside the directory into which it is extracted, on Windows too.
+fn safe_path(key: &str) -> String {
+    key.split('/').map(safe_segment).collect::<Vec<_>>().join("/")
+}
+
+/// Windows reads a colon as a drive or a stream, and ignores trailing dots and spaces.
+fn safe_segment(segment: &str) -> String {
+    let name = segment.replace(|c: char| c == '\\' || c == ':' || c.is_control(), "_");
+    if name.trim_end_matches(['.', ' ']).is_empty() || is_windows_device(&name) {
+        format!("_{name}")
+    } else {
+        name
+    }
+}
+
+fn is_windows_device(name: &str) -> bool {
+    let stem = name
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .trim_end()
+        .to_ascii_uppercase();
+    matches!(
+        stem.as_str(),
+        "CON" | "CONIN$" | "CONOUT$" | "PRN" | "AUX" | "NUL"
+    ) || matches!(stem.strip_suffix(char::is_numeric), Some("COM" | "LPT"))
+}
+
+fn zip_time(millis: UnixMillis) -> Option<DateTime> {
+    let time = time::OffsetDateTime::from_unix_timestamp((millis.0 / 1000).try_into().ok()?).ok()?;
+    let year = time.year().try_into().ok()?;
+    DateTime::from_date_and_time(
+        year,
+        time.month().into(),
+        time.day(),
+        time.hour(),
+        time.minute(),
+        time.second(),
+    )
+    .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::safe_path;
+
+    #[test]
+    fn entries_stay_inside_the_directory() {
+        for (key, path) in [
+            ("console/.a b.txt", "console/.a b.txt"),
+            ("C:/w", "C_/w"),
+            ("a/file:stream", "a/file_stream"),
+            ("/../.. /w", "_/_../_.. /w"),
+            ("..\\w", ".._w"),
+            ("nul.txt/COM1", "_nul.txt/_COM1"),
+        ] {
+            assert_eq!(safe_path(key), path);
+        }
+    }
+}

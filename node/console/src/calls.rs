@@ -1,0 +1,212 @@
+//! The console's only way to the admin services. The type of a call selects both its role and its method.
+
+use std::sync::Arc;
+
+use api_admin::port::{Admin, AdminGateway, Error};
+use api_admin::proto::buckets_server::Buckets;
+use api_admin::proto::classes_server::Classes;
+use api_admin::proto::cluster_server::Cluster;
+use api_admin::proto::directory_server::Directory;
+use api_admin::proto::explain_server::Explain;
+use api_admin::proto::keys_server::Keys;
+use api_admin::proto::logging_server::Logging;
+use api_admin::proto::placement_server::Placement;
+use api_admin::proto::sign_on_server::SignOn;
+use api_admin::proto::tenants_server::Tenants;
+use api_admin::proto::transfer_runs_server::TransferRuns;
+use api_admin::proto::transfers_server::Transfers;
+use api_admin::proto::usage_server::Usage;
+use api_admin::proto::users_server::Users;
+use api_admin::{port, proto};
+use api_s3::port::Caller;
+use http::StatusCode;
+use node_admin::service::{Seen, fault};
+use node_admin::users::Account;
+use node_admin::{Administrator, roles};
+use node_cluster::settings::managed::LoadedConfig;
+use node_config::ClusterSettings;
+use node_crypto::ClusterSecret;
+use node_identity::oidc::Providers;
+use raft_machine::queries;
+use tonic::Status;
+
+use crate::context::{ConsoleContext, Problem};
+
+/// Its own methods need no admin role.
+#[derive(Debug)]
+pub(crate) struct Services(Administrator);
+
+/// Proof that the role was checked. Only this module can create one.
+pub(crate) struct Authorized<'a> {
+    node: &'a Administrator,
+    admin: Admin,
+    seen: Seen,
+}
+
+pub(crate) trait Call {
+    /// The name of the type, which is that of its row in [`roles`].
+    const NAME: &str;
+    type Request;
+    type Response;
+    fn run(
+        call: Authorized<'_>,
+        request: Self::Request,
+    ) -> impl Future<Output = Result<Self::Response, Status>> + Send;
+}
+
+/// Declares calls as `Name(request: Type) -> Response = |call| body;`.
+macro_rules! calls {
+    ($($name:ident($request:tt: $input:ty) -> $output:ty = |$call:ident| $body:expr;)+) => {$(
+        pub(crate) struct $name;
+
+        impl Call for $name {
+            const NAME: &str = stringify!($name);
+            type Request = $input;
+            type Response = $output;
+
+            async fn run($call: Authorized<'_>, $request: $input) -> Result<$output, Status> {
+                Ok($body)
+            }
+        }
+    )+};
+}
+
+/// Declares calls of the topic services.
+macro_rules! topics {
+    ($($name:ident($input:ident) -> $output:ident = $method:path;)+) => {
+        calls! {$(
+            $name(message: proto::$input) -> proto::$output = |call| {
+                let mut request = tonic::Request::new(message);
+                request.extensions_mut().insert(call.admin);
+                request.extensions_mut().insert(call.seen);
+                $method(call.node, request).await?.into_inner()
+            };
+        )+}
+
+        #[test]
+        fn each_call_runs_the_method_of_its_name() {
+            for (name, method) in [$((stringify!($name), stringify!($method))),+] {
+                assert_eq!(method.rsplit(':').next().unwrap().trim().replace('_', ""), name.to_lowercase());
+            }
+        }
+    };
+}
+
+topics! {
+    Cordon(CordonRequest) -> CordonResponse = Placement::cordon;
+    CreateAccessKey(CreateAccessKeyRequest) -> NewAccessKey = Users::create_access_key;
+    CreateUser(UserChange) -> User = Users::create_user;
+    DeleteAccessKey(DeleteAccessKeyRequest) -> UserAccessKey = Users::delete_access_key;
+    DeleteUser(DeleteUserRequest) -> User = Users::delete_user;
+    ExplainAccess(ExplainAccessRequest) -> AccessExplanation = Explain::explain_access;
+    GetActivity(GetActivityRequest) -> Activity = Usage::get_activity;
+    GetBackendUsage(GetBackendUsageRequest) -> GetBackendUsageResponse = Usage::get_backend_usage;
+    GetLogLevel(GetLogLevelRequest) -> LogLevel = Logging::get_log_level;
+    GetRebalance(GetRebalanceRequest) -> Rebalance = Placement::get_rebalance;
+    GetSignOn(GetSignOnRequest) -> SignOnSettings = SignOn::get_sign_on;
+    InviteMachine(InviteMachineRequest) -> Invitation = Cluster::invite_machine;
+    ListBuckets(ListBucketsRequest) -> ListBucketsResponse = Buckets::list_buckets;
+    ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
+    ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;
+    ListLogLines(ListLogLinesRequest) -> LogLineList = Logging::list_log_lines;
+    ListPeople(ListPeopleRequest) -> People = Directory::list_people;
+    ListRuns(ListRunsRequest) -> RunList = TransferRuns::list_runs;
+    ListSkipped(ListSkippedRequest) -> SkippedList = Transfers::list_skipped;
+    ListUsers(ListUsersRequest) -> UserList = Users::list_users;
+    RotateAccessKey(RotateAccessKeyRequest) -> NewAccessKey = Users::rotate_access_key;
+    RotateBucketKey(RotateBucketKeyRequest) -> BucketKey = Keys::rotate_bucket_key;
+    SetBucketOwner(BucketOwner) -> BucketOwner = Tenants::set_bucket_owner;
+    SetLogLevel(LogLevel) -> LogLevel = Logging::set_log_level;
+    UpdateAccessKey(UpdateAccessKeyRequest) -> UserAccessKey = Users::update_access_key;
+    UpdateUser(UserChange) -> User = Users::update_user;
+}
+
+calls! {
+    ApplySettings(request: port::ApplySettings) -> port::SettingsApplied = |call| call.node.apply_settings(call.admin, request).await?;
+    ChangeBackend(request: port::ChangeBackend) -> () = |call| call.node.change_backend(call.admin, request).await?;
+    ControlJob(request: port::ControlJob) -> () = |call| call.node.control_job(call.admin, request).await?;
+    GetSettings(_: ()) -> port::Settings = |call| call.node.settings().await?;
+    GetStatus(_: ()) -> port::ClusterStatus = |call| call.node.status().await?;
+    GetHealth(_: ()) -> (port::ClusterStatus, proto::Health) = |call| call.node.service()?.assess().await?;
+    ListBackends(_: ()) -> Vec<port::Backend> = |call| call.node.backends().await?;
+    ListDrains(_: ()) -> Vec<port::Drain> = |call| call.node.drains().await?;
+    ListJobs(_: ()) -> Vec<port::Job> = |call| call.node.jobs().await?;
+    ProbeBackend(name: String) -> port::Probe = |call| call.node.probe_backend(call.admin, name).await?;
+    RevokeToken(id: String) -> () = |call| call.node.revoke_token(call.admin, id).await?;
+    StatObject(request: port::StatObject) -> port::ObjectStat = |call| call.node.stat_object_as(call.admin, request).await?;
+    ListShards(blobs: Vec<String>) -> Vec<proto::StoredShard> = |call| call.node.service()?.shards(blobs).await?;
+    // From this node's state, which needs no leader.
+    ListTokens(_: ()) -> Vec<(raft_types::TokenId, raft_types::records::TokenRecord)> =
+        |call| queries::tokens(&call.node.service()?.metadata.local()).map_err(fault)?;
+}
+
+impl ConsoleContext<'_> {
+    /// Whether the user's role includes a call.
+    pub(crate) fn may<C: Call>(&self) -> bool {
+        self.admin
+            .as_ref()
+            .and_then(Admin::granted_role)
+            .is_some_and(|role| role >= roles::needed(C::NAME))
+    }
+
+    /// Fails unless the user's role includes the call.
+    pub(crate) fn require<C: Call>(&self) -> Result<&Admin, Problem> {
+        let missing = || {
+            Problem::new(
+                StatusCode::FORBIDDEN,
+                "This needs an admin role, which your login does not have.",
+            )
+        };
+        let admin = self.admin.as_ref().ok_or_else(missing)?;
+        roles::authorize(admin, C::NAME)?;
+        Ok(admin)
+    }
+
+    pub(crate) async fn call<C: Call>(&self, request: C::Request) -> Result<C::Response, Problem> {
+        let call = Authorized {
+            admin: self.require::<C>()?.clone(),
+            node: &self.console.services.0,
+            seen: self.params.seen(),
+        };
+        Ok(Box::pin(C::run(call, request)).await?)
+    }
+}
+
+impl Services {
+    pub(crate) fn new(administrator: Administrator) -> Self {
+        Self(administrator)
+    }
+
+    pub(crate) fn secret(&self) -> Result<&ClusterSecret, Error> {
+        Ok(&self.0.service()?.agreement.secret)
+    }
+
+    pub(crate) fn providers(&self) -> Result<&Arc<Providers>, Error> {
+        Ok(&self.0.service()?.oidc)
+    }
+
+    pub(crate) fn config(&self) -> Result<&LoadedConfig, Error> {
+        Ok(&self.0.service()?.config)
+    }
+
+    /// The cluster settings and their revision.
+    pub(crate) fn settings(&self) -> Result<(u64, ClusterSettings), Problem> {
+        self.0.service()?.agreement.present().map_err(Problem::internal)
+    }
+
+    pub(crate) async fn account(&self, caller: &Caller) -> Result<Account, Error> {
+        self.0.service()?.account(caller).await
+    }
+
+    pub(crate) async fn create_own_key(
+        &self,
+        caller: &Caller,
+        request: proto::CreateAccessKeyRequest,
+    ) -> Result<proto::NewAccessKey, Error> {
+        self.0.service()?.create_own_key(caller, request).await
+    }
+
+    pub(crate) async fn delete_own_key(&self, caller: &Caller, id: &str) -> Result<(), Error> {
+        self.0.service()?.delete_own_key(caller, id).await
+    }
+}

@@ -1,0 +1,181 @@
+//! Backends with their capacity, budgets and maintenance.
+
+use api_admin::port::{Backend, BackendState, Drain};
+use api_admin::proto::{BackendUsage, BudgetUsage, GetBackendUsageRequest, GetRebalanceRequest, Rebalance};
+use maud::{Markup, html};
+use node_common::human::{bytes, moment, span};
+use raft::{Clock, SystemClock};
+
+use crate::charts::Chart;
+use crate::context::{ConsoleContext, Problem};
+use crate::html::{Page, action, badge, bar, card, count, destructive, empty, heading, prose, table, url};
+use crate::{calls, new_backend};
+
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let backends = context.call::<calls::ListBackends>(()).await?;
+    let drains = context.call::<calls::ListDrains>(()).await?;
+    let usage = context
+        .call::<calls::GetBackendUsage>(GetBackendUsageRequest::default())
+        .await?
+        .backends;
+    let plan = context
+        .call::<calls::GetRebalance>(GetRebalanceRequest {})
+        .await?;
+    let classes = super::classes::section(context).await?;
+    let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
+    let content = html! {
+        (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, new_backend::form(context)?))
+        @for backend in backends.iter().filter(|backend| backend.state != BackendState::Removed) {
+            section.card aria-label=(backend.name) {
+                (summary(context, backend, plan.cordoned.contains(&backend.name)))
+                @for drain in drains.iter().filter(|drain| drain.backend == backend.name) { (progress(drain)) }
+                @for usage in usage.iter().filter(|usage| usage.name == backend.name) { (month(usage)) }
+            }
+        }
+        (classes)
+        (card("Rebalance", rebalance(context, &plan)))
+    };
+    Ok(Page::new("Backends", content).live())
+}
+
+fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -> Markup {
+    let link = |action, is_on: bool| {
+        url(
+            action,
+            &[("name", &backend.name), ("on", if is_on { "1" } else { "" })],
+        )
+    };
+    let used = backend.stored_bytes + backend.garbage_bytes;
+    let is_draining = backend.state == BackendState::Draining;
+    let consequence = format!(
+        "{} replicas ({}) move from {} to the other backends, which costs requests and egress. No object is lost.",
+        count(backend.replicas),
+        bytes(backend.stored_bytes),
+        backend.name
+    );
+    html! {
+        header.heading {
+            div {
+                h2 {
+                    (backend.name) " " (badge("", &backend.kind)) " "
+                    (badge(if backend.state == BackendState::Active { "good" } else { "info" }, format!("{:?}", backend.state)))
+                    @if is_cordoned { " " (badge("warn", "Cordoned")) }
+                    @if !backend.unusable_from.is_empty() { " " (badge("bad", "Failing")) }
+                }
+                p {
+                    (count(backend.replicas)) " replicas · " (bytes(backend.garbage_bytes)) " awaiting deletion · "
+                    @if backend.unusable_from.is_empty() { "breaker closed on all nodes" }
+                    @else { "breaker open or no access on " (backend.unusable_from.join(", ")) }
+                }
+            }
+            @if context.may::<calls::ChangeBackend>() {
+                div.controls {
+                    (action("Probe", &link("probe", false)))
+                    (action(if is_cordoned { "Uncordon" } else { "Cordon" }, &link("cordon", !is_cordoned)))
+                    @if is_draining { (action("Cancel drain", &link("drain", false))) } @else { (destructive("Drain", &link("drain", true), &consequence)) }
+                }
+            }
+        }
+        div.meter {
+            @if backend.quota_bytes > 0 { (bar("Quota used", used, backend.quota_bytes)) }
+            span { strong { (bytes(used)) } @if backend.quota_bytes > 0 { " of " (bytes(backend.quota_bytes)) } @else { " stored, no quota" } }
+        }
+    }
+}
+
+fn progress(drain: &Drain) -> Markup {
+    html! {
+        div.meter {
+            progress aria-label="Drain progress" value=(drain.replicas.max(1).saturating_sub(drain.replicas_left)) max=(drain.replicas.max(1)) {}
+            span {
+                @if drain.replicas_left == 0 { "Drained" } @else { "Draining: " (count(drain.replicas_left)) " replicas left" }
+                @if let Some(left) = drain.remaining_ms.filter(|_| drain.replicas_left > 0) { ", about " (span(left)) }
+            }
+        }
+        @for reason in &drain.waits_for { p { small { (prose(reason)) } } }
+    }
+}
+
+fn month(usage: &BackendUsage) -> Markup {
+    html! {
+        div.charts { @for budget in &usage.budgets { div { (curve(usage, budget)) } } }
+        @if let Some((cost, forecast)) = usage.cost.zip(usage.cost_forecast) {
+            p { "Cost in " (usage.month) ": " strong { (format!("{cost:.2}")) } " so far, " (format!("{forecast:.2}")) " forecast" }
+        }
+    }
+}
+
+fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
+    let format = |amount: f64| {
+        if budget.unit == "bytes" {
+            bytes(amount as u64)
+        } else {
+            count(amount as u64)
+        }
+    };
+    let time = |at: u64| {
+        (at.saturating_sub(usage.start_ms) as f64 / (usage.end_ms - usage.start_ms) as f64).min(1.0)
+    };
+    let history = budget
+        .history
+        .iter()
+        .map(|point| (time(point.at_ms), point.used as f64));
+    // Nothing was used before the day of the first report.
+    let start = budget
+        .history
+        .first()
+        .map_or(0.0, |first| time(first.at_ms.saturating_sub(86_400_000)));
+    let now = (time(SystemClock.now().0), budget.used as f64);
+    let limit = budget.limit.map(|limit| limit as f64);
+    let day = |at| moment(at).chars().take(10).collect::<String>();
+    let chart = Chart {
+        title: &budget.name,
+        summary: format!(
+            "{}{}",
+            format(now.1),
+            limit
+                .map(|limit| format!(" of {}", format(limit)))
+                .unwrap_or_default()
+        ),
+        points: [(0.0, 0.0), (start, 0.0)]
+            .into_iter()
+            .chain(history)
+            .chain([now])
+            .collect(),
+        forecast: Some(budget.forecast as f64),
+        limit,
+        times: [&day(usage.start_ms), &day(usage.end_ms)],
+        format: &format,
+    };
+    html! {
+        (chart.render())
+        @if budget.spent { (badge("bad", "Budget spent")) }
+        @else if let Some(at) = budget.exhausted_ms { (badge("warn", format!("Runs out on {}", day(at)))) }
+        @else { small { "Forecast " (format(budget.forecast as f64)) @if limit.is_none() { ", no limit" } } }
+    }
+}
+
+fn rebalance(context: &ConsoleContext<'_>, plan: &Rebalance) -> Markup {
+    let left: u64 = plan.flows.iter().map(|flow| flow.bytes).sum();
+    html! {
+        p { (format!("Strategy {}; imbalance {:.0} %, threshold {:.0} %.", plan.strategy, plan.imbalance * 100.0, plan.threshold * 100.0)) }
+        @if plan.running || plan.moved_replicas > 0 {
+            div.meter {
+                progress aria-label="Rebalance progress" value=(plan.moved_bytes) max=((plan.moved_bytes + left).max(1)) {}
+                span { @if plan.paused { "Paused" } @else if plan.running { "Running" } @else { "Last run" } ": moved " (count(plan.moved_replicas)) " replicas, " (bytes(plan.moved_bytes)) }
+            }
+        }
+        @if plan.flows.is_empty() { (empty("Nothing to move", "The backends are balanced within the threshold.")) } @else {
+            (table("Planned moves", &["From", "To", ">Replicas", ">Size", ">Requests", ">Cost"], html! {
+                @for flow in &plan.flows {
+                    tr {
+                        td { (flow.from) } td { (flow.to) }
+                        td.number { (count(flow.replicas)) } td.number { (bytes(flow.bytes)) } td.number { (count(flow.requests)) }
+                        td.number { @if let Some(cost) = flow.cost { (format!("{cost:.2}")) } @else { "–" } }
+                    }
+                }
+            }))
+            @if context.may::<calls::ControlJob>() && !plan.running { footer { (action("Start rebalance", &url("run-job", &[("name", "rebalance")]))) } }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The list of buckets.
+
+use api_admin::proto::{Bucket, ListBucketsRequest};
+use api_s3::port::{BucketName, ListBuckets};
+use maud::{Markup, html};
+use node_admin::buckets::by_names;
+use node_common::human::{bytes, moment};
+use node_storage::objects::{CreateBuckets, may_use};
+
+use crate::bucket_settings::PublicBuckets;
+use crate::bucket_settings::general::create_dialog;
+use crate::calls;
+use crate::context::{ConsoleContext, Problem};
+use crate::html::{Page, badge, card, count, empty, heading, name, next_page, table, url};
+
+const PAGE: u32 = 200;
+
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let search = context.params.get("search").trim().to_lowercase();
+    let key = context.caller.access_key();
+    let mut buckets = Vec::new();
+    let mut next = context.params.optional("after");
+    loop {
+        let page;
+        (page, next) = list(context, next).await?;
+        buckets.extend(page.into_iter().filter(|bucket| bucket.name.contains(&search)));
+        if next.is_none() || buckets.len() >= PAGE as usize {
+            break;
+        }
+    }
+    let shared = Box::pin(context.store.shared(&search, PAGE as usize)).await?;
+    let names: Vec<_> = buckets
+        .iter()
+        .flat_map(|bucket| BucketName::new(bucket.name.as_str()))
+        .collect();
+    let public = PublicBuckets::among(context, names).await;
+    let create = html! {
+        @if context.policy.create_buckets(key) == CreateBuckets::Allowed {
+            (create_dialog())
+        }
+    };
+    let rows = html! {
+        @for bucket in &buckets {
+            tr {
+                th scope="row" {
+                    @if may_use(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
+                        a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
+                    } @else if context.may::<calls::SetBucketOwner>() {
+                        a href=(url("properties", &[("bucket", &bucket.name)])) { (bucket.name) }
+                    } @else { (bucket.name) }
+                    (public.badge(&bucket.name))
+                }
+                @if context.may::<calls::ListBuckets>() || context.policy.prefixes(key, &bucket.name).is_empty() {
+                    td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }
+                } @else {
+                    td.number colspan="3" { small { "Your key reaches a part of it" } }
+                }
+                td { (badge(if bucket.versioning == "enabled" { "good" } else { "" }, &bucket.versioning)) }
+                td { (name(&context.label_of(&bucket.owner))) }
+                td { (moment(bucket.created_ms)) }
+            }
+        }
+    };
+    let content = html! {
+        (heading("Buckets", "Sizes include old versions, and count each object once however many replicas it has.", create))
+        section.card {
+            form.filters action="buckets" role="search" {
+                label.wide { "Search buckets" input name="search" type="search" value=(search) autocomplete="off" autocapitalize="none"; }
+                button { "Search" }
+            }
+            @if buckets.is_empty() && !search.is_empty() {
+                (empty("No matches", "None of your buckets has this text in its name."))
+            } @else if buckets.is_empty() { (empty("No buckets yet", "Buckets that you create or are granted appear here.")) } @else {
+                (table("Buckets", &["Bucket", ">Objects", ">Old versions", ">Size", "Versioning", "Owner", "Created"], rows))
+            }
+            (next_page(next.map(|next| url("buckets", &[("after", &next), ("search", &search)]))))
+        }
+        (shared_card(&shared))
+    };
+    Ok(Page::new("Buckets", content))
+}
+
+async fn list(
+    context: &ConsoleContext<'_>,
+    after: Option<String>,
+) -> Result<(Vec<Bucket>, Option<String>), Problem> {
+    if context.may::<calls::ListBuckets>() {
+        let page = context
+            .call::<calls::ListBuckets>(ListBucketsRequest { after, limit: PAGE })
+            .await?;
+        return Ok((page.buckets, page.next));
+    }
+    let own = context
+        .store
+        .list_buckets(ListBuckets {
+            prefix: String::new(),
+            after,
+            limit: PAGE,
+        })
+        .await?;
+    let names: Vec<_> = own.buckets.iter().map(|bucket| bucket.name.to_string()).collect();
+    let next = names.last().cloned().filter(|_| own.truncated);
+    Ok((by_names(&context.tables(), &names)?, next))
+}
+
+fn shared_card(shared: &[(BucketName, Vec<String>)]) -> Markup {
+    let rows = html! {
+        @for (bucket, prefixes) in shared {
+            @for prefix in prefixes {
+                @let link = url("browse", &[("bucket", bucket.as_str()), ("prefix", prefix)]);
+                tr { th.folder scope="row" { a href=(link) { (name(&format!("{bucket}/{prefix}"))) } } }
+            }
+        }
+    };
+    let content = html! {
+        @if !shared.is_empty() { (table("Shared with you", &["Bucket or folder"], rows)) }
+        form.filters action="browse" {
+            label.wide { "Bucket that another user shares with you" input name="bucket" required autocomplete="off" autocapitalize="none"; }
+            button { "Open" }
+        }
+    };
+    card("Shared with you", content)
+}

@@ -1,0 +1,66 @@
+//! Background jobs.
+
+use api_admin::port::Job;
+use maud::{Markup, html};
+use node_common::human::{bytes, moment};
+
+use crate::calls;
+use crate::context::{ConsoleContext, Problem};
+use crate::html::{Page, action, badge, count, destructive, heading, prose, table, url};
+
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    let jobs = context.call::<calls::ListJobs>(()).await?;
+    let titles = ["Job", "State", ">Items", ">Size", ">Left", "Last pass", ""];
+    let content = html! {
+        (heading("Jobs", "The leader runs them. Counts start again at each election.", html! {}))
+        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(job, context.may::<calls::ControlJob>())) } })) }
+    };
+    Ok(Page::new("Jobs", content).live())
+}
+
+fn purpose(job: &str) -> &'static str {
+    match job {
+        "collect" => "Deletes unreferenced data",
+        "release" => "Reclaims the metadata of large deletions",
+        "sweep" => "Finds leftovers of failed writes",
+        "repair" => "Replaces missing and damaged replicas",
+        "replicate" => "Makes replicas match the settings",
+        "drain" => "Removes drained backends",
+        "rebalance" => "Moves replicas between backends",
+        "scrub" => "Verifies stored replicas",
+        "lifecycle" => "Deletes what lifecycle rules expire",
+        "notify" => "Delivers event notifications",
+        "rewrap" => "Moves data keys to new bucket keys",
+        "encrypt-existing" => "Rewrites unencrypted objects encrypted",
+        "decrypt-existing" => "Rewrites all objects unencrypted",
+        "transfer" => "Imports, migrates and exports",
+        _ => "",
+    }
+}
+
+fn row(job: &Job, may_control: bool) -> Markup {
+    let link = |action| url(action, &[("name", &job.name)]);
+    let rewrites = format!(
+        "{}. This reads and writes each of them on the backends.",
+        purpose(&job.name)
+    );
+    html! {
+        tr {
+            th.wrap scope="row" {
+                (job.name) br; small { (purpose(&job.name)) }
+                @for hold in &job.held { br; small { "Waiting" @if let Some(backend) = &hold.backend { " on " (backend) } ": " (prose(&hold.reason)) } }
+            }
+            td { @if job.paused.is_some() { (badge("warn", "Paused")) } @else if job.running { (badge("info", "Running")) } @else { (badge("", "Idle")) } }
+            td.number { (count(job.items)) }
+            td.number { (bytes(job.bytes)) }
+            td.number { (job.remaining.map_or_else(|| "–".to_owned(), count)) }
+            td { (job.last_pass_ms.map_or_else(|| "–".to_owned(), moment)) }
+            td { @if may_control { div.controls {
+                @if job.paused.is_some() { (action("Resume", &link("resume-job"))) } @else {
+                    @if job.name.ends_with("-existing") { (destructive("Run", &link("run-job"), &rewrites)) } @else { (action("Run", &link("run-job"))) }
+                    (action("Pause", &link("pause-job")))
+                }
+            } } }
+        }
+    }
+}

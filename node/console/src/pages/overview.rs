@@ -1,0 +1,187 @@
+//! Health, stored data, nodes and current traffic.
+
+use api_admin::port::{ClusterStatus, NodeStatus, Role};
+use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, RestorableSpan};
+use maud::{Markup, html};
+use node_admin::service::fault;
+use node_common::human::{bytes, moment, span};
+use raft_machine::{Fault, ReadTables, queries};
+
+use crate::charts::Chart;
+use crate::context::{ConsoleContext, Problem};
+use crate::html::{Page, badge, card_with, count, heading, notice, prose, table, tile};
+use crate::{calls, invitations};
+
+/// The sums over all buckets and backends.
+#[derive(Default)]
+struct Totals {
+    objects: u64,
+    /// Of all versions, without replication.
+    bytes: u64,
+    backend_bytes: u64,
+}
+
+impl Totals {
+    fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let mut totals = Self::default();
+        for (id, _) in queries::buckets_after(tables, None, usize::MAX)? {
+            let counters = queries::bucket_counters(tables, id)?;
+            totals.objects += counters.objects;
+            totals.bytes += counters.bytes;
+        }
+        for (id, _) in queries::backends(tables)? {
+            let counters = queries::backend_counters(tables, id)?;
+            totals.backend_bytes += counters.stored_bytes + counters.original_bytes;
+        }
+        Ok(totals)
+    }
+}
+
+pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    context.require::<calls::GetHealth>()?;
+    let invited = invitations::list(context).await?;
+    let (status, activity) = tokio::join!(
+        context.call::<calls::GetHealth>(()),
+        context.call::<calls::GetActivity>(GetActivityRequest {})
+    );
+    let (status, redundancy) = status?;
+    // No read barrier, because this page must work without a leader.
+    let view = context.tables();
+    let totals = tokio::task::spawn_blocking(move || Totals::read(&view)).await;
+    let totals = totals.map_err(Problem::internal)?.map_err(fault)?;
+    let voters = || {
+        status
+            .nodes
+            .iter()
+            .filter(|node| matches!(node.role, Role::Leader | Role::Follower))
+    };
+    let total = voters().count();
+    let up = voters().filter(|node| node.reachable).count();
+    let survivable =
+        |failures: Option<u32>| failures.map_or_else(|| "Unknown".to_owned(), |count| count.to_string());
+    let content = html! {
+        (heading("Overview", html! { "Reported by node " (status.answered_by) }, html! {}))
+        (health(&status))
+        div.tiles {
+            (tile("Leader", status.leader.as_deref().unwrap_or("None"), format!("Term {}", status.term)))
+            (tile("Node failures survivable", survivable(redundancy.survivable_node_failures), format!("{up} of {total} voters reachable")))
+            (tile("Backend failures survivable", survivable(redundancy.survivable_backend_failures), format!("Replication factor {}", redundancy.replication_factor)))
+        }
+        div.tiles {
+            (tile("Stored", bytes(totals.bytes), html! {
+                (count(totals.objects)) @if totals.objects == 1 { " object, " } @else { " objects, " } (bytes(totals.backend_bytes)) " on backends"
+            }))
+            (restorable(redundancy.restorable.as_ref()))
+            (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
+        }
+        @if let Some(restorable) = &redundancy.restorable { (backup_notes(restorable)) }
+        (traffic(&activity?))
+        (card_with("Nodes", invitations::form(context, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
+            @for node in &status.nodes { (row(node)) }
+        })))
+        (invited)
+    };
+    Ok(Page::new("Overview", content).live())
+}
+
+fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
+    let Some(restorable) = restorable else {
+        return tile("Restorable span", "None", "There is no automatic backup");
+    };
+    // Rounded up as in `admin status`, so that a restore to the first time as shown is inside the span.
+    let time = |millis: u64| moment(millis.next_multiple_of(1000));
+    let length = span(restorable.until_ms.saturating_sub(restorable.since_ms));
+    let range = format!("{} to {}", time(restorable.since_ms), time(restorable.until_ms));
+    tile("Restorable span", length, range)
+}
+
+fn backup_notes(restorable: &RestorableSpan) -> Markup {
+    html! {
+        @if let Some(reason) = &restorable.shortened_because {
+            (notice("info", "The restorable span is shortened", prose(&format!("It is less than `backup.restore_window`, because {reason}."))))
+        }
+        @if let Some(next) = restorable.delayed_until_ms {
+            (notice("warn", "The next backup is delayed", format!("A request budget delays it until {}.", moment(next))))
+        }
+    }
+}
+
+fn health(status: &ClusterStatus) -> Markup {
+    let (tone, title) = match (&status.leader, status.problems.len()) {
+        (None, _) => ("bad", "The cluster has no leader".to_owned()),
+        (_, 0) => ("good", "All is well".to_owned()),
+        (_, 1) => ("warn", "1 problem needs attention".to_owned()),
+        (_, problems) => ("warn", format!("{problems} problems need attention")),
+    };
+    html! {
+        section.health.(tone) {
+            h2 { (title) }
+            @if status.leader.is_none() { p { "An election takes a few seconds. If this lasts, start or reconnect a majority of the nodes." } }
+            @if status.problems.is_empty() { p { "Every node is reachable, and nothing needs your attention." } } @else {
+                ul { @for problem in &status.problems {
+                    li { @if let Some(node) = &problem.node { strong { (node) ": " } } (prose(&problem.what)) }
+                } }
+            }
+        }
+    }
+}
+
+fn traffic(activity: &Activity) -> Markup {
+    let seconds = activity.interval_ms as f64 / 1e3;
+    let chart = |title, value: &dyn Fn(&ActivityInterval) -> f64, format: &dyn Fn(f64) -> String| {
+        let last = activity.intervals.len().saturating_sub(1).max(1) as f64;
+        let points = activity
+            .intervals
+            .iter()
+            .enumerate()
+            .map(|(index, interval)| (index as f64 / last, value(interval)));
+        let summary = format(activity.intervals.last().map_or(0.0, value));
+        Chart {
+            title,
+            summary,
+            points: points.collect(),
+            forecast: None,
+            limit: None,
+            times: ["5 min ago", "now"],
+            format,
+        }
+        .render()
+    };
+    let rate = |rate: f64| {
+        if rate < 10.0 {
+            format!("{rate:.1}/s")
+        } else {
+            format!("{}/s", count(rate as u64))
+        }
+    };
+    html! {
+        section.card.charts aria-label="Traffic of the whole cluster" {
+            (chart("Requests", &|interval| interval.requests as f64 / seconds, &rate))
+            (chart("Mean time to first byte", &|interval| interval.latency_us as f64 / 1e3 / interval.requests.max(1) as f64, &|ms| format!("{ms:.1} ms")))
+            (chart("Server errors", &|interval| interval.errors as f64 / seconds, &rate))
+        }
+    }
+}
+
+fn row(node: &NodeStatus) -> Markup {
+    let role = match node.role {
+        _ if !node.reachable => badge("bad", "Unreachable"),
+        Role::Leader => badge("info", "Leader"),
+        role => badge("", format!("{role:?}")),
+    };
+    html! {
+        tr {
+            th scope="row" { (node.name) }
+            td { (role) @if node.leaving { " " (badge("warn", "Leaving")) } }
+            @if let Some(report) = node.report.as_ref().filter(|_| node.reachable) {
+                td { code { (report.s3_address) } }
+                td { (report.version) }
+                td { (span(report.uptime_ms)) }
+                td.number { (count(report.lag)) }
+                td.number { (bytes(report.disk_free)) small { " of " (bytes(report.disk_total)) } }
+            } @else {
+                td colspan="5" { small { "No recent report" } }
+            }
+        }
+    }
+}

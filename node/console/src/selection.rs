@@ -1,0 +1,163 @@
+//! The objects that an action applies to: a whole folder, or the ticked rows of a listing.
+//!
+//! A ticked row is a field named `item:NAME` or `folder:NAME`, relative to the parameter `prefix`. The name is
+//! percent-encoded, because browsers normalize line breaks in markup.
+
+use std::collections::BTreeSet;
+
+use api_s3::port::{ListObjects, ObjectKey};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
+use crate::context::{ConsoleContext, Params, Problem};
+use crate::html::count;
+use crate::objects::BATCH;
+
+/// Rows on one page of a listing.
+pub(crate) const MAX_ROWS: usize = 100;
+/// Objects in one action. Their keys are held in memory.
+const MAX_OBJECTS: usize = 50_000;
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Selection {
+    /// Every object under the parameter `prefix`.
+    Folder,
+    Ticked,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowKind {
+    Object,
+    Folder,
+}
+
+impl RowKind {
+    fn marker(self) -> &'static str {
+        match self {
+            Self::Object => "item:",
+            Self::Folder => "folder:",
+        }
+    }
+
+    /// The name of a row's checkbox.
+    pub(crate) fn field(self, name: &str) -> String {
+        format!("{}{}", self.marker(), utf8_percent_encode(name, ESCAPED))
+    }
+
+    fn of_field(field: &str) -> Option<(Self, &str)> {
+        [Self::Object, Self::Folder]
+            .into_iter()
+            .find_map(|kind| Some((kind, field.strip_prefix(kind.marker())?)))
+    }
+}
+
+impl Selection {
+    /// The ticked rows if there are any, and otherwise the folder.
+    pub(crate) fn of(params: &Params) -> Self {
+        if params.names().any(|field| RowKind::of_field(field).is_some()) {
+            Self::Ticked
+        } else {
+            Self::Folder
+        }
+    }
+
+    /// The keys in order. All start with the parameter `prefix`.
+    pub(crate) async fn keys(self, context: &ConsoleContext<'_>) -> Result<Vec<ObjectKey>, Problem> {
+        let rows = match self {
+            Self::Folder => vec![(RowKind::Folder, context.params.text("prefix"))],
+            Self::Ticked => ticked(&context.params)?,
+        };
+        let mut keys = BTreeSet::new();
+        for (kind, path) in rows {
+            match kind {
+                RowKind::Folder => add_folder(context, path, &mut keys).await?,
+                RowKind::Object => {
+                    keys.insert(ObjectKey::new(path.as_str()).map_err(Problem::invalid)?);
+                    check_size(&keys)?;
+                }
+            }
+        }
+        Ok(keys.into_iter().collect())
+    }
+}
+
+/// The ticked rows with their full paths.
+fn ticked(params: &Params) -> Result<Vec<(RowKind, String)>, Problem> {
+    let mut rows = Vec::new();
+    for (kind, encoded) in params.names().filter_map(RowKind::of_field) {
+        let name = percent_decode_str(encoded)
+            .decode_utf8()
+            .ok()
+            .filter(|name| kind == RowKind::Object || name.ends_with('/'))
+            .ok_or_else(|| {
+                Problem::invalid("A selected name is malformed. Reload the page and select it again.")
+            })?;
+        rows.push((kind, format!("{}{name}", params.get("prefix"))));
+    }
+    if rows.is_empty() || rows.len() > MAX_ROWS {
+        return Err(Problem::invalid(format!(
+            "Select 1 to {MAX_ROWS} objects or folders."
+        )));
+    }
+    Ok(rows)
+}
+
+async fn add_folder(
+    context: &ConsoleContext<'_>,
+    prefix: String,
+    keys: &mut BTreeSet<ObjectKey>,
+) -> Result<(), Problem> {
+    let mut request = ListObjects {
+        bucket: context.params.bucket()?,
+        prefix,
+        delimiter: None,
+        after: None,
+        limit: BATCH as u32,
+    };
+    loop {
+        let page = context.store.list(request.clone()).await?;
+        keys.extend(page.entries.into_iter().map(|entry| entry.key));
+        check_size(keys)?;
+        request.after = page.next;
+        if request.after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn check_size(keys: &BTreeSet<ObjectKey>) -> Result<(), Problem> {
+    if keys.len() > MAX_OBJECTS {
+        return Err(Problem::invalid(format!(
+            "This folder or selection has more than {} objects. Use its subfolders, or an S3 client.",
+            count(MAX_OBJECTS as u64)
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MAX_ROWS, Params, RowKind, ticked};
+
+    #[test]
+    fn names_survive_the_form() {
+        for name in ["a b+c", "100%41", "line\r\nbreak", "folder:ü/"] {
+            let field = RowKind::Object.field(name);
+            let form = serde_urlencoded::to_string([("prefix", "f/"), (field.as_str(), "on")]).unwrap();
+            let rows = ticked(&Params::parse(form.as_bytes()).unwrap()).unwrap();
+            assert_eq!(rows, [(RowKind::Object, format!("f/{name}"))]);
+        }
+    }
+
+    #[test]
+    fn bad_selections_are_refused() {
+        let many: Vec<_> = (0..=MAX_ROWS).map(|row| format!("item:{row}")).collect();
+        let many = many.join("&");
+        for form in ["prefix=f/", "folder:", "folder:a", "item:%25ff", many.as_str()] {
+            assert!(
+                ticked(&Params::parse(form.as_bytes()).unwrap()).is_err(),
+                "{form}"
+            );
+        }
+    }
+}

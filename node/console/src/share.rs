@@ -1,0 +1,159 @@
+//! Share links: anonymous downloads of one object, with the permissions of the login that created the link.
+
+use std::time::Duration;
+
+use api_s3::port::Error;
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use maud::html;
+use node_admin::service::fault;
+use node_common::human::span;
+use node_config::parse_duration;
+use raft::View;
+use raft_machine::{Fault, queries};
+use raft_types::{BucketId, BucketName};
+use serde::{Deserialize, Serialize};
+
+use crate::actions::Done;
+use crate::context::{ConsoleContext, Problem};
+use crate::html::{copyable, url};
+use crate::{Reply, objects};
+
+const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Tells a bucket from a later one of the same name. After a restore from a backup, the id alone could repeat.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BucketIdentity {
+    id: u64,
+    created_ms: u64,
+}
+
+pub(crate) fn revoked() -> Problem {
+    Problem::new(StatusCode::FORBIDDEN, "This link has expired or was revoked.")
+}
+
+fn blocked() -> Problem {
+    Problem::new(
+        StatusCode::FORBIDDEN,
+        "Share links are off, because this cluster sets block_public_access. Download the object with an access key.",
+    )
+}
+
+pub(crate) async fn create(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    if context.policy.blocks_public_access() {
+        return Err(blocked());
+    }
+    let lifetime = context
+        .params
+        .parsed("lifetime", parse_duration)?
+        .filter(|lifetime| *lifetime <= MAX_LIFETIME);
+    let lifetime = lifetime.ok_or_else(|| Problem::invalid("A link needs a lifetime of at most 7 days."))?;
+    let object = context.params.object()?;
+    context.store.head(&object).await?;
+    let name = BucketName::new(object.bucket.as_str()).map_err(Problem::invalid)?;
+    let (tables, _) = context.console.state(false).await?;
+    let bucket = tables.query(move |tables| identity(tables, &name)).await;
+    let bucket = bucket.map_err(fault)?.ok_or(Error::NoSuchBucket)?;
+    let query = url(
+        "",
+        &["bucket", "key", "version"].map(|name| (name, context.params.get(name))),
+    );
+    let (token, lifetime) = context.share_token(query[1..].to_owned(), bucket, lifetime)?;
+    let link = url("share", &[("token", token.as_str())]);
+    Ok(Done::details(html! {
+        h2 { "Share link" }
+        p { "Anyone with this link can download the object for " (span(lifetime.as_millis() as u64)) ", unless your login is revoked before." }
+        @if context.caller.session().is_some() { p.hint { "It also ends when you log out, and cannot outlast your sign-on session." } }
+        div data-link { (copyable("Link", &link)) }
+    }))
+}
+
+/// Serves a link whose token was verified.
+pub(crate) async fn download(
+    context: &ConsoleContext<'_>,
+    request: Request<Incoming>,
+) -> Result<Reply, Problem> {
+    check(context).await?;
+    let response = objects::forward(context, request).await?;
+    // The S3 service finds the bucket by name, and another bucket may have taken the name since the first check.
+    check(context).await?;
+    Ok(response)
+}
+
+async fn check(context: &ConsoleContext<'_>) -> Result<(), Problem> {
+    let object = context.params.object()?;
+    let name = BucketName::new(object.bucket.as_str()).map_err(Problem::invalid)?;
+    let claimed = context.claims.bucket;
+    let expires_ms = context.claims.expires_ms;
+    let (tables, policy) = context.console.state(false).await?;
+    let is_same_bucket = tables.query(move |tables| match (identity(tables, &name)?, claimed) {
+        (None, _) => Ok(false),
+        (Some(current), Some(claimed)) => Ok(current == claimed),
+        (Some(current), None) => predates_link(current, expires_ms, |id| {
+            Ok(queries::bucket(tables, id)?.is_some())
+        }),
+    });
+    let refusal = match is_same_bucket.await.map_err(fault)? {
+        false => revoked(),
+        true if policy.blocks_public_access() => blocked(),
+        true => return Ok(()),
+    };
+    context.store.log_denied_download(&object);
+    Err(refusal)
+}
+
+fn identity(tables: &View, name: &BucketName) -> Result<Option<BucketIdentity>, Fault> {
+    let found = queries::bucket_by_name(tables, name)?;
+    Ok(found.map(|(id, record)| BucketIdentity {
+        id: id.0,
+        created_ms: record.created.0,
+    }))
+}
+
+/// Whether a bucket is certainly older than a link of an earlier release, which records only its expiry.
+///
+/// That holds if the bucket is older than the link can be, or if no earlier bucket was deleted, so that its name was
+/// not reused. Bucket ids count up from 1.
+fn predates_link(
+    bucket: BucketIdentity,
+    expires_ms: u64,
+    exists: impl Fn(BucketId) -> Result<bool, Fault>,
+) -> Result<bool, Fault> {
+    if bucket.created_ms < expires_ms.saturating_sub(MAX_LIFETIME.as_millis() as u64) {
+        return Ok(true);
+    }
+    for id in 1..bucket.id {
+        if !exists(BucketId(id))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::Claims;
+
+    #[test]
+    fn an_old_link_never_opens_a_newer_bucket() {
+        const DAY: u64 = 24 * 3600 * 1000;
+        let opens = |created_day: u64, deleted: u64| {
+            let bucket = BucketIdentity {
+                id: 3,
+                created_ms: created_day * DAY,
+            };
+            predates_link(bucket, 20 * DAY, |id| Ok(id.0 != deleted)).unwrap()
+        };
+        assert!(opens(12, 2));
+        assert!(opens(19, 4));
+        assert!(!opens(14, 1));
+        assert!(!opens(19, 2));
+    }
+
+    #[test]
+    fn the_claims_of_an_old_link_decode() {
+        let old = r#"{"login":"key","expires_ms":9,"id":1,"shared":"bucket=files&key=k"}"#;
+        assert!(serde_json::from_str::<Claims>(old).unwrap().bucket.is_none());
+    }
+}

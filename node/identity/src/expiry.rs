@@ -1,0 +1,17 @@
+//! The expiry of an access key, as people type it.
+
+use raft::{Clock, SystemClock};
+
+/// Parses a duration from now, a date (its start in UTC) or an RFC 3339 time into milliseconds since 1970.
+pub fn parse_expiry(text: &str) -> Result<u64, &'static str> {
+    if let Ok(duration) = node_config::parse_duration(text) {
+        return Ok(SystemClock.now().0 + duration.as_millis() as u64);
+    }
+    let time = text
+        .parse()
+        .or_else(|_| format!("{text}T00:00:00Z").parse::<jiff::Timestamp>());
+    let millis = time
+        .ok()
+        .and_then(|time| u64::try_from(time.as_millisecond()).ok());
+    millis.ok_or("expected an expiry such as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
+}

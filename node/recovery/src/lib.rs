@@ -1,0 +1,12 @@
+//! Offline disaster recovery: restore from a backup, rebuild from the backends, and recovery from quorum loss.
+//!
+//! Internal to Holdfast: items are public only for the other crates of the workspace.
+
+#![doc(hidden)]
+
+pub mod destination;
+pub mod incarnation;
+pub mod other_members;
+pub mod rebuild;
+pub mod restore;
+pub mod revocations;

@@ -1,0 +1,183 @@
+//! Rebuilds buckets and their keys from the keyring, or from blob footers for unencrypted data.
+
+use node_config::OPERATOR;
+use node_crypto::keys::{BucketEntry, KeyState, Keyring, KeyringContents, Versioning as StoredVersioning};
+use node_server::lifecycle::chain;
+use node_storage::keys::{WrappedBucketKey, read_contents};
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::commands::{Adopt, AdoptBucket};
+use raft_types::records::{FindingKind, FindingRecord, Versioning};
+use raft_types::{BucketId, BucketName, PrincipalName};
+
+use super::backup::Backup;
+use super::draft::Draft;
+use super::{Choices, LoadMaster, RebuildError};
+
+/// Adds the keyring's buckets and keys that the backup lacks.
+pub(super) fn adopt_keyring(
+    draft: &mut Draft,
+    keyring: &KeyringContents,
+    backup: &Backup,
+    choices: &Choices,
+) -> Result<(), RebuildError> {
+    if backup.is_older_than(keyring)? {
+        // Use creation order: the state rejects an id lower than one it has seen.
+        let mut buckets: Vec<_> = keyring.buckets.iter().collect();
+        buckets.sort_by_key(|entry| entry.bucket);
+        for entry in buckets {
+            adopt_bucket(draft, entry, choices)?;
+        }
+        adopt_keys(draft, keyring)?;
+    }
+    Ok(())
+}
+
+/// Unwraps all keys in the state, and activates those that were still waiting for proofs at the time of the backup.
+pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyring, RebuildError> {
+    let contents = keys_of(&draft.view())?;
+    adopt_keys(draft, &contents)?;
+    let master = master(&contents)?;
+    let keyring = Keyring::unlock(&contents, master.as_slice());
+    let keyring = keyring.map_err(|error| RebuildError::Keys(chain(&error)))?;
+    let locked = keyring.states().find(|(_, state)| *state != KeyState::Ready);
+    locked.map_or(Ok(keyring), |(key, _)| Err(RebuildError::Locked(key)))
+}
+
+/// Finds or creates the bucket with this name. An unencrypted blob has no key that binds it to a bucket id.
+pub(super) fn named(
+    draft: &mut Draft,
+    name: &BucketName,
+    choices: &Choices,
+) -> Result<BucketId, RebuildError> {
+    let view = draft.view();
+    if let Some((bucket, _)) = queries::bucket_by_name(&view, name)? {
+        return Ok(bucket);
+    }
+    let bucket = queries::counters(&view)?
+        .bucket
+        .next()
+        .ok_or(Fault::Exhausted("bucket"))?;
+    enter_new(draft, bucket, name, Versioning::Off, choices)?;
+    Ok(bucket)
+}
+
+pub fn keys_of(tables: &impl ReadTables) -> Result<KeyringContents, RebuildError> {
+    let identity = queries::identity(tables)?.ok_or(RebuildError::Lost("the identity"))?;
+    read_contents(tables, &identity).map_err(|error| RebuildError::Keys(chain(&error)))
+}
+
+fn adopt_bucket(draft: &mut Draft, entry: &BucketEntry, choices: &Choices) -> Result<(), RebuildError> {
+    let bucket = BucketId(entry.bucket.0);
+    let name = BucketName::new(entry.name.as_str())?;
+    let versioning = match entry.versioning {
+        StoredVersioning::Unversioned => Versioning::Off,
+        StoredVersioning::Enabled => Versioning::Enabled,
+        StoredVersioning::Suspended => Versioning::Suspended,
+    };
+    let Some(known) = queries::bucket(&draft.view(), bucket)? else {
+        set_aside(draft, &name)?;
+        return enter_new(draft, bucket, &name, versioning, choices);
+    };
+    if name != known.name && name != name_aside(bucket)? {
+        return Err(RebuildError::OtherHistory(entry.name.clone()));
+    }
+    let step = AdoptBucket {
+        bucket,
+        name,
+        owner: known.owner,
+        versioning,
+    };
+    draft.adopt(Adopt::Bucket(step), format_args!("bucket {}", entry.name))
+}
+
+fn enter_new(
+    draft: &mut Draft,
+    bucket: BucketId,
+    name: &BucketName,
+    versioning: Versioning,
+    choices: &Choices,
+) -> Result<(), RebuildError> {
+    let (owner, verdict) = match choices.owners.get(name) {
+        Some(owner) => (owner.clone(), format!("it belongs to {owner}")),
+        None => (
+            PrincipalName::new(OPERATOR)?,
+            "without --owner no user has it, and none can ever delete it".to_owned(),
+        ),
+    };
+    let detail = format!("no backup tells its owner; {verdict}");
+    enter(
+        draft,
+        AdoptBucket {
+            bucket,
+            name: name.clone(),
+            owner,
+            versioning,
+        },
+        detail,
+    )
+}
+
+/// Frees the name of a bucket that was deleted after the backup and created anew. A rebuild deletes nothing.
+fn set_aside(draft: &mut Draft, name: &BucketName) -> Result<(), RebuildError> {
+    let Some((bucket, known)) = queries::bucket_by_name(&draft.view(), name)? else {
+        return Ok(());
+    };
+    let step = AdoptBucket {
+        bucket,
+        name: name_aside(bucket)?,
+        owner: known.owner,
+        versioning: known.versioning,
+    };
+    enter(
+        draft,
+        step,
+        format!("it is {name} of the backup; a later bucket has taken that name"),
+    )
+}
+
+pub(super) fn name_aside(bucket: BucketId) -> Result<BucketName, RebuildError> {
+    Ok(BucketName::new(format!("holdfast-replaced-{}", bucket.0))?)
+}
+
+fn enter(draft: &mut Draft, step: AdoptBucket, detail: String) -> Result<(), RebuildError> {
+    let name = step.name.to_string();
+    draft.adopt(Adopt::Bucket(step), format_args!("bucket {name}"))?;
+    let finding = FindingRecord {
+        bucket: Some(name),
+        detail,
+        ..FindingRecord::default()
+    };
+    draft.note(FindingKind::Bucket, finding)
+}
+
+fn adopt_keys(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), RebuildError> {
+    let view = draft.view();
+    for entry in &keyring.keys {
+        let id = BucketId(entry.bucket.0);
+        // A deleted bucket's last keys can remain until they are reclaimed.
+        let Some(bucket) = queries::bucket(&view, id)? else {
+            continue;
+        };
+        let master = keyring
+            .masters
+            .iter()
+            .find(|master| master.version == entry.master);
+        let stored = WrappedBucketKey {
+            key: entry.key,
+            wrapped: entry.wrapped,
+            master: master.ok_or(RebuildError::Locked(entry.key))?.clone(),
+        };
+        let put = stored.command(id);
+        if let Some(row) = queries::key_version(&view, id, put.version)? {
+            let known = WrappedBucketKey::decode(&row.wrapped, put.version.0);
+            if !known.is_ok_and(|known| known.key == entry.key) {
+                return Err(RebuildError::OtherHistory(bucket.name.to_string()));
+            }
+            if row.state == raft_types::records::KeyState::Active {
+                continue;
+            }
+        }
+        draft.adopt(Adopt::Key(put), format_args!("bucket key {}", entry.key))?;
+    }
+    Ok(())
+}

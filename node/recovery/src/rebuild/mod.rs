@@ -1,0 +1,257 @@
+//! Rebuilds the metadata from the contents of the backends, on top of an optional backup (ADR 36).
+//!
+//! ```text
+//!  remains ──▶ buckets ──▶ scan ──────▶ catalog ──▶ backup ──────▶ writes ──────▶ commit
+//!  identities, rows of     lists, reads sorted on   its replicas   newest of each
+//!  keyring     the keyring, verifies    the disk    as they lie now key is adopted
+//! ```
+//!
+//! This module decides what to read and how writes are ordered. It must not modify a backend or keep per-object state
+//! in memory. It runs as a single task on a stopped node, so it may block on the disk.
+
+pub(crate) mod backup;
+mod buckets;
+pub(crate) mod catalog;
+pub(crate) mod classes;
+pub mod draft;
+mod error;
+mod inspect;
+pub mod later_writes;
+pub mod offline;
+mod remains;
+mod rewrites;
+mod salvage;
+mod scan;
+pub(crate) mod shards;
+pub mod source;
+mod survivors;
+#[cfg(test)]
+pub(crate) mod tests;
+mod trial;
+mod undelete;
+mod write;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+use backup::Backup;
+pub use buckets::keys_of;
+use catalog::Catalog;
+use draft::Draft;
+pub use error::RebuildError;
+use node_config::EncryptionMode;
+use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
+use node_storage::replicas::StoragePolicy;
+use raft::{Beginning, CopyAbout, NewLife, Store, View};
+use raft_machine::queries;
+use raft_types::commands::BeginRebuild;
+use raft_types::records::{RebuildRecord, SettingsRecord};
+use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
+pub use remains::Remains;
+use scan::Scan;
+pub use source::Source;
+
+/// Obtains the configured master keys for a keyring.
+pub type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<MasterKey>, ProviderError>;
+
+/// Returns the largest replication factor and the policy of stored settings.
+pub type OpenSettings<'a> = &'a dyn Fn(&SettingsRecord) -> Result<(u32, StoragePolicy), RebuildError>;
+
+/// Changes the finished draft before it is committed.
+pub type Amend<'a> = &'a dyn Fn(&mut Draft) -> Result<(), RebuildError>;
+
+/// Options supplied by the operator.
+#[derive(Debug, Clone, Default)]
+pub struct Choices {
+    /// Backends that are not read.
+    pub without: BTreeSet<BackendName>,
+    /// Incarnation whose keyring is used instead of the newest.
+    pub keyring_of: Option<u32>,
+    /// Owners of buckets that no backup knows.
+    pub owners: BTreeMap<BucketName, PrincipalName>,
+    /// Writes that are left out, by their first blob.
+    pub skip: BTreeSet<BlobId>,
+    /// How to handle unencrypted blobs where encrypted ones are expected. If unset, the first one aborts the rebuild.
+    pub unencrypted: Option<Unencrypted>,
+    /// Whether replicas beyond the configured factor may be deleted. Otherwise they abort the rebuild.
+    pub drop_surplus: bool,
+}
+
+/// How to handle an unencrypted, and therefore unauthenticated, blob.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Unencrypted {
+    /// Include the data, trusting that it was written while encryption was off.
+    Adopt,
+    /// Leave the data out and list it in the report.
+    Skip,
+}
+
+/// Progress of the backend scan.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Progress {
+    /// Replicas inspected.
+    pub copies: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+/// A rebuild that is committed.
+#[derive(Debug)]
+pub struct Rebuilt {
+    pub incarnation: NewLife,
+    pub summary: Summary,
+}
+
+/// The outcome of a rebuild.
+#[derive(Debug)]
+pub struct Summary {
+    pub record: RebuildRecord,
+    /// Versions that were brought back and delete markers that were removed, given an earlier state.
+    pub undeleted: Option<u64>,
+    /// Whether the settings are those of the backup. Otherwise the node's file gives them.
+    pub keeps_settings: bool,
+    /// The replication factor in those settings.
+    pub factor: u32,
+    /// Blobs with more replicas than `factor`. The surplus is deleted once `replicate` is resumed.
+    pub surplus: u64,
+    /// Names the storage classes that those settings lack.
+    pub class_warning: Option<String>,
+}
+
+/// The inputs of one rebuild.
+pub struct Rebuild<'a> {
+    pub(crate) remains: &'a Remains,
+    pub master: LoadMaster<'a>,
+    pub encryption: EncryptionMode,
+    /// The replication factor from the node's configuration file.
+    pub factor: u32,
+    /// The storage classes from the node's configuration file.
+    pub policy: StoragePolicy,
+    /// Reads the factor and storage classes from the backup's sealed settings.
+    pub(crate) open_settings: OpenSettings<'a>,
+    /// The backends that the file names, read or not.
+    pub configured: BTreeSet<BackendName>,
+    pub choices: &'a Choices,
+    /// An earlier state, whose objects are brought back if they were deleted since.
+    pub earlier: Option<View>,
+    /// Where peers reach this node.
+    pub address: String,
+    pub progress: &'a dyn Fn(Progress),
+    pub amend: Amend<'a>,
+}
+
+impl Rebuild<'_> {
+    /// Rebuilds into an empty data directory.
+    ///
+    /// # Errors
+    /// Any failure that prevents a complete scan of the backends. The directory stays empty, and the next run skips the
+    /// data that this one has verified.
+    pub async fn run(
+        &self,
+        store: Store,
+        backup: Option<(&CopyAbout, &mut dyn Read)>,
+    ) -> Result<Rebuilt, RebuildError> {
+        let (about, copy) = backup.unzip();
+        let begin = self.remains.begin(about)?;
+        self.run_from(store, copy, begin).await
+    }
+
+    async fn run_from(
+        &self,
+        store: Store,
+        copy: Option<&mut dyn Read>,
+        begin: BeginRebuild,
+    ) -> Result<Rebuilt, RebuildError> {
+        let beginning = Beginning {
+            address: self.address.clone(),
+            above: begin.incarnation.counter,
+        };
+        let (rebuilding, before) = store.rebuild(copy, begin, &beginning)?;
+        let catalog = Catalog::open(rebuilding.scratch()?)?;
+        let mut draft = Draft::new(rebuilding);
+        let summary = self.fill(&mut draft, catalog, Backup::new(before)?).await?;
+        raft::failpoint::reach(&["rebuild_filled"]).await;
+        Ok(Rebuilt {
+            incarnation: draft.commit()?,
+            summary,
+        })
+    }
+
+    /// Consumes the catalog and the backup: both hold databases open that the commit moves or discards.
+    async fn fill(
+        &self,
+        draft: &mut Draft,
+        catalog: Catalog,
+        backup: Backup,
+    ) -> Result<Summary, RebuildError> {
+        if let Some(incarnation) = self.choices.keyring_of
+            && incarnation < backup.incarnation.0
+        {
+            return Err(RebuildError::BackupAfterKeyring(incarnation));
+        }
+        self.remains.adopt_backends(draft, &self.choices.without)?;
+        let settings = queries::settings(&draft.view())?;
+        let keeps_settings = settings.is_some();
+        self.remove_unconfigured(draft)?;
+        let (factor, mut policy) = match &settings {
+            Some(row) => (self.open_settings)(row)?,
+            None => (self.factor, self.policy.clone()),
+        };
+        let class_warning = classes::add_later_classes(&mut policy, &self.policy);
+        if let Some(keyring) = &self.remains.keyring {
+            buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
+        }
+        let earlier = self.earlier.clone().map(Backup::new).transpose()?;
+        if let Some(earlier) = &earlier {
+            undelete::prepare(draft, &catalog, &earlier.view)?;
+        }
+        let keyring = buckets::unlock(draft, self.master)?;
+        let scan = Scan {
+            rebuild: self,
+            keyring: &keyring,
+            catalog: &catalog,
+            backup: &backup,
+            policy: &policy,
+            earlier: earlier.as_ref(),
+        };
+        scan.read_backends(draft).await?;
+        scan.decode_shards(draft).await?;
+        backup::update_replicas(draft, &catalog, self.remains)?;
+        classes::repeat_transitions(draft, &backup, &policy)?;
+        let undeleted = earlier
+            .as_ref()
+            .map(|earlier| undelete::run(&scan, draft, earlier))
+            .transpose()?;
+        writes::adopt_all(&scan, draft)?;
+        survivors::note_all(&backup, draft, self.remains)?;
+        let surplus = draft.blobs_with_more_replicas(factor, self.remains)?;
+        // The settings of a backup can be changed only in a cluster that runs.
+        if surplus > 0 && !keeps_settings && !self.choices.drop_surplus {
+            return Err(RebuildError::Surplus {
+                blobs: surplus,
+                factor,
+            });
+        }
+        salvage::mark_suspects(draft, &catalog)?;
+        (self.amend)(draft)?;
+        Ok(Summary {
+            undeleted,
+            record: queries::rebuild(&draft.view())?.ok_or(RebuildError::Lost("its own record"))?,
+            keeps_settings,
+            factor,
+            surplus,
+            class_warning,
+        })
+    }
+
+    /// Removes the backends that are left out and not configured. A node does not start if its file omits one in use.
+    fn remove_unconfigured(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        for (id, row) in queries::backends(&draft.view())? {
+            if row.state.takes_replicas() && !self.configured.contains(&row.name) {
+                draft.remove_backend(id)?;
+            }
+        }
+        Ok(())
+    }
+}

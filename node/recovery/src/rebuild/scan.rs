@@ -1,0 +1,284 @@
+//! Lists every backend, reads the replicas that are not in the backup, and adds them to the catalog.
+
+use futures_util::{StreamExt, stream};
+use node_backend::BackendKey;
+use node_config::EncryptionMode;
+use node_crypto::footer::Footer;
+use node_crypto::frame::Protection;
+use node_crypto::keys::Keyring;
+use node_crypto::shard::ShardTrailer;
+use node_server::lifecycle::chain;
+use node_storage::replicas::StoragePolicy;
+use raft_machine::queries;
+use raft_types::checksum::Crc64;
+use raft_types::commands::{NewBlob, NewReplica, NewShard};
+use raft_types::current::Feature;
+use raft_types::records::{FindingKind, FindingRecord};
+use raft_types::{BucketId, BucketName};
+
+use super::backup::{AttemptInBackup, Backup};
+use super::catalog::{Catalog, Listed};
+use super::draft::Draft;
+use super::inspect::{Flaw, Inspected, inspect, open_footer};
+use super::shards::shard_of;
+use super::write::{describe, frame_of};
+use super::{Progress, Rebuild, RebuildError, Source, Unencrypted, buckets, trial};
+
+/// Concurrent replica reads, to hide provider latency. Each holds at most a few MiB.
+const READS_AT_ONCE: usize = 32;
+/// Blobs that are decoded at once, each from k backends.
+const DECODES_AT_ONCE: usize = 8;
+
+/// The context of a backend scan.
+pub(super) struct Scan<'a> {
+    pub(super) rebuild: &'a Rebuild<'a>,
+    pub(super) keyring: &'a Keyring,
+    pub(super) catalog: &'a Catalog,
+    pub(super) backup: &'a Backup,
+    /// The settings that the rebuilt cluster starts with.
+    pub(super) policy: &'a StoragePolicy,
+    /// The state whose deleted objects are brought back.
+    pub(super) earlier: Option<&'a Backup>,
+}
+
+/// A replica under inspection.
+struct Sighting<'a> {
+    source: &'a Source,
+    listed: Listed,
+}
+
+impl Sighting<'_> {
+    fn place(&self) -> String {
+        format!("{} on backend {}", self.listed.key, self.source.name())
+    }
+
+    fn finding(&self, footer: Option<&Footer>, why: &str) -> FindingRecord {
+        FindingRecord {
+            detail: format!("{}: {why}", self.place()),
+            ..footer.map(describe).unwrap_or_default()
+        }
+    }
+}
+
+impl Scan<'_> {
+    pub(super) async fn read_backends(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        let mut progress = Progress::default();
+        let mut count = |listed: &Listed| {
+            progress.copies += 1;
+            progress.bytes = progress.bytes.saturating_add(listed.size);
+            (self.rebuild.progress)(progress);
+        };
+        for source in &self.rebuild.remains.sources {
+            let mut pages = source.list(source.prefix.home());
+            while let Some(page) = pages.next().await? {
+                let mut unknown = Vec::new();
+                for seen in page
+                    .iter()
+                    .filter_map(|entry| source.attempt(entry))
+                    .map(|listed| Sighting { source, listed })
+                {
+                    if self.is_to_be_read(draft, &seen)? {
+                        unknown.push(seen);
+                    } else {
+                        count(&seen.listed);
+                    }
+                }
+                let reads = unknown
+                    .iter()
+                    .map(|seen| async move { (seen, self.read(seen).await) });
+                let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
+                while let Some((seen, read)) = reads.next().await {
+                    let (inspected, flaw) = read?;
+                    self.enter(draft, seen, &inspected, flaw.as_ref())?;
+                    count(&seen.listed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the shards that were read, except those that fail a trial decode.
+    pub(super) async fn decode_shards(&self, draft: &mut Draft) -> Result<(), RebuildError> {
+        let blobs = self.catalog.undecoded();
+        let trials = blobs.map(|files| async move { trial::check(self, files?).await });
+        let mut trials = stream::iter(trials).buffer_unordered(DECODES_AT_ONCE);
+        while let Some(shards) = trials.next().await {
+            for shard in shards? {
+                let seen = Sighting {
+                    source: shard.source,
+                    listed: shard.listed,
+                };
+                let opened = open_footer(&shard.inspected.footer, self.keyring);
+                let (footer, _) = opened.map_err(|_| RebuildError::Lost("a footer"))?;
+                match shard.flaw {
+                    Some(why) => draft.note(FindingKind::Unreadable, seen.finding(Some(&footer), why))?,
+                    None => self.add_usable(draft, &seen, &shard.inspected, &footer)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a replica must be read. Handles the cases that its key and the backup alone decide.
+    fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
+        if !draft.adopt_incarnation(seen.listed.key.incarnation)? {
+            draft.note(
+                FindingKind::Skipped,
+                seen.finding(None, "it is of a rival life of the cluster"),
+            )?;
+            return Ok(false);
+        }
+        match self.standing(&seen.listed)? {
+            AttemptInBackup::Unknown => return Ok(true),
+            AttemptInBackup::Replica => self.catalog.add_listed(&seen.listed)?,
+            AttemptInBackup::Garbage => {}
+            AttemptInBackup::Orphan => {
+                let why = "nothing referred to it at the time of the backup, and nothing could any more";
+                draft.note(FindingKind::Skipped, seen.finding(None, why))?;
+            }
+        }
+        Ok(false)
+    }
+
+    fn standing(&self, listed: &Listed) -> Result<AttemptInBackup, RebuildError> {
+        let standing = self.backup.standing(listed)?;
+        let Some(earlier) = self.earlier else {
+            return Ok(standing);
+        };
+        if self.backup.has_blob(listed.key.blob)? {
+            return Ok(standing);
+        }
+        Ok(match earlier.standing(listed)? {
+            AttemptInBackup::Garbage | AttemptInBackup::Orphan => standing,
+            wanted => wanted,
+        })
+    }
+
+    async fn read(&self, seen: &Sighting<'_>) -> Result<(Inspected, Option<Flaw>), RebuildError> {
+        let Sighting { source, listed } = seen;
+        // An earlier run may have had keys from a backup that this one lacks.
+        if let Some(known) = self.catalog.verified(listed)?
+            && open_footer(&known.footer, self.keyring).is_ok()
+        {
+            return Ok((known, None));
+        }
+        let key = BackendKey::attempt(&source.prefix, &listed.key)?;
+        let (inspected, flaw) = inspect(&*source.backend, &key, listed.size, self.keyring).await?;
+        if flaw.is_none() {
+            self.catalog.add_verified(listed, &inspected)?;
+        }
+        Ok((inspected, flaw))
+    }
+
+    fn enter(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        inspected: &Inspected,
+        flaw: Option<&Flaw>,
+    ) -> Result<(), RebuildError> {
+        let footer = open_footer(&inspected.footer, self.keyring)
+            .ok()
+            .map(|(footer, _)| footer);
+        if let Some(flaw) = flaw {
+            if matches!(flaw, Flaw::Key(_)) && self.rebuild.remains.keyring.is_none() {
+                return Err(RebuildError::NoKeyring(seen.place()));
+            }
+            draft.note(
+                FindingKind::Unreadable,
+                seen.finding(footer.as_ref(), &chain(flaw)),
+            )?;
+        }
+        // Record the footer even of a damaged replica: it still shows that older writes were overwritten.
+        let Some(footer) = footer else {
+            return Ok(());
+        };
+        let key = seen.listed.key;
+        if footer.trailer().header().blob.0 != key.blob.0 || footer.facts().cluster.0 != key.cluster.0 {
+            return draft.note(
+                FindingKind::Unreadable,
+                seen.finding(None, "it holds another blob"),
+            );
+        }
+        if !self.backup.has_blob(key.blob)? && !self.earlier.unwrap_or(self.backup).has_blob(key.blob)? {
+            let Some(bucket) = self.bucket_of(draft, seen, &footer)? else {
+                let why = "no key vouches for it";
+                return draft.note(FindingKind::Skipped, seen.finding(Some(&footer), why));
+            };
+            self.catalog
+                .add_footer(bucket, footer.facts(), &inspected.footer)?;
+        }
+        if matches!(flaw, Some(Flaw::ShardChecksum)) {
+            self.catalog.add_corrupt(&seen.listed, inspected)?;
+        } else if flaw.is_some() {
+            return Ok(());
+        }
+        if !inspected.shard_trailer.is_empty() {
+            return self.catalog.add_undecoded(&seen.listed);
+        }
+        self.add_usable(draft, seen, inspected, &footer)
+    }
+
+    fn add_usable(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        inspected: &Inspected,
+        footer: &Footer,
+    ) -> Result<(), RebuildError> {
+        let key = seen.listed.key;
+        let replica = NewReplica {
+            backend: seen.listed.backend,
+            incarnation: key.incarnation.counter,
+            epoch: key.epoch,
+            attempt: key.attempt,
+            provider_version: inspected.version.clone(),
+        };
+        let mut copy = NewBlob {
+            blob: key.blob,
+            size: footer.size(),
+            stored: footer.trailer().stored_len(),
+            crc: Crc64(inspected.crc),
+            frame: frame_of(footer),
+            replicas: Vec::new(),
+        };
+        if copy.frame.compression.is_some() {
+            draft.enable(Feature::Compression)?;
+        }
+        if inspected.shard_trailer.is_empty() {
+            copy.replicas.push(replica);
+            return self.catalog.add_replica(&seen.listed, &copy);
+        }
+        draft.enable(Feature::ErasureCoding)?;
+        let trailer =
+            ShardTrailer::parse(&inspected.shard_trailer).map_err(|_| RebuildError::Lost("a shard"))?;
+        let shard = shard_of(&trailer);
+        self.catalog.add_shard(&copy, &NewShard { replica, shard })
+    }
+
+    /// The bucket that a blob belongs to; `None` if its footer is not trusted.
+    fn bucket_of(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        footer: &Footer,
+    ) -> Result<Option<BucketId>, RebuildError> {
+        let facts = footer.facts();
+        if *footer.trailer().protection() != Protection::Clear {
+            return Ok(Some(BucketId(facts.bucket.0)));
+        }
+        let Ok(name) = BucketName::new(facts.bucket_name.as_str()) else {
+            return Ok(None);
+        };
+        let known = queries::bucket_by_name(&draft.view(), &name)?;
+        let has_key = known.is_some_and(|(_, bucket)| bucket.key_version.is_some());
+        if has_key || matches!(self.rebuild.encryption, EncryptionMode::On) {
+            match self.rebuild.choices.unencrypted {
+                None => return Err(RebuildError::Unencrypted(seen.place())),
+                Some(Unencrypted::Skip) => return Ok(None),
+                Some(Unencrypted::Adopt) => {}
+            }
+        }
+        buckets::named(draft, &name, self.rebuild.choices).map(Some)
+    }
+}

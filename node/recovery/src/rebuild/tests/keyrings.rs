@@ -1,0 +1,103 @@
+//! Rebuilds with keyrings of several incarnations on one backend.
+
+use node_storage::keys::{keyring_folder, keyring_incarnation};
+use raft_types::IncarnationCounter;
+
+use super::*;
+
+/// The incarnation of each keyring on the first backend.
+fn keyring_lives(world: &World) -> Vec<u64> {
+    let folder = keyring_folder(&KeyPrefix::root()).unwrap();
+    let keys = world.backends[0].memory.keys();
+    let mut incarnations: Vec<_> = keys
+        .iter()
+        .filter_map(|key| keyring_incarnation(&folder, key))
+        .collect();
+    incarnations.sort_unstable();
+    incarnations
+}
+
+/// Destroys the key of the bucket, and leaves the bytes of its only object.
+async fn shred(world: &World) {
+    world.delete("key").await.unwrap();
+    world.delete_bucket().await.unwrap();
+    world.keys.keep_keyring().await.unwrap();
+}
+
+/// A second incarnation whose keyring cannot decrypt the first one's data.
+async fn second_life_without_the_key() -> Site {
+    let mut site = Site::new(Options::default()).await;
+    // Only its owner deletes a bucket.
+    let buckets = queries::buckets_after(&site.old.metadata.local(), None, 1).unwrap();
+    site.choices.owners = buckets
+        .into_iter()
+        .map(|(_, bucket)| (bucket.name, bucket.owner))
+        .collect();
+    site.put("key", 1).await;
+    let overtaken = ".holdfast/keyring/00000001-0000000000000000";
+    site.old.backends[0].memory.plant(overtaken, bytes(1, 10));
+    let world = site.rebuild().await;
+    accept(&world).await;
+    shred(&world).await;
+    assert_eq!(keyring_lives(&world), [1, 2]);
+    Site::of(world, Options::default())
+}
+
+#[tokio::test]
+async fn the_keyring_of_a_life_in_quarantine_opens_what_the_newest_does_not() {
+    let mut site = Box::pin(second_life_without_the_key()).await;
+    site.choices.keyring_of = Some(1);
+    site.back_up().await;
+    assert!(matches!(
+        site.run().await,
+        Err(RebuildError::BackupAfterKeyring(1))
+    ));
+    site.backup = None;
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 1).await;
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn the_keyring_of_a_life_goes_with_its_quarantine() {
+    let mut site = Box::pin(second_life_without_the_key()).await;
+    let end = Command::EndQuarantine(EndQuarantine {
+        incarnation: IncarnationCounter::FIRST,
+    });
+    assert_eq!(site.old.metadata.execute(end).await, Ok(Outcome::Done));
+    site.old.keys.keep_keyring().await.unwrap();
+    assert_eq!(keyring_lives(&site.old), [2]);
+    site.choices.keyring_of = Some(1);
+    assert!(matches!(site.run().await, Err(RebuildError::NoKeyringOf(1))));
+    site.old.shutdown().await;
+}
+
+/// A second incarnation with a key from its backup that the keyring on the backends has lost.
+async fn second_life_with_a_destroyed_key() -> Site {
+    let mut site = Site::new(Options::default()).await;
+    site.put("key", 1).await;
+    site.old.keys.keep_keyring().await.unwrap();
+    site.back_up().await;
+    shred(&site.old).await;
+    let world = site.rebuild().await;
+    accept(&world).await;
+    Site::of(world, Options::default())
+}
+
+#[tokio::test]
+async fn a_keyring_that_an_earlier_life_recorded_is_written_anew() {
+    let site = Box::pin(second_life_with_a_destroyed_key()).await;
+    site.old.keys.keep_keyring().await.unwrap();
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 1).await;
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn the_first_write_of_a_life_waits_for_its_keyring() {
+    let site = Box::pin(second_life_with_a_destroyed_key()).await;
+    site.put("new", 2).await;
+    let world = site.rebuild().await;
+    assert_holds(&world, "new", 2).await;
+    finish(world).await;
+}

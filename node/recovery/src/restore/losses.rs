@@ -1,0 +1,297 @@
+//! Lists the versions and uploads whose replicas, originals or keys are not available.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use node_backend::plain::ScanQuery;
+use node_cluster::attachment::stores::{open_backend, open_remote};
+use node_config::Config;
+use node_crypto::keys::{KeyState, Keyring};
+use node_server::lifecycle::chain;
+use node_storage::lock_text::lock_of;
+use node_storage::rows;
+use raft::View;
+use raft_machine::queries::{self, Lookup, VersionStart};
+use raft_types::keys::TransferKey;
+use raft_types::records::{
+    Content, ObjectRecord, Replica, ReplicaState, TransferSpec, VersionEntry, VersionName,
+};
+use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
+
+use super::Report;
+use crate::rebuild::backup::blobs_of;
+use crate::rebuild::catalog::Catalog;
+use crate::rebuild::source::retried;
+use crate::rebuild::{RebuildError, keys_of};
+
+type Cause = &'static str;
+
+pub struct Loss {
+    bucket: BucketName,
+    key: ObjectKey,
+    /// A version or an upload, with its id.
+    what: String,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Totals {
+    pub restorable: u64,
+    pub lost_versions: u64,
+    pub lost_uploads: u64,
+    /// Bucket keys that the configured master keys do not open. A node is not ready while there are any.
+    pub locked_keys: usize,
+}
+
+impl Loss {
+    pub fn because(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    fn of_version(bucket: &BucketName, key: ObjectKey, object: &ObjectRecord, cause: Cause) -> Self {
+        let lock = lock_of(object)
+            .map(|lock| format!(" ({lock})"))
+            .unwrap_or_default();
+        let what = format!(
+            "version {}{lock}",
+            VersionName::of(object.version, object.is_null)
+        );
+        Self {
+            bucket: bucket.clone(),
+            key,
+            what,
+            cause,
+        }
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} {:?} {}: {}",
+            self.bucket,
+            self.key.as_str(),
+            self.what,
+            self.cause
+        )
+    }
+}
+
+struct Check<'a> {
+    view: &'a View,
+    catalog: &'a Catalog,
+    listed: &'a [BackendId],
+    /// Bucket ids and key versions.
+    locked: BTreeSet<(u64, u32)>,
+}
+
+pub(super) async fn list(
+    config: &Config,
+    view: &View,
+    catalog: &Catalog,
+    listed: &[BackendId],
+    report: &Report<'_>,
+) -> Result<Totals, RebuildError> {
+    for (key, row) in queries::transfers(view)?
+        .iter()
+        .filter(|(_, row)| row.external.objects > 0)
+    {
+        match list_originals(config, key, &row.spec, catalog).await {
+            Err(RebuildError::Backend { backend, why }) => {
+                (report.warn)(format!("cannot list the originals at {backend}: {why}"));
+            }
+            outcome => outcome?,
+        }
+    }
+    let check = Check {
+        view,
+        catalog,
+        listed,
+        locked: locked_keys(config, view, report)?,
+    };
+    let mut totals = Totals {
+        locked_keys: check.locked.len(),
+        ..Totals::default()
+    };
+    for (bucket, record) in queries::buckets_after(view, None, usize::MAX)? {
+        for row in rows::versions(view, bucket, VersionStart::Beginning) {
+            let (key, VersionEntry::Object(object)) = row? else {
+                continue;
+            };
+            match check.version(bucket, &key, &object)? {
+                None => totals.restorable += 1,
+                Some(cause) => {
+                    totals.lost_versions += 1;
+                    (report.lost)(Loss::of_version(&record.name, key, &object, cause));
+                }
+            }
+        }
+        for row in rows::uploads(view, bucket) {
+            let (key, upload) = row?;
+            let parts = queries::list_parts(view, upload, None, usize::MAX)?;
+            if let Some(cause) = check.blobs(
+                parts
+                    .iter()
+                    .flat_map(|(_, part)| &part.pieces)
+                    .map(|piece| piece.blob),
+            )? {
+                totals.lost_uploads += 1;
+                (report.lost)(Loss {
+                    bucket: record.name.clone(),
+                    key,
+                    what: format!("upload {upload}"),
+                    cause,
+                });
+            }
+        }
+    }
+    Ok(totals)
+}
+
+/// Lists the locked or expected versions of `newer` that `restored` lacks or protects less, and returns their number.
+pub fn list_absent(
+    newer: &View,
+    restored: &View,
+    is_expected: &dyn Fn(&ObjectRecord) -> bool,
+    report: &Report<'_>,
+) -> Result<u64, RebuildError> {
+    let mut count = 0;
+    for (bucket, record) in queries::buckets_after(newer, None, usize::MAX)? {
+        for row in rows::versions(newer, bucket, VersionStart::Beginning) {
+            let (key, VersionEntry::Object(object)) = row? else {
+                continue;
+            };
+            let name = VersionName::of(object.version, object.is_null);
+            let is_locked = lock_of(&object).is_some();
+            if !is_locked && !is_expected(&object) {
+                continue;
+            }
+            let cause = match queries::lookup(restored, bucket, &key, Some(&name))? {
+                Lookup::Object(found) if found.version == object.version => {
+                    if !is_locked || lock_of(&found) == lock_of(&object) {
+                        continue;
+                    }
+                    "its lock is not in the backup"
+                }
+                _ => "it is not in the backup",
+            };
+            count += 1;
+            (report.lost)(Loss::of_version(&record.name, key, &object, cause));
+        }
+    }
+    Ok(count)
+}
+
+impl Check<'_> {
+    fn version(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+    ) -> Result<Option<Cause>, RebuildError> {
+        let Content::External(transfer) = object.content else {
+            return self.blobs(blobs_of(self.view, object)?);
+        };
+        let origin = queries::origin(self.view, bucket, key.as_str())?.unwrap_or_default();
+        let known = origin.of(transfer).filter(|original| original.is_adopted);
+        Ok(
+            match self
+                .catalog
+                .original(&TransferKey { bucket, transfer }, key.as_str())?
+            {
+                None => Some("its original was not found"),
+                Some(tag) if known.is_some_and(|known| tag.is_empty() || tag == known.tag.as_bytes()) => None,
+                Some(_) => Some("its original has changed"),
+            },
+        )
+    }
+
+    fn blobs(&self, blobs: impl IntoIterator<Item = BlobId>) -> Result<Option<Cause>, RebuildError> {
+        for blob in blobs {
+            let row = queries::blob(self.view, blob)?.ok_or(RebuildError::Lost("a blob"))?;
+            let is_present = |replica: &Replica| replica.state == ReplicaState::Present;
+            let is_listed =
+                row.is_recoverable(|replica| is_present(replica) && self.listed.contains(&replica.backend));
+            let key = row
+                .content
+                .as_ref()
+                .and_then(|content| Some((content.bucket.0, content.frame.sealing.as_ref()?.key_version.0)));
+            if !row.has_copy() {
+                let has_shards = row.replicas.iter().any(is_present);
+                return Ok(Some(if has_shards {
+                    "too few of its shards were found"
+                } else {
+                    "its data was not found"
+                }));
+            } else if !row.is_recoverable(is_present) {
+                return Ok(Some("its replicas are damaged"));
+            } else if !is_listed {
+                return Ok(Some("its backend cannot be read"));
+            } else if key.is_some_and(|key| self.locked.contains(&key)) {
+                return Ok(Some("its master key is not configured"));
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn list_originals(
+    config: &Config,
+    transfer: &TransferKey,
+    spec: &TransferSpec,
+    catalog: &Catalog,
+) -> Result<(), RebuildError> {
+    let name = &spec.store;
+    let store = match spec.backend {
+        Some(_) => {
+            retried(|| open_backend(name, &config.cluster, &config.node.backend_secrets, None)).await?
+        }
+        None => {
+            retried(|| open_remote(name, config.node.remotes.get(name).cloned(), &config.cluster)).await?
+        }
+    };
+    let sibling = match &spec.source_bucket {
+        Some(bucket) => retried(|| store.sibling(bucket)).await?,
+        None => None,
+    };
+    let store = sibling.unwrap_or(store);
+    let mut query = ScanQuery::new(spec.prefix.as_str(), "", 1000);
+    loop {
+        let page = retried(|| store.scan(&query)).await?;
+        for entry in page.entries {
+            let key = entry.key.strip_prefix(spec.prefixes().1).unwrap_or_default();
+            catalog.add_original(transfer, key, &entry.tag.unwrap_or_default())?;
+        }
+        match page.next {
+            Some(next) => query.cursor = next,
+            None => return Ok(()),
+        }
+    }
+}
+
+fn locked_keys(
+    config: &Config,
+    view: &View,
+    report: &Report<'_>,
+) -> Result<BTreeSet<(u64, u32)>, RebuildError> {
+    let contents = keys_of(view)?;
+    if contents.keys.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let masters = node_identity::master_keys::for_keyring(&config.node, &contents).unwrap_or_else(|error| {
+        (report.warn)(format!("the master key cannot be loaded: {}", chain(&error)));
+        Vec::new()
+    });
+    let keyring =
+        Keyring::unlock(&contents, masters.as_slice()).map_err(|error| RebuildError::Keys(chain(&error)))?;
+    let ready: BTreeSet<_> = keyring
+        .states()
+        .filter(|(_, state)| *state == KeyState::Ready)
+        .map(|(key, _)| key)
+        .collect();
+    let locked = contents.keys.iter().filter(|entry| !ready.contains(&entry.key));
+    Ok(locked
+        .map(|entry| (entry.bucket.0, entry.key.version.0))
+        .collect())
+}

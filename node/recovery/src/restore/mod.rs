@@ -1,0 +1,110 @@
+//! Stages a restore, matches it with what the backends hold now, and lists what it cannot return.
+//!
+//! Backends are never changed, so this can run beside a cluster. Listings are kept on the disk.
+
+mod backends;
+mod losses;
+mod replicas;
+mod shards;
+#[cfg(test)]
+mod tests;
+
+pub use losses::{Loss, Totals, list_absent};
+use node_cluster::settings::{agreement, storage_policy};
+use node_config::Config;
+use node_server::lifecycle::chain;
+use raft::{NewLife, Store, View};
+use raft_machine::queries;
+use raft_types::records::ObjectRecord;
+
+use crate::incarnation::{Restore, beginning, newest_incarnation};
+use crate::rebuild::RebuildError;
+use crate::rebuild::backup::Backup;
+use crate::rebuild::catalog::Catalog;
+use crate::rebuild::classes::{add_later_classes, repeat_transitions};
+use crate::rebuild::draft::Draft;
+
+/// Receives findings as they are made.
+pub struct Report<'a> {
+    pub warn: &'a dyn Fn(String),
+    pub lost: &'a dyn Fn(Loss),
+}
+
+/// Dropping it leaves the store empty.
+pub struct Staged {
+    pub draft: Draft,
+    pub totals: Totals,
+    /// Replicas that were found where the backup has none.
+    pub moved: u64,
+    /// Replicas of writes that came after the backup.
+    pub later: u64,
+}
+
+impl Staged {
+    /// Blocks on the disk.
+    pub async fn new(
+        config: &Config,
+        store: Store,
+        file: &Restore,
+        report: &Report<'_>,
+    ) -> Result<Self, RebuildError> {
+        let newest = newest_incarnation(config, file.about.cluster).await?;
+        let (staging, before) =
+            store.stage_restore(&mut file.copy()?, &beginning(&config.node, newest.as_ref()))?;
+        let catalog = Catalog::open(staging.scratch()?)?;
+        let backup = Backup::new(before)?;
+        let mut draft = Draft::new(staging);
+
+        let sources = backends::enter(config, file, &mut draft, report).await?;
+        let listing = replicas::list(&sources, &backup, &catalog, &mut draft, report).await?;
+        let moved = replicas::update(&listing.backends, &catalog, &mut draft)?;
+        update_classes(config, file, &backup, &mut draft, report)?;
+        let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report).await?;
+        Ok(Self {
+            draft,
+            totals,
+            moved,
+            later: listing.later,
+        })
+    }
+
+    /// Also counts the versions that only a newer state has.
+    pub fn compare(
+        &mut self,
+        newer: &View,
+        is_expected: &dyn Fn(&ObjectRecord) -> bool,
+        report: &Report<'_>,
+    ) -> Result<(), RebuildError> {
+        self.totals.lost_versions += losses::list_absent(newer, &self.draft.view(), is_expected, report)?;
+        Ok(())
+    }
+
+    pub fn commit(self) -> Result<NewLife, RebuildError> {
+        self.draft.commit()
+    }
+}
+
+fn update_classes(
+    config: &Config,
+    file: &Restore,
+    backup: &Backup,
+    draft: &mut Draft,
+    report: &Report<'_>,
+) -> Result<(), RebuildError> {
+    let stored = queries::settings(&draft.view())?.map(|row| agreement::open(&row, &file.secret));
+    let stored = stored
+        .transpose()
+        .map_err(|error| RebuildError::Settings(chain(&error)))?;
+    let mut policy = storage_policy(stored.as_ref().unwrap_or(&config.cluster), &config.node.name);
+    if let Some(warning) = add_later_classes(&mut policy, &storage_policy(&config.cluster, &config.node.name))
+    {
+        (report.warn)(warning);
+    }
+    let changed = repeat_transitions(draft, backup, &policy)?;
+    if changed > 0 {
+        (report.warn)(format!(
+            "{changed} versions get a colder storage class, because their data moved there after the backup"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,64 @@
+//! Matches a backup with shards that were written after it.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use node_backend::KeyPrefix;
+use node_storage::testing::{World, bytes, open_store};
+use raft::Beginning;
+use raft_machine::invariants::violations;
+
+use super::*;
+use crate::rebuild::Source;
+use crate::rebuild::tests::shards::{ALL, Encoded, options};
+
+#[tokio::test]
+async fn adopts_later_shards_of_the_same_blob() {
+    let world = World::with(options()).await;
+    world.put("one", &bytes(1, 5_000)).await.unwrap();
+    let mut copy = world.handle().copy_state().await.unwrap();
+    let mut encoded = Encoded::take(&world, "one");
+    encoded.shards[0] = bytes(2, encoded.shards[0].len());
+    encoded.store(&world, ALL);
+
+    let folder = tempfile::tempdir().unwrap();
+    let beginning = Beginning {
+        address: String::new(),
+        above: world.identity.incarnation.counter,
+    };
+    let (staging, before) = open_store(&folder).stage_restore(&mut copy, &beginning).unwrap();
+    drop(copy);
+    let catalog = Catalog::open(staging.scratch().unwrap()).unwrap();
+    let backup = Backup::new(before).unwrap();
+    let mut draft = Draft::new(staging);
+    let mut sources = Vec::new();
+    for backend in &world.backends {
+        let memory = Arc::new(backend.memory.clone());
+        sources.push(
+            Source::identify(memory, "memory", KeyPrefix::root())
+                .await
+                .unwrap(),
+        );
+    }
+    let warnings = RefCell::new(Vec::new());
+    let report = Report {
+        warn: &|line| warnings.borrow_mut().push(line),
+        lost: &|_| {},
+    };
+    let listing = replicas::list(&sources, &backup, &catalog, &mut draft, &report)
+        .await
+        .unwrap();
+    assert_eq!(
+        replicas::update(&listing.backends, &catalog, &mut draft).unwrap(),
+        2
+    );
+
+    let record = queries::blob(&draft.view(), world.blobs_of("one")[0])
+        .unwrap()
+        .unwrap();
+    assert_eq!(record.present(), 0);
+    assert!(record.has_copy());
+    assert_eq!(warnings.take().len(), 1);
+    assert_eq!(violations(&draft.view()).unwrap(), []);
+    world.shutdown().await;
+}

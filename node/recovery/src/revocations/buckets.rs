@@ -1,0 +1,106 @@
+//! The documents that decide who can reach a bucket are those of the later state. Objects keep the grants that both have.
+
+use node_storage::rows;
+use raft_machine::apply::Revocation;
+use raft_machine::queries::{self, Lookup, VersionStart};
+use raft_types::commands::{Acl, ChangeObject, ObjectChange};
+use raft_types::current::Feature;
+use raft_types::records::{AclGrant, BucketDocument, DocumentKind, ObjectRecord, VersionEntry, VersionName};
+use raft_types::{BucketId, BucketName};
+
+use super::Comparison;
+use crate::rebuild::RebuildError;
+
+fn grants(object: &ObjectRecord) -> &[AclGrant] {
+    object.attributes().map_or(&[], |attributes| &attributes.grants)
+}
+
+fn decides_access(document: &BucketDocument) -> bool {
+    use DocumentKind::{Acl, Ownership, Policy, PublicAccessBlock};
+    matches!(document.kind, Policy | Acl | PublicAccessBlock | Ownership)
+}
+
+impl Comparison<'_> {
+    pub(super) fn bucket_access(&mut self) -> Result<(), RebuildError> {
+        let view = self.draft.view();
+        for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
+            let name = &record.name;
+            // Two branches of history can give one id to different buckets.
+            let later = queries::bucket(&self.later, bucket)?
+                .filter(|later| later.name == *name && later.created == record.created);
+            let Some(later) = later else {
+                if queries::bucket_documents(&view, bucket)?
+                    .iter()
+                    .any(decides_access)
+                {
+                    self.report.valid.insert(format!(
+                        "the earlier policy, ACL and public access of bucket {name}, which was deleted since"
+                    ));
+                    self.report.warnings.insert(format!("the last access rules of the deleted bucket {name} are unknown; check its policy and ACLs"));
+                }
+                continue;
+            };
+            self.object_access(bucket, name)?;
+            if later.owner != record.owner {
+                self.report.warnings.insert(format!(
+                    "bucket {name} goes back from its owner {} to {}; `holdfast admin buckets set-owner` changes that",
+                    later.owner, record.owner
+                ));
+            }
+            // The revision is 0 while a bucket has no documents.
+            let is_newer = match (record.documents_revision, later.documents_revision) {
+                (0, theirs) => theirs >= self.fork.index,
+                (ours, theirs) => !self.fork.is_only_ours(ours, theirs),
+            };
+            let (own, mut documents): (Vec<_>, Vec<_>) = queries::bucket_documents(&view, bucket)?
+                .into_iter()
+                .partition(decides_access);
+            let mut newer = queries::bucket_documents(&self.later, bucket)?;
+            newer.retain(decides_access);
+            if is_newer && newer != own {
+                self.report.revoked.insert(format!(
+                    "the earlier policy, ACL and public access of bucket {name}"
+                ));
+                documents.extend(newer);
+                self.draft.enable(Feature::BucketConfiguration)?;
+                self.revoke(Revocation::Documents(bucket, record, documents))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn object_access(&mut self, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {
+        let view = self.draft.view();
+        for row in rows::versions(&view, bucket, VersionStart::Beginning) {
+            let (key, VersionEntry::Object(object)) = row? else {
+                continue;
+            };
+            if grants(&object).is_empty() {
+                continue;
+            }
+            let version = VersionName::of(object.version, object.is_null);
+            let mut kept = grants(&object).to_vec();
+            match queries::lookup(&self.later, bucket, &key, Some(&version))? {
+                Lookup::Object(later) if later.version == object.version => {
+                    kept.retain(|grant| grants(&later).contains(grant));
+                }
+                _ => {
+                    self.report.warnings.insert(format!("deleted or overwritten objects of bucket {name} return with their earlier ACLs; check them"));
+                }
+            }
+            if kept != grants(&object) {
+                self.report
+                    .revoked
+                    .insert(format!("the earlier ACLs of objects in bucket {name}"));
+                self.revoke(Revocation::Object(ChangeObject {
+                    bucket,
+                    key,
+                    version: object.version,
+                    change: ObjectChange::Acl(Acl { grants: kept }),
+                    bypasses_governance: false,
+                }))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Keeps revocations in force when a recovery goes back in time.
+//!
+//! The recovered state is compared with every later state at hand. Such a state may be on another branch of history,
+//! after an earlier restore; what it has never known does not count as revoked.
+
+mod buckets;
+mod settings;
+mod users;
+
+use std::collections::BTreeSet;
+
+use node_cluster::backup::fetch::{Fetched, fetch};
+use node_config::Config;
+use node_crypto::ClusterSecret;
+use raft::View;
+use raft_machine::apply::{RecoveryStep, Revocation};
+use raft_machine::{Fault, queries};
+use raft_types::{IncarnationCounter, MillisUtc};
+
+use crate::destination::replaced_folders;
+use crate::rebuild::RebuildError;
+use crate::rebuild::draft::Draft;
+
+/// The states that may know of later revocations.
+#[derive(Default)]
+pub struct LaterStates {
+    /// The metadata that the recovery replaces.
+    pub own: Option<Fetched>,
+    pub backups: Vec<Fetched>,
+    /// The metadata that earlier recoveries have moved aside.
+    pub replaced: Vec<Fetched>,
+}
+
+#[derive(Default)]
+pub struct AccessReport {
+    pub revoked: BTreeSet<String>,
+    /// What gives access, although it may have been revoked.
+    pub valid: BTreeSet<String>,
+    pub warnings: BTreeSet<String>,
+}
+
+/// The end of the history that two states share.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Fork {
+    index: u64,
+    time: MillisUtc,
+}
+
+impl Fork {
+    /// `None` if they share none, as after a rebuild without a backup.
+    fn between(draft: &View, later: &View) -> Result<Option<Self>, Fault> {
+        let ours = queries::incarnations(draft)?;
+        let theirs = queries::incarnations(later)?;
+        let start = |(counter, row): &(_, raft_types::records::IncarnationRecord)| {
+            (*counter, row.tag, row.index, row.began)
+        };
+        let ours: BTreeSet<_> = ours.iter().map(start).collect();
+        let theirs: BTreeSet<_> = theirs.iter().map(start).collect();
+        if ours.is_disjoint(&theirs) {
+            return Ok(None);
+        }
+        let branches = ours.symmetric_difference(&theirs);
+        Ok(branches.map(|&(_, _, index, time)| Self { index, time }).min())
+    }
+
+    /// Whether only the recovered branch has changed a row, given its revision on each.
+    fn is_only_ours(self, ours: u64, theirs: u64) -> bool {
+        ours >= self.index && theirs < self.index
+    }
+}
+
+/// The comparison with one later state.
+struct Comparison<'a> {
+    draft: &'a mut Draft,
+    later: View,
+    fork: Fork,
+    secret: Option<&'a ClusterSecret>,
+    config: &'a Config,
+    report: &'a mut AccessReport,
+}
+
+impl LaterStates {
+    /// Adds the last automatic backup of each incarnation from `first` on, as far as they can be read.
+    pub async fn add_backups(&mut self, config: &Config, first: IncarnationCounter, warn: &dyn Fn(String)) {
+        let last_of = async |only| {
+            fetch(config, MillisUtc(u64::MAX), only, warn)
+                .await
+                .unwrap_or_else(|error| {
+                    warn(format!(
+                        "cannot check the automatic backups for later changes: {error}"
+                    ));
+                    None
+                })
+        };
+        let Some(newest) = last_of(None).await else { return };
+        for counter in first.0..newest.position().0.0 {
+            self.backups
+                .extend(last_of(Some(IncarnationCounter(counter))).await);
+        }
+        self.backups.push(newest);
+    }
+
+    pub async fn add_replaced(&mut self, config: &Config) {
+        self.replaced = replaced_folders(&config.node).await;
+    }
+
+    /// Whether the node's own metadata is known to contain every change. A backup or a follower can be behind.
+    fn is_complete(&self, position: (IncarnationCounter, u64)) -> Result<bool, Fault> {
+        let Some(own) = &self.own else { return Ok(false) };
+        let mut others = self.backups.iter().map(Fetched::position).chain([position]);
+        let is_newest = own.position().0 == position.0 && others.all(|other| other <= own.position());
+        Ok(is_newest && queries::nodes(&own.state.view())?.len() == 1)
+    }
+
+    /// Repeats the revocations after `position`, which is the incarnation and index that `draft` began with.
+    pub fn carry_revocations(
+        &self,
+        config: &Config,
+        draft: &mut Draft,
+        position: (IncarnationCounter, u64),
+        secret: Option<&ClusterSecret>,
+    ) -> Result<AccessReport, RebuildError> {
+        let mut report = AccessReport::default();
+        let mut states: Vec<_> = self
+            .backups
+            .iter()
+            .chain(&self.replaced)
+            .chain(&self.own)
+            .collect();
+        states.retain(|state| state.position() > position);
+        states.sort_by_key(|state| state.position());
+        let mut is_complete = self.is_complete(position)?;
+        for state in states {
+            let later = state.state.view();
+            let Some(fork) = Fork::between(&draft.view(), &later)? else {
+                continue;
+            };
+            let mut comparison = Comparison {
+                draft,
+                later,
+                fork,
+                secret,
+                config,
+                report: &mut report,
+            };
+            comparison.users()?;
+            is_complete &= comparison.settings()?;
+            comparison.sessions_and_tokens()?;
+            comparison.bucket_access()?;
+        }
+        if !is_complete {
+            report.valid.extend(users::valid(&draft.view())?);
+            report
+                .valid
+                .extend(settings::valid(&draft.view(), secret, &config.cluster)?);
+            report.warnings.insert(
+                "revocations after the last known change may be undone; check the keys and roles listed as valid, and \
+                 revoke them or their sessions again"
+                    .to_owned(),
+            );
+        }
+        Ok(report)
+    }
+}
+
+impl Comparison<'_> {
+    fn revoke(&mut self, revocation: Revocation) -> Result<(), RebuildError> {
+        self.draft
+            .apply(RecoveryStep::Revoke(Box::new(revocation)), "a revocation")
+    }
+
+    fn sessions_and_tokens(&mut self) -> Result<(), RebuildError> {
+        for logout in queries::logouts(&self.later)? {
+            self.revoke(Revocation::Logout(logout))?;
+        }
+        let remaining = queries::tokens(&self.later)?;
+        for token in queries::tokens(&self.draft.view())? {
+            if !remaining.contains(&token) {
+                self.revoke(Revocation::Token(token.0))?;
+            }
+        }
+        Ok(())
+    }
+}

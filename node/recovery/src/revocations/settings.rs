@@ -1,0 +1,211 @@
+//! The keys, issuers and roles in the settings are those of the later state. Keeping only what both states have would
+//! leave no key at all after a rotation.
+
+use node_cluster::settings::agreement;
+use node_config::{ClusterSettings, Problems};
+use node_crypto::{ClusterSecret, Purpose};
+use node_server::lifecycle::chain;
+use raft::View;
+use raft_machine::apply::Revocation;
+use raft_machine::{Fault, queries};
+use raft_types::current::Feature;
+use raft_types::keys::FormerNameKey;
+use raft_types::records::{DocumentKind, NameKind, SettingsRecord};
+use serde_json::{Value as Json, json};
+
+use super::Comparison;
+use crate::rebuild::RebuildError;
+
+impl Comparison<'_> {
+    /// Returns `false` if the two cannot be compared.
+    pub(super) fn settings(&mut self) -> Result<bool, RebuildError> {
+        let (Some(later_row), Some(secret)) = (queries::settings(&self.later)?, self.secret) else {
+            return Ok(false);
+        };
+        let Ok(later) = agreement::open(&later_row, secret) else {
+            return Ok(false);
+        };
+        let (mut row, own) = match queries::settings(&self.draft.view())? {
+            Some(row) if self.fork.is_only_ours(row.revision, later_row.revision) => return Ok(true),
+            Some(row) => match agreement::open(&row, secret) {
+                Ok(own) => (row, own),
+                Err(_) => return Ok(false),
+            },
+            // The node's saved settings would apply, and those of a recovery kit can be of any age.
+            None if self.config.cluster.file.is_managed() => {
+                let own = self.config.cluster.clone();
+                let row = SettingsRecord {
+                    revision: self.draft.view().applied_index(),
+                    fingerprint: agreement::fingerprint(&own, secret),
+                    declarations: Vec::new(),
+                    ..later_row.clone()
+                };
+                (row, own)
+            }
+            None => return Ok(false),
+        };
+        let merged =
+            with_access_of(&own, &later).map_err(|problems| RebuildError::Settings(problems.to_string()))?;
+        let fingerprint = agreement::fingerprint(&merged, secret);
+        if fingerprint == row.fingerprint && row.roles == later_row.roles {
+            return Ok(true);
+        }
+
+        let remaining = credentials(&later);
+        self.report.revoked.extend(
+            credentials(&own)
+                .into_iter()
+                .filter(|what| !remaining.contains(what)),
+        );
+        self.report.warnings.insert(
+            "the keys, issuers, roles and revoked sessions in the settings stay as they were last known"
+                .to_owned(),
+        );
+        for feature in merged.features_v2() {
+            self.draft.enable(feature.into())?;
+        }
+        if queries::has_feature(&self.draft.view(), Feature::Tenants)? {
+            for user in &own.users {
+                let key = FormerNameKey {
+                    kind: NameKind::User,
+                    name: user.name.to_string(),
+                };
+                if let Some(record) = queries::former_name(&self.later, key.kind, &key.name)? {
+                    self.revoke(Revocation::FormerName(key, record))?;
+                }
+            }
+        }
+        let sealed = secret.seal(Purpose::Settings, &fingerprint.0, merged.document());
+        row.content = sealed
+            .map_err(|error| RebuildError::Settings(chain(&error)))?
+            .into();
+        row.fingerprint = fingerprint;
+        row.roles = later_row.roles;
+        for declared in &mut row.declarations {
+            let later = queries::declaration(&self.later, declared.bucket)?.kinds;
+            declared
+                .kinds
+                .retain(|kind| *kind != DocumentKind::Policy || later.contains(kind));
+        }
+        self.revoke(Revocation::Settings(row))?;
+        Ok(true)
+    }
+}
+
+fn with_access_of(own: &ClusterSettings, later: &ClusterSettings) -> Result<ClusterSettings, Problems> {
+    let mut source = Json::Null;
+    later.edited(|document| source = document.clone())?;
+    own.edited(|document| {
+        for section in ["users", "oidc", "security"] {
+            document[section] = source[section].take();
+        }
+        let mut buckets = document["buckets"].as_array().cloned().unwrap_or_default();
+        for bucket in &mut buckets {
+            bucket["credentials"] = Json::Null;
+            // A declared policy would replace the bucket's at the next change of the settings.
+            if !bucket["policy"].is_null() {
+                let later = source["buckets"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .find(|later| later["name"] == bucket["name"]);
+                bucket["policy"] = later.map(|later| later["policy"].clone()).unwrap_or_default();
+            }
+        }
+        let later_buckets = source["buckets"].as_array().into_iter().flatten();
+        for later in later_buckets.filter(|later| !later["credentials"].is_null()) {
+            match buckets.iter_mut().find(|bucket| bucket["name"] == later["name"]) {
+                Some(bucket) => {
+                    bucket["credentials"] = later["credentials"].clone();
+                    if later["limits_only"] != true
+                        && let Some(keys) = bucket.as_object_mut()
+                    {
+                        keys.remove("limits_only");
+                    }
+                }
+                None => buckets.push(json!({"name": later["name"], "credentials": later["credentials"]})),
+            }
+        }
+        if !buckets.is_empty() {
+            document["buckets"] = buckets.into();
+        }
+    })
+}
+
+/// The access keys and the enabled roles.
+fn credentials(settings: &ClusterSettings) -> Vec<String> {
+    let of_users = settings.users.iter().map(|user| &user.credential);
+    let of_buckets = settings.buckets.iter().flat_map(|bucket| &bucket.credentials);
+    let keys = of_users
+        .chain(of_buckets)
+        .map(|key| format!("access key {} in the settings", key.access_key_id));
+    let roles = settings
+        .oidc
+        .roles
+        .iter()
+        .filter(|role| settings.oidc.trust_statement(role).is_some());
+    keys.chain(roles.map(|role| format!("role {}", role.name)))
+        .collect()
+}
+
+pub(super) fn valid(
+    view: &View,
+    secret: Option<&ClusterSecret>,
+    configured: &ClusterSettings,
+) -> Result<Vec<String>, Fault> {
+    let settings = queries::settings(view)?.and_then(|row| agreement::open(&row, secret?).ok());
+    let expected = credentials(configured);
+    let mut valid = credentials(settings.as_ref().unwrap_or(configured));
+    for what in valid.iter_mut().filter(|what| !expected.contains(what)) {
+        what.push_str(", although this node's configuration lacks it");
+    }
+    Ok(valid)
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::Loader;
+
+    use super::*;
+
+    const LIMITED: &str = "{name: photos, limits_only: true, quota_bytes: 100}";
+
+    fn with_bucket(bucket: &str) -> ClusterSettings {
+        let text = format!("backends: [{{name: disk, path: /srv/holdfast}}]\nbuckets: [{bucket}]");
+        Loader::new()
+            .text("test", text.as_str())
+            .load()
+            .unwrap()
+            .config
+            .cluster
+    }
+
+    fn quotas(settings: &ClusterSettings) -> Vec<u64> {
+        settings
+            .bucket_policies
+            .values()
+            .filter_map(|bucket| bucket.quota)
+            .collect()
+    }
+
+    #[test]
+    fn limits_only_quota_declares_no_bucket() {
+        for later in [
+            "",
+            "{name: photos, limits_only: true, quota_bytes: 200}",
+            "{name: music, limits_only: true, quota_bytes: 200}",
+        ] {
+            let merged = with_access_of(&with_bucket(LIMITED), &with_bucket(later)).unwrap();
+            assert!(merged.buckets.is_empty(), "{later}");
+            assert_eq!(quotas(&merged), [100], "{later}");
+        }
+    }
+
+    #[test]
+    fn later_credentials_declare_a_limits_only_bucket() {
+        let later = "{name: photos, credentials: [{access_key_id: app, secret_access_key: secret-of-app}]}";
+        let merged = with_access_of(&with_bucket(LIMITED), &with_bucket(later)).unwrap();
+        assert_eq!(credentials(&merged), ["access key app in the settings"]);
+        assert_eq!(quotas(&merged), [100]);
+    }
+}

@@ -1,0 +1,106 @@
+//! Walks over tables of any size, a page at a time.
+
+use bytes::Bytes;
+use raft::View;
+use raft_machine::Fault;
+use raft_machine::queries::{
+    self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
+};
+use raft_types::keys::{GarbageKey, OriginKey};
+use raft_types::records::{BlobRecord, GarbageRecord, OriginRecord, VersionEntry};
+use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId};
+
+const PAGE: usize = 100;
+
+/// `read` returns a page and where the next one starts.
+fn paged<C, T>(
+    first: C,
+    read: impl Fn(C) -> Result<(Vec<T>, Option<C>), Fault>,
+) -> impl Iterator<Item = Result<T, Fault>> {
+    let mut next = Some(first);
+    let pages = std::iter::from_fn(move || match read(next.take()?) {
+        Ok((rows, following)) => {
+            next = following;
+            Some(rows.into_iter().map(Ok).collect())
+        }
+        Err(fault) => Some(vec![Err(fault)]),
+    });
+    pages.flatten()
+}
+
+fn by_key<K: Clone, V>(
+    read_after: impl Fn(Option<K>) -> Result<Vec<(K, V)>, Fault>,
+) -> impl Iterator<Item = Result<(K, V), Fault>> {
+    paged(None, move |after| {
+        let rows = read_after(after)?;
+        let next = rows.last().map(|(key, _)| Some(key.clone()));
+        Ok((rows, next))
+    })
+}
+
+pub fn live_blobs(view: &View) -> impl Iterator<Item = Result<(BlobId, BlobRecord), Fault>> {
+    by_key(|after| queries::blobs_after(view, after, PAGE))
+        .filter(|row| !matches!(row, Ok((_, blob)) if !blob.is_live()))
+}
+
+pub fn garbage(
+    view: &View,
+    backend: BackendId,
+) -> impl Iterator<Item = Result<(GarbageKey, GarbageRecord), Fault>> {
+    by_key(move |after| queries::garbage(view, backend, u64::MAX, after.as_ref(), PAGE))
+}
+
+pub fn origins(
+    view: &View,
+    bucket: BucketId,
+) -> impl Iterator<Item = Result<(OriginKey, OriginRecord), Fault>> {
+    by_key(move |after: Option<OriginKey>| {
+        queries::origins_after(
+            view,
+            bucket,
+            &after.map(|after| after.key).unwrap_or_default(),
+            PAGE,
+        )
+    })
+}
+
+/// By key, and then newest first.
+pub fn versions(
+    view: &View,
+    bucket: BucketId,
+    start: VersionStart,
+) -> impl Iterator<Item = Result<(ObjectKey, VersionEntry), Fault>> {
+    paged(start, move |start| {
+        let query = VersionsQuery {
+            bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start,
+            limit: PAGE,
+        };
+        let page = queries::list_versions(view, &query)?;
+        let rows = page.entries.into_iter().filter_map(|listed| match listed {
+            VersionListEntry::Version { key, entry, .. } => Some((key, entry)),
+            _ => None,
+        });
+        Ok((rows.collect(), page.next))
+    })
+}
+
+pub fn uploads(view: &View, bucket: BucketId) -> impl Iterator<Item = Result<(ObjectKey, UploadId), Fault>> {
+    paged(UploadStart::Beginning, move |start| {
+        let query = UploadsQuery {
+            bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start,
+            limit: PAGE,
+        };
+        let page = queries::list_uploads(view, &query)?;
+        let rows = page.entries.into_iter().filter_map(|listed| match listed {
+            UploadEntry::Upload(key, upload, _) => Some((key, upload)),
+            _ => None,
+        });
+        Ok((rows.collect(), page.next))
+    })
+}
