@@ -5,8 +5,8 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Status, Streaming};
 
-use crate::client::CallError;
 use crate::port::{Backup, Error};
+use crate::status::CallError;
 use crate::wire::backup_piece::Piece;
 use crate::wire::{BackupEnd, BackupPiece};
 

@@ -18,7 +18,7 @@ use crate::port::{
     Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token,
     TransferLeadership, Upgrade,
 };
-use crate::status::decode_error;
+use crate::status::CallError;
 use crate::translate::WireFormat;
 use crate::wire;
 use crate::wire::admin_client::AdminClient as Calls;
@@ -33,44 +33,6 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// An admin client for one node, over one stream.
 #[derive(Clone, Debug)]
 pub struct AdminClient(Calls<Channel>, Channel);
-
-/// Failure of an admin call.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The node returned an error.
-    #[error(transparent)]
-    Said(#[from] Error),
-    /// The node runs a release that does not know this call.
-    #[error("the node runs an older release that does not support this request")]
-    Unknown,
-    /// The stream broke; a change may or may not happen.
-    #[error("the connection to the node failed: {0}")]
-    Broken(String),
-}
-
-impl From<Status> for CallError {
-    fn from(status: Status) -> Self {
-        if let Some(error) = decode_error(&status) {
-            return Self::Said(error);
-        }
-        match status.code() {
-            tonic::Code::Unimplemented => Self::Unknown,
-            _ => Self::Broken(with_causes(&status)),
-        }
-    }
-}
-
-fn with_causes(status: &Status) -> String {
-    let mut text = status.message().to_owned();
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if !text.contains(&error.to_string()) {
-            text = format!("{text}: {error}");
-        }
-        cause = error.source();
-    }
-    text
-}
 
 impl AdminClient {
     /// Creates a client over a stream on which the node has authenticated the caller as an admin.

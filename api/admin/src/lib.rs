@@ -25,9 +25,10 @@ mod translate;
 mod wire;
 
 pub use backup::BackupPieces;
-pub use client::{AdminClient, CallError};
+pub use client::AdminClient;
 pub use server::{AdminStream, serve, serve_routes, serve_with_routes, with_admin_service};
 pub use service::admin as authenticated_admin;
+pub use status::CallError;
 
 /// The name and text of every `.proto` file of the admin API, each after those that it imports.
 pub const PROTO_FILES: &[(&str, &str)] = &[

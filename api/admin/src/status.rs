@@ -4,6 +4,44 @@ use tonic::{Code, Status};
 
 use crate::port::Error;
 
+/// Failure of an admin call.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    /// The node returned an error.
+    #[error(transparent)]
+    Said(#[from] Error),
+    /// The node runs a release that does not know this call.
+    #[error("the node runs an older release that does not support this request")]
+    Unknown,
+    /// The stream broke; a change may or may not happen.
+    #[error("the connection to the node failed: {0}")]
+    Broken(String),
+}
+
+impl From<Status> for CallError {
+    fn from(status: Status) -> Self {
+        if let Some(error) = decode_error(&status) {
+            return Self::Said(error);
+        }
+        match status.code() {
+            Code::Unimplemented => Self::Unknown,
+            _ => Self::Broken(with_causes(&status)),
+        }
+    }
+}
+
+fn with_causes(status: &Status) -> String {
+    let mut text = status.message().to_owned();
+    let mut cause = std::error::Error::source(status);
+    while let Some(error) = cause {
+        if !text.contains(&error.to_string()) {
+            text = format!("{text}: {error}");
+        }
+        cause = error.source();
+    }
+    text
+}
+
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let (code, words) = match error {

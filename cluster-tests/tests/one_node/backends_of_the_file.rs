@@ -306,9 +306,13 @@ async fn gauges_end_with_their_budget_and_backend() {
     two.node.reread().await;
     two.until_series("s3o_usage_budget_ratio", 0).await;
 
+    two.node.configure(&second, &format!("{second}{BUDGET}"));
+    two.node.reread().await;
+    two.until_series("s3o_usage_budget_ratio", 1).await;
     two.until_series("s3o_backend_usable", 2).await;
     two.node.admin(&["backends", "remove", "second"]).await.unwrap();
-    two.node.configure(&second, "");
+    two.node.configure(&format!("{second}{BUDGET}"), "");
     two.node.reread().await;
     two.until_series("s3o_backend_usable", 1).await;
+    two.until_series("s3o_usage_budget_ratio", 0).await;
 }

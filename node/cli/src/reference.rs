@@ -29,6 +29,8 @@ Inspects and manages a running cluster. Any node can serve requests for the whol
 
 Results go to standard output and all other messages to standard error. With `--json`, the fields match the messages
 in `api/proto/`: names are stable, and new fields may be added. No command prints a stored secret.
+
+The spellings of earlier releases keep working: commands without their group, such as `nodes list`, and `class` and `backup`.
 ";
 
 fn page() -> String {
@@ -45,7 +47,7 @@ fn page() -> String {
 fn commands(command: &Command, path: &str, page: &mut String) {
     let below = command
         .get_subcommands()
-        .filter(|below| below.get_name() != "help");
+        .filter(|below| below.get_name() != "help" && !below.is_hide_set());
     for below in below {
         let mut path = format!("{path} {}", below.get_name());
         if below.is_subcommand_required_set() {
@@ -55,7 +57,8 @@ fn commands(command: &Command, path: &str, page: &mut String) {
         for place in below.get_positionals() {
             write!(path, " {}", name(place)).unwrap();
         }
-        let about = below.get_about().unwrap();
+        let about = below.get_long_about().or(below.get_about()).unwrap().to_string();
+        let about = about.trim_end_matches('.');
         write!(page, "\n## `{path}`\n\n{about}.\n").unwrap();
         let own: Vec<_> = below
             .get_arguments()

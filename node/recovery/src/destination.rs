@@ -9,8 +9,8 @@ use node_server::lifecycle::AssembleError as Error;
 use raft::{Condition, CopyAbout, Replacement, Store};
 use raft_types::{ClusterId, NodeName};
 
+use crate::incarnation::other_members::Others;
 use crate::incarnation::{NewLifeError, open, open_folder};
-use crate::other_members::Others;
 
 #[derive(Default)]
 pub struct Destination {

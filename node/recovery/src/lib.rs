@@ -6,7 +6,6 @@
 
 pub mod destination;
 pub mod incarnation;
-pub mod other_members;
 pub mod rebuild;
 pub mod restore;
 pub mod revocations;

@@ -21,8 +21,8 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+pub use node_recovery::incarnation::other_members::{LifeSign, Other, Others};
 pub use node_recovery::incarnation::{NewLifeError, Recovery, Restore};
-pub use node_recovery::other_members::{LifeSign, Other, Others};
 pub(crate) use pass_through::PassThroughAssembly;
 pub use running::RunningNode;
 pub use start::NodeAssembly;

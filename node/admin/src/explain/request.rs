@@ -113,8 +113,7 @@ pub(super) fn assumptions(
         | Key::SecureTransport
         | Key::Prefix
         | Key::ExistingTag
-        | Key::VersionId
-        | Key::CreatesObject => false,
+        | Key::VersionId => false,
         _ => true,
     };
     let missing = policy.tested_keys(permission).filter(is_missing);

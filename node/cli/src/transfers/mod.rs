@@ -1,5 +1,6 @@
 //! `holdfast admin import`, `migrate`, `export` and `transfers`.
 
+mod all_buckets;
 mod hidden_keys;
 mod report;
 mod runs;
@@ -138,14 +139,8 @@ struct Mode {
     detach: bool,
 }
 
-#[derive(Args)]
-pub(crate) struct TransfersArgs {
-    #[command(subcommand)]
-    command: Option<TransfersCommand>,
-}
-
 #[derive(Subcommand)]
-enum TransfersCommand {
+pub(crate) enum TransfersCommand {
     /// List the transfers. This is the default.
     List,
     /// List the objects that the last run has skipped, and why.
@@ -181,7 +176,7 @@ enum TransfersCommand {
 }
 
 #[derive(Args)]
-struct Name {
+pub(crate) struct Name {
     /// The transfer's bucket.
     bucket: String,
     /// Its number in `transfers list`.
@@ -189,7 +184,7 @@ struct Name {
 }
 
 #[derive(Args)]
-struct Selection {
+pub(crate) struct Selection {
     /// The transfer's bucket.
     #[arg(required_unless_present = "remote")]
     bucket: Option<String>,
@@ -298,7 +293,7 @@ impl MigrateArgs {
         let request = self.inbound.request("migrate", self.remote.clone(), self.bucket);
         let runs = self.inbound.mode.runs(request, options);
         if self.all_buckets {
-            Box::pin(crate::all_buckets::migrate(
+            Box::pin(all_buckets::migrate(
                 node,
                 &self.remote,
                 &runs,
@@ -328,10 +323,10 @@ impl ExportArgs {
     }
 }
 
-impl TransfersArgs {
+impl TransfersCommand {
     pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = TransfersClient::new(node.channel());
-        match self.command.unwrap_or(TransfersCommand::List) {
+        match self {
             TransfersCommand::List => form.write(&list(node).await?, |all| show(all)),
             TransfersCommand::Skipped(Name { bucket, id }) => {
                 let mut all = Vec::<SkippedObject>::new();

@@ -63,6 +63,11 @@ impl Usage {
     }
 
     pub(crate) fn configure(&self, settings: &BTreeMap<BackendName, BudgetSettings>) {
+        for account in self.accounts() {
+            if !settings.contains_key(account.name()) {
+                account.configure(&BudgetSettings::default());
+            }
+        }
         for (backend, settings) in settings {
             self.account(backend).configure(settings);
         }

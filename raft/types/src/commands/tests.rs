@@ -534,6 +534,24 @@ fn end_shortage_encoding_is_stable() {
 }
 
 #[test]
+fn level_7_command_encoding_is_stable() {
+    use crate::current::Command;
+    let owner = super::Edit::Owner(super::SetBucketOwner::new(BucketId(1), "a".parse().unwrap()));
+    let checked = super::IfUnchanged::new(crate::Digest([7; 32]), owner);
+    let person = super::PutPerson::new("a".parse().unwrap(), None);
+    for (command, encoded) in [
+        (
+            Command::IfUnchanged(Box::new(checked)),
+            format!("b20e2b0a20{}120712050801120161", "07".repeat(32)),
+        ),
+        (Command::PutPerson(Box::new(person)), "fa0a030a0161".to_owned()),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
+#[test]
 fn rebuild_command_encoding_is_stable() {
     for (command, encoded) in [
         (Command::AcceptRebuild(AcceptRebuild {}), "920800"),

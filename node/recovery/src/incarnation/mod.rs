@@ -4,6 +4,8 @@
 //! This opens the data directory, checks that no other member is alive and leaves the rest to `raft`. The
 //! node takes over the previous incarnation's backends the next time it serves.
 
+pub mod other_members;
+
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::os::unix::fs::MetadataExt;
@@ -20,7 +22,7 @@ use node_server::lifecycle::AssembleError;
 use raft::{Beginning, CopyAbout, CopyError, Fatal, NewLife, OpenOptions, Store, Survey, check_copy};
 use raft_types::{BackendName, ClusterId, Incarnation, NodeName};
 
-use crate::other_members::Others;
+use self::other_members::Others;
 
 /// Buffer size for reading the backup.
 const BUFFER_BYTES: usize = 1 << 20;

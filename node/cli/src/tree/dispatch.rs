@@ -1,0 +1,185 @@
+//! Connects to a node and runs a command of the tree.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use api_admin::AdminClient;
+use api_admin::port::StatObject;
+use api_admin::proto::logging_client::LoggingClient;
+use api_admin::proto::{GetLogLevelRequest, LogLevel, VerifyObjectRequest};
+
+use super::{
+    AccessCommand, AdminCommand, BackendsGroup, BackupsGroup, BucketsGroup, ClusterCommand, ObjectArgs,
+    ObjectCommand, RecoveryCommand, StartCommand, StorageCommand, TransfersGroup,
+};
+use crate::connect::{Node, Transport};
+use crate::settings::SettingsCommand;
+use crate::transfers::TransfersCommand;
+use crate::{AdminArgs, AdminError, OutputFormat, jobs, machines, object, placement, settings, show, status};
+
+pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Result<ExitCode, AdminError> {
+    let form = if arguments.json {
+        OutputFormat::Json
+    } else {
+        OutputFormat::Tables
+    };
+    let timeout = arguments.timeout;
+    let command = AdminCommand::from(arguments.command);
+    let handles_expiry = matches!(
+        command,
+        AdminCommand::Status | AdminCommand::Cluster(ClusterCommand::RenewCertificate { .. })
+    );
+    if !handles_expiry && let Some(warning) = transport.expiry_warning() {
+        eprintln!("holdfast: warning: {warning}");
+    }
+    let open = || transport.open();
+    match command {
+        AdminCommand::Status => {
+            return status::status(&mut open().await?, transport.expiry_warning(), form).await;
+        }
+        AdminCommand::Cluster(command) => command.run(&arguments.node, transport, timeout, form).await?,
+        AdminCommand::Backends(command) => command.at(&mut open().await?, timeout, form).await?,
+        AdminCommand::Classes(command) => command.at(&open().await?, form).await?,
+        AdminCommand::Buckets(BucketsGroup::Buckets(command)) => command.at(&open().await?, form).await?,
+        AdminCommand::Buckets(BucketsGroup::Object(command)) => {
+            return command.at(&mut open().await?, form).await;
+        }
+        AdminCommand::Access(command) => return command.at(&open().await?, form).await,
+        AdminCommand::Keys(command) => command.at(&mut open().await?, form).await?,
+        AdminCommand::Transfers {
+            command: Some(command),
+        } => command.at(&open().await?, form).await?,
+        AdminCommand::Transfers { command: None } => TransfersCommand::List.at(&open().await?, form).await?,
+        AdminCommand::Jobs(arguments) => arguments.at(&mut open().await?, form).await?,
+        AdminCommand::Backups(command) => command.at(&mut open().await?, form).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl ClusterCommand {
+    async fn run(
+        self,
+        options: &Node,
+        transport: &Transport,
+        timeout: Duration,
+        form: OutputFormat,
+    ) -> Result<(), AdminError> {
+        let open = || transport.open();
+        match self {
+            Self::Nodes(command) => command.at(&mut open().await?, timeout, form).await?,
+            Self::Settings(SettingsCommand::Show) => settings::show(&mut open().await?, form).await?,
+            Self::Settings(SettingsCommand::Edit) => settings::edit(transport, timeout, form).await?,
+            Self::Settings(SettingsCommand::Apply(apply)) => {
+                // Report errors in the file before connecting.
+                let apply = apply.read(timeout)?;
+                apply.at(&mut open().await?, form).await?;
+            }
+            Self::Upgrade(arguments) => arguments.at(&mut open().await?, form).await?,
+            Self::Incidents(arguments) => arguments.at(&mut open().await?, form).await?,
+            Self::LogLevel { level } => {
+                let mut client = LoggingClient::new(open().await?.channel());
+                let current = match level {
+                    Some(level) => client.set_log_level(LogLevel { level }).await?,
+                    None => client.get_log_level(GetLogLevelRequest {}).await?,
+                };
+                form.write(current.get_ref(), |current| current.level.clone())?;
+            }
+            Self::RenewCertificate { file } => {
+                let file = file
+                    .as_deref()
+                    .or(transport.certificate())
+                    .ok_or(AdminError::Usage("name the certificate file to renew"))?;
+                machines::renew_certificate(&open().await?, file).await?;
+            }
+            Self::SaveContext => {
+                open().await?.status().await?;
+                options.save()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl BackendsGroup {
+    async fn at(
+        self,
+        node: &mut AdminClient,
+        timeout: Duration,
+        form: OutputFormat,
+    ) -> Result<(), AdminError> {
+        match self {
+            Self::Backends(command) => command.at(node, timeout, form).await?,
+            Self::Storage(StorageCommand::Disks(command)) => command.at(node, timeout, form).await?,
+            Self::Storage(StorageCommand::Usage(arguments)) => arguments.at(node, form).await?,
+            Self::Storage(StorageCommand::Rebalance(arguments)) => arguments.at(node, form).await?,
+            Self::Storage(StorageCommand::Garbage) => {
+                form.write(&node.garbage().await?, jobs::show_garbage)?
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ObjectCommand {
+    async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<ExitCode, AdminError> {
+        match self {
+            Self::Verify(ObjectArgs { bucket, key, version }) => {
+                let request = VerifyObjectRequest {
+                    bucket,
+                    key,
+                    version,
+                    from: 0,
+                };
+                placement::verify(node, request, form).await
+            }
+            Self::Stat(ObjectArgs { bucket, key, version }) => {
+                let request = StatObject {
+                    bucket,
+                    key,
+                    version,
+                    from: 0,
+                };
+                let report = object::stat(node, request).await?;
+                form.write(&report, |report| show::object(&report.object, &report.shards))?;
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+impl AccessCommand {
+    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<ExitCode, AdminError> {
+        match self {
+            Self::Users(command) => command.at(node, form).await?,
+            Self::AccessKeys(command) => command.at(node, form).await?,
+            Self::Issuers(command) => command.at(node, form).await?,
+            Self::Roles(command) => command.at(node, form).await?,
+            Self::Explain(arguments) => return arguments.at(node, form).await,
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl TransfersGroup {
+    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        match self {
+            Self::Start(StartCommand::Import(arguments)) => arguments.at(node, form).await?,
+            Self::Start(StartCommand::Migrate(arguments)) => arguments.at(node, form).await?,
+            Self::Start(StartCommand::Export(arguments)) => arguments.at(node, form).await?,
+            Self::Manage(command) => command.at(node, form).await?,
+        }
+        Ok(())
+    }
+}
+
+impl BackupsGroup {
+    async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        match self {
+            Self::Create(arguments) => arguments.at(node).await?,
+            Self::Recovery(RecoveryCommand::RecoveryKit(arguments)) => arguments.at(node).await?,
+            Self::Recovery(RecoveryCommand::Quarantine(arguments)) => arguments.at(node, form).await?,
+            Self::Recovery(RecoveryCommand::Rebuild(arguments)) => arguments.at(node, form).await?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+
+use crate::AdminArgs;
+
+fn admin() -> Command {
+    AdminArgs::augment_args(Command::new("admin")).term_width(100)
+}
+
+/// The arguments of the innermost command, as they were typed.
+fn parse(line: &str) -> Vec<String> {
+    let matches = admin().no_binary_name(true).try_get_matches_from(line.split(' '));
+    let matches = matches.unwrap_or_else(|error| panic!("{line}: {error}"));
+    assert!(AdminArgs::from_arg_matches(&matches).is_ok(), "{line}");
+    let mut inner: &ArgMatches = &matches;
+    while let Some((_, below)) = inner.subcommand() {
+        inner = below;
+    }
+    let mut arguments = Vec::new();
+    for id in inner.ids() {
+        arguments.extend(
+            inner
+                .get_raw(id.as_str())
+                .into_iter()
+                .flatten()
+                .map(|value| format!("{id}={value:?}")),
+        );
+    }
+    arguments.sort();
+    arguments
+}
+
+#[test]
+fn former_spellings_parse_alike() {
+    let moved: [(&str, &[&str]); 6] = [
+        (
+            "cluster",
+            &[
+                "nodes retire a",
+                "settings apply f",
+                "upgrade finalize",
+                "incidents",
+                "log-level debug",
+                "renew-certificate f",
+                "save-context",
+            ],
+        ),
+        (
+            "backends",
+            &["disks add a /d", "usage", "rebalance", "garbage --json"],
+        ),
+        ("buckets", &["object stat b k --version v"]),
+        (
+            "access",
+            &[
+                "users create a",
+                "access-keys list a",
+                "issuers list",
+                "roles revoke r",
+                "explain --user a s3:GetObject b/k",
+            ],
+        ),
+        (
+            "transfers",
+            &[
+                "import d --bucket b",
+                "migrate r --all-buckets",
+                "export b --to r",
+            ],
+        ),
+        ("backups", &["recovery-kit f", "quarantine", "rebuild accept"]),
+    ];
+    for (group, lines) in moved {
+        for line in lines {
+            assert_eq!(parse(line), parse(&format!("{group} {line}")));
+        }
+    }
+    assert_eq!(parse("backup f"), parse("backups create f"));
+    assert_eq!(parse("class remove C"), parse("classes remove C"));
+}
+
+#[test]
+fn help_fits_one_screen() {
+    let mut admin = admin();
+    assert!(
+        admin
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .count()
+            <= 12
+    );
+    let help = admin.render_help().to_string();
+    assert!(help.lines().count() <= 40, "{help}");
+    assert!(help.lines().all(|line| line.len() <= 100), "{help}");
+}
