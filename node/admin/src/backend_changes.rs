@@ -19,8 +19,7 @@ use tokio::time::timeout;
 
 use crate::drain_capacity::{Shortfall, shortfall};
 use crate::sample::Sample;
-use crate::service::{AdminService, backend_named, fault, name_of, no_outcome, require};
-use crate::status::is_recent;
+use crate::service::{AdminService, backend_named, fault, is_recent, name_of, no_outcome, require};
 
 /// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,8 +8,7 @@ use raft_machine::{ReadTables, queries};
 use raft_types::records::{self, BackendRecord};
 use raft_types::{BackendId, NodeId};
 
-use crate::service::{AdminService, ReceivedReport, fault, name_of};
-use crate::status::is_recent;
+use crate::service::{AdminService, ReceivedReport, fault, is_recent, name_of};
 
 impl AdminService {
     pub(crate) async fn backends(&self) -> Result<Vec<Backend>, Error> {

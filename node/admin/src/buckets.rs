@@ -14,7 +14,7 @@ use raft_types::records::{BucketRecord, Versioning};
 use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::fault;
 
 /// Default and maximum page size; far below the message size limit.

@@ -1,60 +1,17 @@
 //! Implements the admin port by delegating to the started node.
 
-use std::sync::{Arc, OnceLock};
-
 use api_admin::port::{
     Admin, AdminGateway, AdminRole, ApplySettings, Backend, BackendAction, Backup, ChangeBackend,
     ClusterStatus, ControlJob, Drain, Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job,
-    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Problem, Quarantine, Rebuild,
-    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
-    Upgrade,
+    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Quarantine, Rebuild, RemoveNode,
+    ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
 };
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use node_storage::jobs::JobId;
 
+use crate::administrator::Administrator;
 use crate::roles;
-use crate::service::AdminService;
-
-/// Serves admin requests once the node has started. Clones share state.
-#[derive(Clone, Debug, Default)]
-pub struct Administrator {
-    service: Arc<OnceLock<AdminService>>,
-    /// The problems to report until the node has started.
-    pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
-}
-
-impl Administrator {
-    /// Starts serving requests.
-    pub fn open(&self, service: AdminService) {
-        // A node starts once.
-        let _ = self.service.set(service);
-    }
-
-    /// Sets the nodes and problems that requests are refused with until the node has started.
-    pub fn set_startup_problems(&self, problems: impl IntoIterator<Item = (String, String)>) {
-        let problems = problems.into_iter().map(|(node, what)| Problem {
-            node: Some(node),
-            what,
-        });
-        *self.startup_problems.lock() = problems.collect();
-    }
-
-    /// The started node, or `Unavailable` while it is starting.
-    pub(crate) fn service(&self) -> Result<&AdminService, Error> {
-        self.service.get().ok_or_else(|| {
-            let problems = self.startup_problems.lock();
-            let mut why = "this node is starting".to_owned();
-            if problems.is_empty() {
-                why += ": it waits for a majority of the nodes, a provider or Vault; its log says which";
-            }
-            for Problem { node, what } in problems.iter() {
-                why += &format!("\n{}: {what}", node.as_deref().unwrap_or_default());
-            }
-            Error::Unavailable(why)
-        })
-    }
-}
 
 impl AdminGateway for Administrator {
     type BackupContent = BoxStream<'static, Result<Bytes, Error>>;

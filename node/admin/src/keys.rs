@@ -23,7 +23,7 @@ use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{fault, name_of, require};
 
 const PAGE: usize = 1000;

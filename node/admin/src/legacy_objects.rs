@@ -4,18 +4,14 @@ use std::time::Duration;
 
 use api_admin::port::Problem;
 use node_backend::{KeyPrefix, ListRequest, Listing};
-use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::health::Caller;
+use crate::census::Caller;
 use crate::service::AdminService;
 
 /// Each check costs one listing per backend and configured bucket, so its result is reused.
 const REUSE: Duration = Duration::from_secs(10 * 60);
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The last result, and when to check again; never, once nothing was found.
-pub type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
 
 impl AdminService {
     pub(crate) async fn legacy_object_problems(&self, caller: Caller) -> Vec<Problem> {

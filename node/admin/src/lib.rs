@@ -10,21 +10,30 @@
 //!
 //! Cluster-wide queries are served from the local state and from the node reports collected by the leader. This module
 //! also checks preconditions that the state machine cannot. Authentication belongs in `node_server::peers` and the
-//! gRPC server in `api`; every change goes through a replicated command.
+//! gRPC server in `api_admin`; every change goes through a replicated command.
 //!
-//! `Administrator` also implements the topic services of [`api_admin::proto`], one module each, such as `buckets`.
-//! `servers` registers them, behind the check of `roles`. `http_api` and `console` call the same services.
+//! The layers, from the bottom up; a module imports nothing from a higher layer:
+//!
+//! 1. `census` counts the blobs by placement, and `roles` authorizes calls.
+//! 2. `service` and `administrator` hold the node's state and the shared queries.
+//! 3. The handlers have one module per subject, such as `nodes` or `buckets`. They include the topic services of
+//!    [`api_admin::proto`], which `Administrator` implements.
+//! 4. `status` collects the problems of all subjects and assesses the cluster's health.
+//! 5. `gateway`, `http_api` and `servers` dispatch requests, behind the check of `roles`. The console calls the same
+//!    services.
 //!
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
 #![doc(hidden)]
 
 mod accounts;
+mod administrator;
 mod backend_changes;
 mod backend_trial;
 mod backends;
 mod backups;
 pub mod buckets;
+mod census;
 mod classes;
 mod cluster;
 mod drain_capacity;
@@ -32,7 +41,7 @@ mod drains;
 pub mod explain;
 mod garbage;
 mod gateway;
-mod health;
+mod holders;
 pub mod http_api;
 mod incidents;
 mod inspect;
@@ -70,7 +79,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(600);
 /// Poll interval while waiting for a change; shorter than the node report interval.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-pub use gateway::Administrator;
+pub use administrator::Administrator;
 pub use http_api::HttpApi;
 pub use servers::AdminServers;
 pub use service::AdminService;

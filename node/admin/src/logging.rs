@@ -7,7 +7,7 @@ use node_config as config;
 use node_server::telemetry;
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 
 #[tonic::async_trait]
 impl Logging for Administrator {

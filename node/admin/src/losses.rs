@@ -7,7 +7,7 @@ use raft_machine::queries::{self, Lookup, LostContent};
 use raft_types::BackendId;
 use raft_types::records::{BackendRecord, BackendState, WorkKind};
 
-use crate::health::Holders;
+use crate::holders::Holders;
 use crate::service::{AdminService, backend_named, by_node, fault, no_leader};
 
 /// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.

@@ -17,8 +17,7 @@ use raft_types::records::VoteWish;
 use raft_types::{JoinToken, NodeId, NodeName, TokenId};
 use tokio::time::Instant;
 
-use crate::service::{AdminService, fault, name_of, no_outcome};
-use crate::status::is_recent;
+use crate::service::{AdminService, fault, is_recent, name_of, no_outcome};
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 impl AdminService {

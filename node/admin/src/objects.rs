@@ -20,7 +20,7 @@ impl AdminService {
     }
 
     /// The shards of the blobs with these ids.
-    pub(crate) async fn shards(&self, blobs: Vec<String>) -> Result<Vec<StoredShard>, Error> {
+    pub async fn shards(&self, blobs: Vec<String>) -> Result<Vec<StoredShard>, Error> {
         if blobs.len() > BLOBS_PER_RESPONSE {
             return Err(Error::Invalid(format!(
                 "name at most {BLOBS_PER_RESPONSE} blobs in one request"

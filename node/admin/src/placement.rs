@@ -22,7 +22,7 @@ use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendRecord, BackendState, BlobRecord, Counts, ReplicaState, VersionName};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{backend_named, fault, no_outcome, require};
 
 #[tonic::async_trait]

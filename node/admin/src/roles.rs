@@ -38,17 +38,17 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
 ];
 
 /// The least role that may make a call, named without its service.
-pub(crate) fn needed(call: &str) -> AdminRole {
+pub fn needed(call: &str) -> AdminRole {
     let row = ROLES.iter().find(|(_, calls)| calls.contains(&call));
     row.map_or(AdminRole::Admin, |(role, _)| *role)
 }
 
-pub(crate) fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
+pub fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
     require(admin, needed(call), call).map_err(|error| Status::permission_denied(error.to_string()))
 }
 
 /// The admin that an access key stands for. [`Admin`] is only a name, so that has the key's expiry.
-pub(crate) fn of_key(user: &str, role: AdminRole, expires: Option<MillisUtc>) -> Admin {
+pub fn of_key(user: &str, role: AdminRole, expires: Option<MillisUtc>) -> Admin {
     match expires.and_then(|time| jiff::Timestamp::from_millisecond(time.0.cast_signed()).ok()) {
         Some(time) => Admin::with_role(format!("{user}{UNTIL}{time}"), role),
         None => Admin::with_role(user, role),

@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::service::Routes;
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::http_api::HttpApi;
 
 /// Grace period for in-flight requests at shutdown.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::Error;
+use api_admin::port::{Error, Problem};
 use node_cluster::backup::Backup;
 use node_cluster::settings::agreement::Agreement;
 use node_server::lifecycle::chain;
@@ -13,17 +13,25 @@ use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use node_storage::node_report::NodeReport;
 use node_storage::replicas::{Backends, BlobReader};
-use raft::{ExecuteError, Overview, Report, View};
+use raft::{ExecuteError, Member, Overview, Report, View};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::records::{BackendRecord, Identity, NodeRecord};
 use raft_types::{BackendId, BackendName, NodeId};
-use tokio::time::timeout;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::legacy_objects::LegacyObjects;
+use crate::census::CensusCache;
 
 /// Timeout for one query of the metadata disk.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
+/// A node counts as unreachable once its last report is this old (six missed reports).
+pub(crate) const RECENT: Duration = Duration::from_secs(3);
+/// How long to wait for the first reports after an election or a join.
+const FIRST_REPORT_WAIT: Duration = Duration::from_secs(3);
+
+/// The cached result of the check for s3-orchestrator objects, and its expiry. A complete, empty result never expires.
+pub type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
 
 /// The parts of a started node that admin requests use.
 #[derive(Debug)]
@@ -32,7 +40,7 @@ pub struct AdminService {
     pub identity: Identity,
     pub access: node_cluster::attachment::access::BackendAccess,
     pub config: node_cluster::settings::managed::LoadedConfig,
-    pub census: crate::health::CensusCache,
+    pub census: CensusCache,
     pub agreement: Arc<Agreement>,
     pub keys: Arc<BucketKeys>,
     pub backends: Arc<Backends>,
@@ -78,12 +86,37 @@ impl AdminService {
         self.metadata.handle().overview().await.map_err(|_| no_leader())
     }
 
+    /// The leader's overview, once every node that may be up has reported to it or the wait is over.
+    pub(crate) async fn settled_overview(&self) -> Option<Overview> {
+        let deadline = Instant::now() + FIRST_REPORT_WAIT;
+        loop {
+            let overview = self.overview().await.ok()?;
+            let nodes = queries::nodes(&self.metadata.local()).unwrap_or_default();
+            let reports = by_node(&nodes, &overview.reports);
+            let is_awaited = |member: &Member| {
+                let has_reported = reports
+                    .get(&member.node)
+                    .is_some_and(|report| is_recent(report.age));
+                member.heard.is_none_or(|heard| is_recent(heard) && !has_reported)
+            };
+            if !overview.members.iter().any(is_awaited) || Instant::now() >= deadline {
+                return Some(overview);
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// The latest report of each node; empty if no leader responds.
     pub(crate) async fn latest_reports(&self) -> Result<BTreeMap<NodeId, ReceivedReport>, Error> {
         let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
         let overview = self.overview().await;
         Ok(overview.map_or_else(|_| BTreeMap::new(), |overview| by_node(&nodes, &overview.reports)))
     }
+}
+
+/// Whether a node last heard from `age` ago counts as reachable.
+pub(crate) fn is_recent(age: Duration) -> bool {
+    age < RECENT
 }
 
 /// The reports from each node's current session.
@@ -157,17 +190,17 @@ pub fn no_outcome(error: &ExecuteError) -> Error {
 /// The revision of the setting that a console form was filled in from. It travels as an extension of the request,
 /// because the released messages have no field for it.
 #[derive(Clone, Copy, Default)]
-pub struct Seen(pub(crate) Option<raft_types::Digest>);
+pub struct Seen(pub Option<raft_types::Digest>);
 
 impl Seen {
-    pub(crate) const STALE: &str =
+    pub const STALE: &str =
         "This was changed after you opened the page, so nothing was saved. Reload the page and try again.";
 
     pub(crate) fn of<T>(request: &tonic::Request<T>) -> Self {
         request.extensions().get().copied().unwrap_or_default()
     }
 
-    pub(crate) fn check(self, current: impl AsRef<[u8]>) -> Result<(), Error> {
+    pub fn check(self, current: impl AsRef<[u8]>) -> Result<(), Error> {
         match self.0 {
             Some(seen) if seen != queries::revision_of(current) => {
                 Err(Error::Changed(Self::STALE.to_owned()))

@@ -13,12 +13,15 @@ use raft_machine::queries;
 use raft_types::records::SettingsRecord;
 use tokio::time::Instant;
 
-use crate::service::{AdminService, fault, name_of, no_outcome};
-use crate::status::is_recent;
+use crate::service::{AdminService, fault, is_recent, name_of, no_outcome};
 use crate::tenants::name_refused;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 impl AdminService {
+    pub(crate) fn current_settings(&self) -> Result<ClusterSettings, Error> {
+        Ok(self.agreement.present().map_err(refused)?.1)
+    }
+
     pub(crate) async fn settings(&self) -> Result<Settings, Error> {
         let (present, taken_by) = self.present().await?;
         let settings = self.agreement.open(&present).map_err(unreadable)?;

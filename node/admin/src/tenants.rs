@@ -20,7 +20,7 @@ use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerName
 use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{AdminService, Seen, fault, no_outcome, require};
 
 #[tonic::async_trait]

@@ -14,8 +14,7 @@ use raft_types::{FeatureLevel, NodeId, SessionId};
 use tokio::time::{Instant, sleep};
 
 use crate::LOOK_EVERY;
-use crate::service::{AdminService, ReceivedReport, by_node, fault, name_of, no_outcome};
-use crate::status::{RECENT, is_recent};
+use crate::service::{AdminService, RECENT, ReceivedReport, by_node, fault, is_recent, name_of, no_outcome};
 
 impl AdminService {
     pub(crate) async fn upgrade(&self) -> Result<Upgrade, Error> {

@@ -18,7 +18,7 @@ use raft_types::current::Feature;
 use raft_types::records::{BackendState, Counts, Limit, Resource, Subject, UsageRecord};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{AdminService, fault, require};
 
 const MAX_PAGE: usize = 1_000;

@@ -16,7 +16,7 @@ use node_common::audit;
 use raft_types::BucketName;
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 
 #[tonic::async_trait]
 impl Accounts for Administrator {

@@ -8,7 +8,7 @@ use node_storage::replicas::StoragePolicy;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{BackendState, StorageClass};
 
-use crate::health::Caller;
+use crate::census::Caller;
 use crate::service::{AdminService, fault};
 
 impl AdminService {

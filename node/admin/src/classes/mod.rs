@@ -17,7 +17,7 @@ use api_admin::proto::{
 use node_common::audit;
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 
 /// How long a change waits for every reachable node to apply it.
 const ADOPTION_WAIT: Duration = Duration::from_secs(10);

@@ -14,7 +14,7 @@ use raft_machine::{Fault, queries};
 use raft_types::records::{BackendState, BlobRecord, Counts, ReplicaState};
 use raft_types::{BackendId, BackendName};
 
-use crate::health::Layout;
+use crate::census::Layout;
 
 /// Blobs that one preview examines.
 pub(crate) const MAX_BLOBS: usize = 100_000;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api_admin::port::{Admin, BackendAction, ChangeBackend, Error};
 use api_admin::proto::{RetireMachineRequest, Retirement};
 use node_cluster::enrollment::disks;
-use node_config::{BackendSettings, ClusterSettings, RoutingStrategy};
+use node_config::{BackendSettings, RoutingStrategy};
 use node_storage::jobs::{JobId, next_tick};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
@@ -14,10 +14,9 @@ use raft_types::current::Command;
 use raft_types::records::{BackendRecord, BackendState};
 use raft_types::{BackendId, BackendName, NodeId, NodeName};
 
-use crate::gateway::Administrator;
-use crate::service::{AdminService, by_node, fault, no_leader, no_outcome};
+use crate::administrator::Administrator;
+use crate::service::{AdminService, by_node, fault, is_recent, no_leader, no_outcome};
 use crate::settings::refused;
-use crate::status::is_recent;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long one call waits for a node's removal.
@@ -27,7 +26,7 @@ const GARBAGE_ROWS: usize = 1000;
 
 impl Administrator {
     /// On the leader, carries each replaced disk through its drain and out of the settings.
-    pub(crate) async fn finish_replacements(self) {
+    pub async fn finish_replacements(self) {
         let Ok(service) = self.service() else { return };
         let mut finished_at = None;
         loop {
@@ -49,10 +48,6 @@ impl Administrator {
 }
 
 impl AdminService {
-    pub(crate) fn current_settings(&self) -> Result<ClusterSettings, Error> {
-        Ok(self.agreement.present().map_err(refused)?.1)
-    }
-
     /// A machine's node and disks. After a restore, and before its first start, it has only disks.
     pub(super) fn machine(&self, name: &NodeName) -> Result<(Option<NodeId>, Vec<BackendSettings>), Error> {
         let node = queries::node_by_name(&self.metadata.local(), name).map_err(fault)?;

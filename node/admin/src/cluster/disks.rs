@@ -17,7 +17,7 @@ use raft_types::{BackendName, NodeName};
 use tonic::{Request, Response, Status};
 
 use super::failed;
-use crate::health::Caller;
+use crate::census::Caller;
 use crate::service::fault;
 use crate::settings::refused;
 use crate::{AdminService, Administrator};

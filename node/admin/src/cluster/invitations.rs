@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::failed;
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{AdminService, fault, name_of};
 use crate::settings::refused;
 
@@ -122,7 +122,7 @@ impl AdminService {
         self.authority()?;
         let reports = self.latest_reports().await?;
         let unmanaged = reports.iter().find(|(_, received)| {
-            crate::status::is_recent(received.age) && !received.report.about.is_managed
+            crate::service::is_recent(received.age) && !received.report.about.is_managed
         });
         let own = (!self.config.lock().cluster.file.is_managed()).then_some(&self.agreement.node);
         if let Some(node) = own.or(unmanaged.map(|(node, _)| node)) {

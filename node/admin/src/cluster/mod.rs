@@ -22,7 +22,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::AdminService;
 
 const LONGEST_CERTIFICATE: usize = 16 << 10;

@@ -10,7 +10,7 @@ use api_s3::port::ObjectGateway;
 use node_storage::objects::Explanation;
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::AdminService;
 
 pub const CREATE_BUCKET: &str = "s3:CreateBucket";

@@ -11,7 +11,7 @@ pub(crate) use hold::check_transfer;
 use raft_types::records::AdminRole;
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::settings::refused;
 
 #[tonic::async_trait]

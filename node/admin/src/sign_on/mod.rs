@@ -16,7 +16,7 @@ use raft_types::commands::RevokeRoleSessions;
 use raft_types::current::{Command, Outcome};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{AdminService, no_outcome};
 use crate::settings::refused;
 

@@ -19,8 +19,8 @@ use super::status::received;
 use super::users::request;
 use super::{admin_service, file};
 use crate::Administrator;
-use crate::health::Findings;
 use crate::status::Facts;
+use crate::status::health::Findings;
 
 const BACKENDS: &str = "
 replication: {factor: 1}

@@ -29,7 +29,7 @@ use raft_types::records::{BucketRecord, TransferRecord, TransferSpec};
 use raft_types::{BucketId, BucketName, TransferId};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{AdminService, fault, no_outcome, require};
 
 const PAGE: usize = 1000;

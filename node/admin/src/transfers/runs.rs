@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::describe::{is_following, status};
 use super::{check_cursor, named, store_failed};
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::fault;
 
 const MAX_HIDDEN_KEYS: usize = 100;

@@ -19,7 +19,7 @@ use node_cluster::warnings;
 use node_common::audit;
 use node_crypto::Purpose;
 use node_identity::grants::{end_disabled_sessions, names};
-pub(crate) use own::Account;
+pub use own::Account;
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::PrincipalName;
@@ -28,7 +28,7 @@ use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
 use tonic::{Request, Response, Status};
 
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
 use crate::service::{AdminService, Seen, fault, no_outcome, require};
 use crate::tenants::name_refused;
 

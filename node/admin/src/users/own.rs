@@ -14,12 +14,12 @@ use super::validate;
 use crate::service::{AdminService, fault};
 
 /// The caller's view of its user.
-pub(crate) struct Account {
+pub struct Account {
     /// Lists only the caller's key, unless the caller manages the keys. Empty for a federated user.
-    pub(crate) user: User,
-    pub(crate) manages_keys: bool,
+    pub user: User,
+    pub manages_keys: bool,
     /// `None` for a key with scopes, which must not learn the size of data outside them.
-    pub(crate) used_bytes: Option<u64>,
+    pub used_bytes: Option<u64>,
 }
 
 /// A key with limits or an expiry could escape them by creating another. A session's key is not among the user's keys.
@@ -36,7 +36,7 @@ fn user_name(caller: &Caller) -> Result<PrincipalName, Error> {
 }
 
 impl AdminService {
-    pub(crate) async fn account(&self, caller: &Caller) -> Result<Account, Error> {
+    pub async fn account(&self, caller: &Caller) -> Result<Account, Error> {
         let name = user_name(caller)?;
         let is_own = |id: &str| id == &**caller.access_key();
         let record = self.user(&name).await?;
@@ -60,7 +60,7 @@ impl AdminService {
     }
 
     /// Adds a key to the caller's user, whichever user the request names.
-    pub(crate) async fn create_own_key(
+    pub async fn create_own_key(
         &self,
         caller: &Caller,
         request: CreateAccessKeyRequest,
@@ -73,7 +73,7 @@ impl AdminService {
         Ok(key)
     }
 
-    pub(crate) async fn delete_own_key(&self, caller: &Caller, id: &str) -> Result<(), Error> {
+    pub async fn delete_own_key(&self, caller: &Caller, id: &str) -> Result<(), Error> {
         if id == &**caller.access_key() {
             return Err(Error::Refused(
                 "you are logged in with this key; log in with another one to delete it".to_owned(),

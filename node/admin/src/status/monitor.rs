@@ -10,8 +10,8 @@ use node_server::pki::Authority;
 use node_storage::jobs::next_tick;
 use rustls::pki_types::UnixTime;
 
-use super::Caller;
-use crate::gateway::Administrator;
+use crate::administrator::Administrator;
+use crate::census::Caller;
 use crate::service::AdminService;
 
 const LOCAL_INTERVAL: Duration = Duration::from_secs(1);

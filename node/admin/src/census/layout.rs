@@ -65,11 +65,11 @@ impl Layout {
         layout
     }
 
-    pub(super) fn has_replica_on(&self, backend: BackendId) -> bool {
+    pub(crate) fn has_replica_on(&self, backend: BackendId) -> bool {
         self.whole.contains(&backend)
     }
 
-    pub(super) fn replicated(whole: Vec<BackendId>) -> Self {
+    pub(crate) fn replicated(whole: Vec<BackendId>) -> Self {
         Self {
             whole,
             codings: Vec::new(),
@@ -100,7 +100,7 @@ impl Layout {
 }
 
 /// How many units must fail to leave fewer than `needed` shards. `units` has the unit of each shard.
-pub(super) fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
+pub(crate) fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
     let total = units.len();
     let mut by_unit = BTreeMap::<U, usize>::new();
     for unit in units.into_iter().flatten() {

@@ -6,9 +6,8 @@ use node_config::NO_NODE;
 use raft_types::records::{BackendRecord, NodeRecord};
 use raft_types::{BackendId, NodeId, NodeName};
 
-use super::Layout;
-use crate::service::{AdminService, ReceivedReport};
-use crate::status::is_recent;
+use crate::census::Layout;
+use crate::service::{AdminService, ReceivedReport, is_recent};
 
 /// The reachable backends.
 pub(crate) struct Holders(BTreeMap<BackendId, Holder>);
@@ -22,11 +21,11 @@ struct Holder {
 
 /// How many more failures make a blob unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Spread {
-    pub(super) backends: usize,
+pub(crate) struct Spread {
+    pub(crate) backends: usize,
     /// `usize::MAX` if it is readable without any node disk.
-    pub(super) nodes: usize,
-    pub(super) zones: usize,
+    pub(crate) nodes: usize,
+    pub(crate) zones: usize,
 }
 
 impl Holders {
@@ -74,7 +73,7 @@ impl Holders {
         self.0.contains_key(&backend)
     }
 
-    pub(super) fn spread(&self, layout: &Layout) -> Spread {
+    pub(crate) fn spread(&self, layout: &Layout) -> Spread {
         let is_up = |backend: BackendId| self.is_reachable(backend);
         Spread {
             backends: layout.fatal_failures(is_up, Some),

@@ -1,10 +1,6 @@
 //! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
 
-mod census;
 mod coding;
-mod holders;
-mod layout;
-mod monitor;
 mod overdue;
 mod policies;
 mod restorable;
@@ -12,10 +8,6 @@ mod topology;
 
 use api_admin::port::Error;
 use api_admin::proto::{DiskUsage, Health};
-pub use census::CensusCache;
-use census::{Census, Placement};
-pub(crate) use holders::Holders;
-pub(crate) use layout::Layout;
 use node_common::human::bytes;
 use node_planner::repair::Goals;
 use node_storage::jobs::goals;
@@ -24,15 +16,10 @@ use raft_machine::{Fault, queries};
 use raft_types::BackendName;
 use raft_types::records::{BackendState, StorageClass};
 
-use crate::service::{AdminService, fault};
-use crate::status::{Facts, is_recent};
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Caller {
-    Operator,
-    /// Repeats the assessment all the time, so it must be cheap.
-    Monitor,
-}
+use super::Facts;
+use crate::census::{self, Census, Layout, Placement};
+use crate::holders::Holders;
+use crate::service::{AdminService, fault, is_recent};
 
 pub(crate) struct Findings<'a> {
     service: &'a AdminService,

@@ -1,12 +1,15 @@
 //! Counts the blobs by the set of backends that hold them.
 //!
-//! The count is independent of which backends are up, so one scan serves through any failure.
+//! The count is independent of which backends are up, so a backend failure needs no new scan.
+
+mod layout;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api_admin::proto::ClassUsage;
+pub(crate) use layout::{Layout, failures_below};
 use node_storage::metadata::Metadata;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{
@@ -16,29 +19,35 @@ use raft_types::{BackendId, BlobId, BucketId, UploadId};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::{Caller, Layout};
-
 const PAGE: usize = 1000;
 /// An operator gets a new scan whenever the last one took less than this.
 const QUICK: Duration = Duration::from_millis(500);
 /// Otherwise a scan is repeated after this multiple of its duration, and so takes 1 % of a core at most.
 const REST: u32 = 100;
-/// How long a caller waits for a scan, which goes on without it.
+/// How long a caller waits for a scan; the scan continues in the background.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// The origin of a query, which decides how soon cached results are refreshed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    Operator,
+    /// The periodic status check, which must be cheap.
+    Monitor,
+}
+
 /// The number of live blobs with each placement.
-pub(super) type Placements = BTreeMap<Placement, u64>;
+pub(crate) type Placements = BTreeMap<Placement, u64>;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Placement {
-    pub(super) bucket: BucketId,
-    pub(super) classes: ClassSet,
-    pub(super) layout: Layout,
+pub(crate) struct Placement {
+    pub(crate) bucket: BucketId,
+    pub(crate) classes: ClassSet,
+    pub(crate) layout: Layout,
 }
 
 #[derive(Debug)]
 pub(crate) struct Census {
-    pub(super) placements: Placements,
+    pub(crate) placements: Placements,
     pub(crate) usage: BTreeMap<StorageClass, ClassUsage>,
     basis: Basis,
     ended: Instant,
@@ -58,7 +67,7 @@ struct Basis {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct CensusCache {
+pub struct CensusCache {
     latest: Arc<parking_lot::Mutex<Option<Arc<Census>>>>,
     scanning: Arc<Mutex<()>>,
     task: parking_lot::Mutex<tokio::task::JoinSet<()>>,
@@ -157,7 +166,7 @@ impl Basis {
 }
 
 /// The first page of the blobs that are known to need repair. It is current even while the census is not.
-pub(super) fn awaiting_repair(tables: &impl ReadTables) -> Result<Placements, Fault> {
+pub(crate) fn awaiting_repair(tables: &impl ReadTables) -> Result<Placements, Fault> {
     let mut placements = Placements::new();
     for &kind in WorkKind::ALL {
         for (blob, _) in queries::work(tables, kind, None, PAGE)? {
@@ -225,7 +234,7 @@ fn count(
     let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
         return Ok(());
     };
-    // An upload that is still writing its last replicas is no problem yet.
+    // An upload that is still writing its last replicas does not count as under-replicated.
     if node_planner::repair::pending_backends(tables, blob, record)?.is_empty() {
         let placement = Placement {
             bucket: content.bucket,

@@ -5,11 +5,10 @@ use node_config::BackendKind;
 use node_planner::Availability;
 use node_planner::repair::Goals;
 
-use super::census::Census;
-use super::holders::Spread;
-use super::layout::failures_below;
 use super::{Findings, survivable};
-use crate::status::is_recent;
+use crate::census::{Census, failures_below};
+use crate::holders::{Holders, Spread};
+use crate::service::is_recent;
 
 impl Findings<'_> {
     pub(super) fn links(&mut self) {
@@ -40,7 +39,7 @@ impl Findings<'_> {
         }
     }
 
-    pub(super) fn required_spread(&mut self, holders: &super::Holders) {
+    pub(super) fn required_spread(&mut self, holders: &Holders) {
         let Ok(mut settings) = self.service.current_settings() else {
             return;
         };

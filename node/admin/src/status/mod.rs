@@ -1,61 +1,34 @@
 //! `status`: cluster health, node status and open problems.
 
+pub(crate) mod health;
+mod monitor;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_admin::port::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Problem, Role, Vote};
 use api_admin::proto::Health;
+use health::Findings;
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift};
 use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE};
 use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
-use tokio::time::{Instant, sleep};
 
-use crate::health::{Caller, Findings};
-use crate::service::{AdminService, ReceivedReport, by_node, fault};
+use crate::census::Caller;
+use crate::service::{AdminService, ReceivedReport, by_node, fault, is_recent};
 
-/// A node counts as unreachable once its last report is this old (six missed reports).
-pub(crate) const RECENT: Duration = Duration::from_secs(3);
 /// Free space below which `status` warns, or a quarter of a small disk. The log grows while a node is down.
 const LOW_DISK: u64 = 1 << 30;
 
-/// Whether a node last heard from `age` ago counts as reachable.
-pub(crate) fn is_recent(age: Duration) -> bool {
-    age < RECENT
-}
-
-/// How long `status` waits for the first reports after an election or a join.
-const FIRST_REPORT_WAIT: Duration = Duration::from_secs(3);
-
 impl AdminService {
-    /// The leader's overview, once every node that may be up has reported to it or the wait is over.
-    pub(crate) async fn settled_overview(&self) -> Option<Overview> {
-        let deadline = Instant::now() + FIRST_REPORT_WAIT;
-        loop {
-            let overview = self.overview().await.ok()?;
-            let nodes = queries::nodes(&self.metadata.local()).unwrap_or_default();
-            let reports = by_node(&nodes, &overview.reports);
-            let is_awaited = |member: &Member| {
-                let has_reported = reports
-                    .get(&member.node)
-                    .is_some_and(|report| is_recent(report.age));
-                member.heard.is_none_or(|heard| is_recent(heard) && !has_reported)
-            };
-            if !overview.members.iter().any(is_awaited) || Instant::now() >= deadline {
-                return Some(overview);
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
-    }
-
     pub(crate) async fn status(&self) -> Result<ClusterStatus, Error> {
         Ok(self.assess().await?.0)
     }
 
-    /// The status and the health, as fresh as an operator can wait for.
-    pub(crate) async fn assess(&self) -> Result<(ClusterStatus, Health), Error> {
+    /// The status and the health, for an operator: outdated cached results are refreshed first.
+    pub async fn assess(&self) -> Result<(ClusterStatus, Health), Error> {
         Box::pin(self.assess_for(Caller::Operator)).await
     }
 

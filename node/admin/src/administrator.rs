@@ -1,0 +1,47 @@
+//! The handle that the listeners share. It exists before the node has started.
+
+use std::sync::{Arc, OnceLock};
+
+use api_admin::port::{Error, Problem};
+
+use crate::service::AdminService;
+
+/// Serves admin requests once the node has started. Clones share state.
+#[derive(Clone, Debug, Default)]
+pub struct Administrator {
+    service: Arc<OnceLock<AdminService>>,
+    /// The problems to report until the node has started.
+    pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
+}
+
+impl Administrator {
+    /// Starts serving requests.
+    pub fn open(&self, service: AdminService) {
+        // A node starts once.
+        let _ = self.service.set(service);
+    }
+
+    /// Sets the nodes and problems that requests are refused with until the node has started.
+    pub fn set_startup_problems(&self, problems: impl IntoIterator<Item = (String, String)>) {
+        let problems = problems.into_iter().map(|(node, what)| Problem {
+            node: Some(node),
+            what,
+        });
+        *self.startup_problems.lock() = problems.collect();
+    }
+
+    /// The started node, or `Unavailable` while it is starting.
+    pub fn service(&self) -> Result<&AdminService, Error> {
+        self.service.get().ok_or_else(|| {
+            let problems = self.startup_problems.lock();
+            let mut why = "this node is starting".to_owned();
+            if problems.is_empty() {
+                why += ": it waits for a majority of the nodes, a provider or Vault; its log says which";
+            }
+            for Problem { node, what } in problems.iter() {
+                why += &format!("\n{}: {what}", node.as_deref().unwrap_or_default());
+            }
+            Error::Unavailable(why)
+        })
+    }
+}
