@@ -1,79 +1,23 @@
-//! The forms that pages post, other than those on objects.
+//! Dispatches the forms that pages post.
+
+mod objects;
 
 use api_admin::port::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
 use api_admin::proto::{
-    BucketNames, CordonRequest, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, LogLevel,
-    NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+    BucketNames, CordonRequest, DeleteAccessKeyRequest, DeleteUserRequest, LogLevel, NewAccessKey,
+    RotateAccessKeyRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
 };
-use http::StatusCode;
 use maud::{Markup, html};
 use node_common::human::bytes;
 use node_config::{parse_duration, parse_size};
-use node_identity::expiry::parse_expiry;
 use node_storage::jobs::JobId;
-use raft_types::records::Action;
-use serde_json::json;
 
-use crate::context::{ConsoleContext, Params, Problem};
-use crate::html::{copyable, facts, notice, prose, url};
-use crate::{Reply, calls, credentials, objects, reply};
-
-/// The result of an action, which `console.js` shows.
-#[derive(Default)]
-pub(crate) struct Done {
-    message: String,
-    /// Shown in a dialog.
-    details: Option<Markup>,
-    /// The page to go to.
-    location: Option<String>,
-}
-
-impl Done {
-    pub(crate) fn message(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn details(details: Markup) -> Self {
-        Self {
-            details: Some(details),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn with_warnings(mut self, warnings: &[String]) -> Self {
-        if !warnings.is_empty() {
-            self.details = Some(html! {
-                @if let Some(details) = &self.details { (details) } @else { h2 { (self.message) } }
-                @for warning in warnings { (notice("warn", "Warning", prose(warning))) }
-            });
-        }
-        self
-    }
-
-    pub(crate) fn then(self, location: String) -> Self {
-        Self {
-            location: Some(location),
-            ..self
-        }
-    }
-}
-
-impl From<Done> for Reply {
-    fn from(
-        Done {
-            message,
-            details,
-            location,
-        }: Done,
-    ) -> Self {
-        let done =
-            json!({"message": message, "details": details.map(Markup::into_string), "location": location});
-        reply(StatusCode::OK, "application/json", done.to_string())
-    }
-}
+use crate::context::ConsoleContext;
+use crate::done::Done;
+use crate::html::{copyable, facts, url};
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::{calls, credentials};
 
 pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
     let form = &context.params;
@@ -170,7 +114,9 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         }
         "create-key" => {
             return Ok(show_secret(
-                &context.call::<calls::CreateAccessKey>(new_key(form)?).await?,
+                &context
+                    .call::<calls::CreateAccessKey>(credentials::new_key(form)?)
+                    .await?,
             ));
         }
         "create-own-key" => return Box::pin(credentials::create_key(context)).await,
@@ -235,34 +181,6 @@ fn user_change(form: &Params) -> Result<UserChange, Problem> {
         create_buckets: Some(form.has("create_buckets")),
         request_rate: Some(form.parsed("rate", rate)?.unwrap_or(0)),
         quota_bytes: Some(form.parsed("quota", parse_size)?.unwrap_or(0)),
-    })
-}
-
-pub(crate) fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
-    let actions = Action::ALL
-        .iter()
-        .map(|action| action.name())
-        .filter(|name| form.has(name));
-    let actions: Vec<_> = actions.map(str::to_owned).collect();
-    if actions.is_empty() {
-        return Err(Problem::invalid("Allow at least one action."));
-    }
-    Ok(CreateAccessKeyRequest {
-        user: form.text("name"),
-        actions: if actions.len() == Action::ALL.len() {
-            Vec::new()
-        } else {
-            actions
-        },
-        scopes: form
-            .get("scopes")
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty())
-            .map(str::to_owned)
-            .collect(),
-        expires_ms: form.parsed("expiry", parse_expiry)?,
-        description: form.text("description"),
     })
 }
 

@@ -30,9 +30,9 @@ use node_identity::oidc::Providers;
 use raft_machine::queries;
 use tonic::Status;
 
-use crate::context::{ConsoleContext, Problem};
+use crate::problem::Problem;
 
-/// Its own methods need no admin role.
+/// The admin services. Only [`Self::call`] needs an admin role.
 #[derive(Debug)]
 pub(crate) struct Services(Administrator);
 
@@ -140,41 +140,44 @@ calls! {
         |call| queries::tokens(&call.node.service()?.metadata.local()).map_err(fault)?;
 }
 
-impl ConsoleContext<'_> {
-    /// Whether the user's role includes a call.
-    pub(crate) fn may<C: Call>(&self) -> bool {
-        self.admin
-            .as_ref()
-            .and_then(Admin::granted_role)
-            .is_some_and(|role| role >= roles::needed(C::NAME))
-    }
+/// Whether the role of `admin` includes the call.
+pub(crate) fn is_allowed<C: Call>(admin: Option<&Admin>) -> bool {
+    admin
+        .and_then(Admin::granted_role)
+        .is_some_and(|role| role >= roles::needed(C::NAME))
+}
 
-    /// Fails unless the user's role includes the call.
-    pub(crate) fn require<C: Call>(&self) -> Result<&Admin, Problem> {
-        let missing = || {
-            Problem::new(
-                StatusCode::FORBIDDEN,
-                "This needs an admin role, which your login does not have.",
-            )
-        };
-        let admin = self.admin.as_ref().ok_or_else(missing)?;
-        roles::authorize(admin, C::NAME)?;
-        Ok(admin)
-    }
-
-    pub(crate) async fn call<C: Call>(&self, request: C::Request) -> Result<C::Response, Problem> {
-        let call = Authorized {
-            admin: self.require::<C>()?.clone(),
-            node: &self.console.services.0,
-            seen: self.params.seen(),
-        };
-        Ok(Box::pin(C::run(call, request)).await?)
-    }
+/// Fails unless the role of `admin` includes the call.
+pub(crate) fn authorize<C: Call>(admin: Option<&Admin>) -> Result<&Admin, Problem> {
+    let missing = || {
+        Problem::new(
+            StatusCode::FORBIDDEN,
+            "This needs an admin role, which your login does not have.",
+        )
+    };
+    let admin = admin.ok_or_else(missing)?;
+    roles::authorize(admin, C::NAME)?;
+    Ok(admin)
 }
 
 impl Services {
     pub(crate) fn new(administrator: Administrator) -> Self {
         Self(administrator)
+    }
+
+    /// Checks the role of `admin`, then runs the call.
+    pub(crate) async fn call<C: Call>(
+        &self,
+        admin: Option<&Admin>,
+        seen: Seen,
+        request: C::Request,
+    ) -> Result<C::Response, Problem> {
+        let call = Authorized {
+            admin: authorize::<C>(admin)?.clone(),
+            node: &self.0,
+            seen,
+        };
+        Ok(Box::pin(C::run(call, request)).await?)
     }
 
     pub(crate) fn secret(&self) -> Result<&ClusterSecret, Error> {

@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::code_block;
 use crate::login::no_host;
+use crate::problem::Problem;
 
 /// Where S3 clients connect.
 pub(crate) struct Endpoint {

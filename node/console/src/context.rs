@@ -1,31 +1,24 @@
-//! The context of a console request: its user, its parameters and its error type.
+//! The context of an authenticated request, and the session that it is created from.
 
-use std::collections::HashMap;
+pub(crate) mod session;
+
 use std::sync::Arc;
-use std::time::Duration;
 
-use api_admin::port as admin;
 use api_admin::port::Admin;
-use api_s3::port::{BucketName, Caller, Error, ObjectKey, VersionId};
+use api_s3::port::{BucketName, Caller};
 use http::uri::Authority;
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
-use node_admin::http_api::http_status;
-use node_admin::service::Seen;
 use node_identity::grants::CONSOLE_ADMIN;
 use node_server::lifecycle::ConsoleClient;
 use node_storage::objects::AccessPolicy;
 use raft_types::records::Action;
-use tokio::time::timeout;
-use tonic::Status;
+use session::Claims;
 
-use crate::session::Claims;
-use crate::store::{ObjectRef, Store};
-use crate::{Console, wording};
-
-const MAX_FORM: usize = 64 << 10;
-const FORM_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::calls;
+use crate::calls::Call;
+use crate::console::Console;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::store::Store;
 
 /// The context of an authenticated request.
 pub(crate) struct ConsoleContext<'a> {
@@ -73,159 +66,21 @@ impl ConsoleContext<'_> {
         self.policy
             .is_in_scope(self.caller.access_key(), bucket.as_str(), Some((action, prefix)))
     }
-}
 
-/// The fields of a query and a form.
-#[derive(Default)]
-pub(crate) struct Params(HashMap<String, String>);
-
-impl Params {
-    pub(crate) fn parse(encoded: &[u8]) -> Result<Self, Problem> {
-        serde_urlencoded::from_bytes(encoded)
-            .map(Self)
-            .map_err(Problem::invalid)
+    /// Whether the user's role includes a call.
+    pub(crate) fn may<C: Call>(&self) -> bool {
+        calls::is_allowed::<C>(self.admin.as_ref())
     }
 
-    pub(crate) async fn of_form(request: Request<Incoming>) -> Result<Self, Problem> {
-        match timeout(
-            FORM_TIMEOUT,
-            Limited::new(request.into_body(), MAX_FORM).collect(),
-        )
-        .await
-        {
-            Ok(Ok(body)) => Self::parse(&body.to_bytes()),
-            _ => Err(Problem::invalid(
-                "A form must have at most 64 KiB and arrive within 30 s.",
-            )),
-        }
+    /// Fails unless the user's role includes the call.
+    pub(crate) fn require<C: Call>(&self) -> Result<&Admin, Problem> {
+        calls::authorize::<C>(self.admin.as_ref())
     }
 
-    pub(crate) fn extend(&mut self, other: Self) {
-        self.0.extend(other.0);
-    }
-
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.contains_key(name)
-    }
-
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
-    }
-
-    /// Empty if the field is missing.
-    pub(crate) fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    pub(crate) fn text(&self, name: &str) -> String {
-        self.get(name).to_owned()
-    }
-
-    pub(crate) fn optional(&self, name: &str) -> Option<String> {
-        Some(self.text(name)).filter(|text| !text.is_empty())
-    }
-
-    /// Parses a field unless it is empty.
-    pub(crate) fn parsed<T, E: ToString>(
-        &self,
-        name: &str,
-        parse: impl FnOnce(&str) -> Result<T, E>,
-    ) -> Result<Option<T>, Problem> {
-        let parsed = Some(self.get(name).trim())
-            .filter(|text| !text.is_empty())
-            .map(parse)
-            .transpose();
-        parsed.map_err(|error| Problem::invalid(format!("Invalid {name}: {}", error.to_string())))
-    }
-
-    /// The field `seen` works like `If-Match`. A malformed one matches nothing.
-    pub(crate) fn seen(&self) -> Seen {
-        let parse = |text| raft_types::Digest(hex::FromHex::from_hex(text).unwrap_or_default());
-        Seen(self.optional("seen").map(parse))
-    }
-
-    pub(crate) fn bucket(&self) -> Result<BucketName, Problem> {
-        BucketName::new(self.get("bucket")).map_err(Problem::invalid)
-    }
-
-    pub(crate) fn key(&self) -> Result<ObjectKey, Problem> {
-        ObjectKey::new(self.get("key")).map_err(Problem::invalid)
-    }
-
-    pub(crate) fn object(&self) -> Result<ObjectRef, Problem> {
-        Ok(ObjectRef {
-            bucket: self.bucket()?,
-            key: self.key()?,
-            version: self.version(),
-        })
-    }
-
-    pub(crate) fn version(&self) -> Option<VersionId> {
-        self.optional("version").as_deref().map(VersionId::new)
-    }
-}
-
-/// The value of the field `seen` for a form that shows this content.
-pub(crate) fn digest(content: impl AsRef<[u8]>) -> String {
-    raft_machine::queries::revision_of(content).to_string()
-}
-
-/// A failure, worded for the user.
-#[derive(Debug)]
-pub(crate) struct Problem {
-    pub(crate) status: StatusCode,
-    pub(crate) message: String,
-}
-
-impl Problem {
-    pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
-        let mut message = message.to_string();
-        if let Some(first) = message.get_mut(..1) {
-            first.make_ascii_uppercase();
-        }
-        Self { status, message }
-    }
-
-    pub(crate) fn invalid(message: impl ToString) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, message)
-    }
-
-    pub(crate) fn internal(message: impl ToString) -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
-    }
-}
-
-impl From<Status> for Problem {
-    fn from(status: Status) -> Self {
-        Self::new(http_status(&status), status.message())
-    }
-}
-
-impl From<admin::Error> for Problem {
-    fn from(error: admin::Error) -> Self {
-        Status::from(error).into()
-    }
-}
-
-impl From<Error> for Problem {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, wording::DENIED),
-            Error::OperationAborted => Self::new(StatusCode::CONFLICT, Seen::STALE),
-            Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),
-            Error::NoSuchKey { .. } | Error::NoSuchVersion => {
-                Self::new(StatusCode::NOT_FOUND, "This object does not exist.")
-            }
-            Error::SlowDown { .. } => Self::new(
-                StatusCode::TOO_MANY_REQUESTS,
-                "Your request rate is used up. Try again in a moment.",
-            ),
-            Error::Unavailable { .. } => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "The cluster has no leader or no usable backend right now. Try again in a moment.",
-            ),
-            Error::Internal => Self::internal("Something went wrong. This node's log has the cause."),
-            other => Self::new(StatusCode::CONFLICT, wording::conflict(&other)),
-        }
+    pub(crate) async fn call<C: Call>(&self, request: C::Request) -> Result<C::Response, Problem> {
+        self.console
+            .services
+            .call::<C>(self.admin.as_ref(), self.params.seen(), request)
+            .await
     }
 }

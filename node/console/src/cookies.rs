@@ -6,8 +6,9 @@ use http::HeaderMap;
 use http::header::{COOKIE, SET_COOKIE};
 use node_server::lifecycle::ConsoleClient;
 
-use crate::context::Problem;
-use crate::{Console, Reply};
+use crate::console::Console;
+use crate::problem::Problem;
+use crate::reply::Reply;
 
 /// Browsers silently drop a cookie whose name and value exceed 4,096 bytes.
 const MAX_VALUE: usize = 4_000;
@@ -40,11 +41,6 @@ impl Cookie {
 }
 
 impl Console {
-    /// Whether the browser uses HTTPS, perhaps to a proxy.
-    pub(crate) fn is_secure(&self, client: ConsoleClient) -> bool {
-        client.is_https || self.config().force_secure_cookies
-    }
-
     pub(crate) fn with_cookie(
         &self,
         mut reply: Reply,

@@ -1,44 +1,21 @@
 //! The forms of the account page: a user's own access keys, and temporary credentials after single sign-on.
 
-use std::num::NonZeroU32;
-use std::sync::Arc;
-
-use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use api_admin::proto::CreateAccessKeyRequest;
 use http::StatusCode;
 use maud::html;
 use node_common::audit;
 use node_common::human::moment;
+use node_identity::expiry::parse_expiry;
 use node_storage::objects::SessionRequest;
+use raft_types::records::Action;
 
-use crate::actions::{Done, new_key};
 use crate::client_configs::{ClientKey, Endpoint};
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::context::session::LIFETIME;
+use crate::done::Done;
 use crate::html::copyable;
-use crate::session::LIFETIME;
-
-const CHANGES_PER_MINUTE: NonZeroU32 = NonZeroU32::new(10).unwrap();
-
-/// Limits each user's changes of its keys, because every change makes all nodes read all users again.
-#[derive(Debug)]
-pub(crate) struct KeyChanges(DefaultKeyedRateLimiter<Arc<str>>);
-
-impl KeyChanges {
-    pub(crate) fn new() -> Self {
-        Self(RateLimiter::keyed(Quota::per_minute(CHANGES_PER_MINUTE)))
-    }
-
-    fn admit(&self, user: &Arc<str>) -> Result<(), Problem> {
-        self.0.retain_recent();
-        self.0.check_key(user).map_err(|_| {
-            Problem::new(
-                StatusCode::TOO_MANY_REQUESTS,
-                format!(
-                    "You can change your keys {CHANGES_PER_MINUTE} times a minute. Try again in a moment."
-                ),
-            )
-        })
-    }
-}
+use crate::params::Params;
+use crate::problem::Problem;
 
 /// A key that cannot manage keys is refused first, so that it does not use up its user's changes.
 async fn admit_key_change(context: &ConsoleContext<'_>) -> Result<(), Problem> {
@@ -116,14 +93,30 @@ fn show(title: &str, note: &str, endpoint: &Endpoint, key: &ClientKey<'_>) -> Do
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn key_changes_are_limited_per_user() {
-        let changes = KeyChanges::new();
-        assert!((0..1_000).any(|_| changes.admit(&"ann".into()).is_err()));
-        assert!(changes.admit(&"bob".into()).is_ok());
+pub(crate) fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
+    let actions = Action::ALL
+        .iter()
+        .map(|action| action.name())
+        .filter(|name| form.has(name));
+    let actions: Vec<_> = actions.map(str::to_owned).collect();
+    if actions.is_empty() {
+        return Err(Problem::invalid("Allow at least one action."));
     }
+    Ok(CreateAccessKeyRequest {
+        user: form.text("name"),
+        actions: if actions.len() == Action::ALL.len() {
+            Vec::new()
+        } else {
+            actions
+        },
+        scopes: form
+            .get("scopes")
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .map(str::to_owned)
+            .collect(),
+        expires_ms: form.parsed("expiry", parse_expiry)?,
+        description: form.text("description"),
+    })
 }

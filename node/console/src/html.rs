@@ -1,12 +1,10 @@
-//! The page frame and the elements that pages share. maud escapes every value.
+//! The HTML elements that pages share. maud escapes every value.
 
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, Render, html};
 use node_common::human::printable;
 
-use crate::context::{ConsoleContext, Problem};
-use crate::pages::SECTIONS;
-use crate::{Reply, reply, wording};
+use crate::reply::{Reply, reply};
 
 /// The content of a page.
 pub(crate) struct Page {
@@ -63,57 +61,6 @@ pub(crate) fn document(status: StatusCode, title: &str, csrf: &str, body: &Marku
 
 pub(crate) fn brand() -> Markup {
     html! { a.brand href="./" { img src="icon.svg" alt="" width="26" height="26"; "Holdfast" } }
-}
-
-/// A page with the navigation, in which `section` is highlighted.
-pub(crate) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &str, page: &Page) -> Reply {
-    let body = html! {
-        a.skip href="#main" { "Skip to content" }
-        header.side {
-            (brand())
-            nav aria-label="Sections" {
-                @for item in SECTIONS.iter().filter(|item| item.is_shown.is_none_or(|is_shown| is_shown(context))) {
-                    a href={ "./" (item.path) } aria-current=[(item.path == section).then_some("page")] {
-                        svg viewBox="0 0 24 24" aria-hidden="true" { path d=(item.icon) {} }
-                        (item.title)
-                    }
-                }
-            }
-            div.account {
-                span {
-                    strong { (name(context.display_name())) }
-                    small { (context.admin.as_ref().and_then(|admin| admin.granted_role()).map_or("no admin", |role| role.name())) " role" }
-                }
-                (action("Log out", "logout"))
-            }
-        }
-        main #main data-live[page.is_live] { (page.content) }
-        div #toast role="status" {}
-        dialog #confirm aria-labelledby="confirm-title" {
-            form method="dialog" {
-                h2 #confirm-title {}
-                p {}
-                footer { button value="" autofocus { "Cancel" } button.danger.solid value="yes" {} }
-            }
-        }
-        dialog #result aria-label="Result" { div {} form method="dialog" { footer { button.primary { "Done" } } } }
-    };
-    document(status, &page.title, &context.csrf_token(), &body)
-}
-
-pub(crate) fn problem(context: Option<(&ConsoleContext<'_>, &str)>, problem: &Problem) -> Reply {
-    let title = wording::title(problem.status);
-    let content = html! {
-        section.card.empty {
-            h1 { (title) }
-            p { (prose(&problem.message)) }
-            a.button href="./" { "Go to the start page" }
-        }
-    };
-    match context {
-        Some((context, section)) => frame(context, problem.status, section, &Page::new(title, content)),
-        None => document(problem.status, title, "", &html! { main.alone { (content) } }),
-    }
 }
 
 /// A name that a user has chosen, with control characters and direction overrides spelled out.

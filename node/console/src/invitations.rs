@@ -7,10 +7,11 @@ use node_common::human::{moment, span};
 use node_config::parse_duration;
 use raft::{Clock, SystemClock};
 
-use crate::actions::Done;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{card, copyable, destructive, dialog, prose, select, table, url};
+use crate::problem::Problem;
 
 const LIFETIMES: [(&str, &str); 3] = [("1h", "1 hour"), ("24h", "1 day"), ("168h", "7 days")];
 

@@ -1,16 +1,21 @@
-//! The login page, and the way back to the page that was opened.
+//! The login page, its form, and the redirect after a login.
 
-use http::header::HOST;
+use http::header::{HOST, ORIGIN};
 use http::uri::Authority;
-use http::{Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode};
+use hyper::body::Incoming;
 use maud::html;
 use node_config::OidcSettings;
 use node_identity::grants::oidc_settings;
 use node_server::lifecycle::ConsoleClient;
 
-use crate::context::Problem;
+use crate::console::Console;
+use crate::context::session::LIFETIME;
+use crate::cookies::SESSION;
 use crate::html::{brand, document, name, prose, url};
-use crate::{Console, Reply};
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::reply::{Reply, redirect};
 
 /// A destination must fit into the sign-on cookie.
 const MAX_DESTINATION: usize = 2_000;
@@ -69,10 +74,20 @@ pub(crate) fn no_host() -> Problem {
 }
 
 impl Console {
-    /// The console's origin as the browser sees it.
-    pub(crate) fn origin(&self, client: ConsoleClient, host: &Authority) -> String {
-        let scheme = if self.is_secure(client) { "https" } else { "http" };
-        format!("{scheme}://{host}")
+    pub(crate) async fn log_in(
+        &self,
+        client: ConsoleClient,
+        request: Request<Incoming>,
+    ) -> Result<Reply, Problem> {
+        let form = match login_form(request).await {
+            Ok(form) => form,
+            Err(problem) => return Ok(self.login_page(&Destination::default(), Some(&problem)).await),
+        };
+        let next = Destination::new(form.get("next"));
+        match self.start_session(client, &form).await {
+            Ok(token) => self.with_cookie(redirect(&next.link())?, client, &SESSION, &token, LIFETIME),
+            Err(problem) => Ok(self.login_page(&next, Some(&problem)).await),
+        }
     }
 
     /// Contacts no issuer, and needs no quorum.
@@ -108,6 +123,26 @@ impl Console {
         };
         let status = problem.map_or(StatusCode::OK, |problem| problem.status);
         document(status, "Log in", "", &body)
+    }
+}
+
+async fn login_form(request: Request<Incoming>) -> Result<Params, Problem> {
+    if is_cross_origin(request.headers()) {
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "That login came from another site. Log in here instead.",
+        ));
+    }
+    Params::of_form(request).await
+}
+
+/// Browsers send `Sec-Fetch-Site` only to HTTPS origins and localhost.
+fn is_cross_origin(headers: &HeaderMap) -> bool {
+    let text = |name: &str| headers.get(name)?.to_str().ok();
+    match (text("sec-fetch-site"), text(ORIGIN.as_str())) {
+        (Some(site), _) => site != "same-origin" && site != "none",
+        (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) != text(HOST.as_str()),
+        (None, None) => false,
     }
 }
 

@@ -7,10 +7,12 @@ use node_config::parse_size;
 use raft_machine::queries;
 use serde_json::{Value, json};
 
-use crate::actions::Done;
 use crate::calls;
-use crate::context::{ConsoleContext, Params, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{checkbox, dialog, input, prose, radios, select, when};
+use crate::params::Params;
+use crate::problem::Problem;
 
 /// How long the form waits for the nodes to apply the settings.
 const WAIT_MS: u64 = 10_000;

@@ -22,15 +22,15 @@ use node_storage::objects::{AccessPolicy, SessionRequest, WebIdentity};
 use raft::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
 
-use crate::context::{Params, Problem};
+use crate::console::Console;
+use crate::context::session::LIFETIME;
 use crate::cookies::{SESSION, SIGN_ON};
 use crate::html::{brand, document};
 use crate::login::{Destination, no_host};
-use crate::session::LIFETIME;
-use crate::{Console, Reply, redirect};
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::reply::{Reply, redirect};
 
-/// Rejected codes per client and window. Each one costs a request to the issuer.
-pub(crate) const MAX_FAILURES: u32 = 30;
 /// The time that a person has at the identity provider.
 const TIME_LIMIT: Duration = Duration::from_secs(15 * 60);
 const MAX_CODE: usize = 4_096;

@@ -11,12 +11,13 @@ use std::sync::Arc;
 use api_s3::documents::Permission;
 use api_s3::port::{
     BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, Credential, DeleteVersion, Error,
-    FindObject, Found, ListBuckets, ListObjects, ListPage, ListVersions, ObjectDescription, ObjectDetails,
-    ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource, SecretKey, VersionId,
-    VersionPage, Versioning,
+    FindObject, Found, ListBuckets, ListObjects, ListPage, ListUploads, ListVersions, ObjectDescription,
+    ObjectDetails, ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource, SecretKey,
+    VersionId, VersionPage, Versioning,
 };
 use api_s3::s3::{ObservedCall, RequestIds, S3Service};
 use bytes::Bytes;
+pub(crate) use expiry::ExpiryPreview;
 use futures_util::TryStreamExt;
 use http::{Method, Request};
 use http_body_util::BodyExt;
@@ -26,7 +27,10 @@ use node_storage::metadata::RequestView;
 use node_storage::objects::{BucketRights, Gateway, GatewayParts};
 use raft_types::records::AclGrant;
 
-use crate::Reply;
+use crate::reply::Reply;
+
+/// Entries per listing page and per batch of deletions.
+pub(crate) const BATCH: usize = 1_000;
 
 /// Opens a [`Store`] for each authenticated request.
 #[derive(Debug, Clone)]
@@ -365,5 +369,31 @@ impl Download {
             }
             end => self.call.finish(end),
         }
+    }
+}
+
+/// The request for the first page of a bucket's versions.
+pub(crate) fn all_versions(bucket: &BucketName) -> ListVersions {
+    let keys = ListObjects {
+        bucket: bucket.clone(),
+        prefix: String::new(),
+        delimiter: None,
+        after: None,
+        limit: BATCH as u32,
+    };
+    ListVersions {
+        keys,
+        after_version: None,
+    }
+}
+
+/// The request for the first page of a bucket's incomplete uploads.
+pub(crate) fn all_uploads(bucket: &BucketName) -> ListUploads {
+    ListUploads {
+        bucket: bucket.clone(),
+        prefix: String::new(),
+        delimiter: None,
+        after: None,
+        limit: BATCH as u32,
     }
 }

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use raft_types::records::MetadataPair;
 
-use crate::context::Params;
 use crate::html::input;
+use crate::params::Params;
 
 /// A row for each possible tag. `forms.js` shows the spare rows one at a time.
 pub(crate) fn fields(tags: &[MetadataPair], limit: usize) -> Markup {

@@ -7,9 +7,10 @@ use raft_types::records::Grantee;
 
 use super::document::BLOCK;
 use super::{BucketView, not_set};
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{badge, card, card_with, checkbox, dialog, name};
+use crate::problem::Problem;
 
 pub(crate) fn block_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     let editor = view.editor(&BLOCK, settings);

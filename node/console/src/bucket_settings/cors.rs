@@ -7,9 +7,11 @@ use maud::{Markup, html};
 use super::document::CORS;
 use super::fields::{add_or_replace, is_plain, number, number_input, plain, position};
 use super::{BucketView, Editor, not_set};
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Params, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{card_with, checkbox, destructive, dialog, name, table, textarea};
+use crate::params::Params;
+use crate::problem::Problem;
 
 const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 

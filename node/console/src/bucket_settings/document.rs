@@ -4,7 +4,8 @@ use api_s3::documents::{MAX_CORS_BYTES, MAX_LIFECYCLE_BYTES, MAX_POLICY_BYTES, P
 use api_s3::port::{BucketChange, BucketName, BucketSettings, Operation, Resource};
 use raft_types::records::{BucketDocument, DocumentKind};
 
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::problem::Problem;
 
 pub(super) struct Document {
     pub(super) kind: DocumentKind,

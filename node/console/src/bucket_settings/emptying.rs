@@ -4,18 +4,18 @@ use std::collections::HashSet;
 
 use api_s3::documents::Permission;
 use api_s3::port::{
-    BucketName, BucketSettings, DeleteObject, DeleteVersion, Error, ListCursor, ListObjects, ListUploads,
-    ListVersions, ListedVersion, ObjectKey, UploadRef, VersionContent, WriteConditions,
+    BucketName, BucketSettings, DeleteObject, DeleteVersion, Error, ListCursor, ListedVersion, ObjectKey,
+    UploadRef, VersionContent, WriteConditions,
 };
 use http::StatusCode;
 use maud::{Markup, html};
 
 use super::BucketView;
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{card_with, count, destructive, dialog, input};
-use crate::objects::BATCH;
-use crate::store::Store;
+use crate::problem::Problem;
+use crate::store::{BATCH, Store, all_uploads, all_versions};
 
 /// Versions that one request deletes. Their keys are held in memory.
 const MAX_VERSIONS: usize = 50_000;
@@ -47,32 +47,6 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
         controls,
         html! { p.hint { "This cannot be undone, even with versioning." } },
     )
-}
-
-/// The request for the first page.
-pub(crate) fn all_versions(bucket: &BucketName) -> ListVersions {
-    let keys = ListObjects {
-        bucket: bucket.clone(),
-        prefix: String::new(),
-        delimiter: None,
-        after: None,
-        limit: BATCH as u32,
-    };
-    ListVersions {
-        keys,
-        after_version: None,
-    }
-}
-
-/// The request for the first page.
-pub(crate) fn all_uploads(bucket: &BucketName) -> ListUploads {
-    ListUploads {
-        bucket: bucket.clone(),
-        prefix: String::new(),
-        delimiter: None,
-        after: None,
-        limit: BATCH as u32,
-    }
 }
 
 pub(super) async fn run(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {

@@ -3,8 +3,9 @@
 use api_s3::documents::RuleEdit;
 use maud::Markup;
 
-use crate::context::{Params, Problem};
 use crate::html::typed_input;
+use crate::params::Params;
+use crate::problem::Problem;
 
 /// The length of the longest key.
 const MAX_TEXT: usize = 1024;

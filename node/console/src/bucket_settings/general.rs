@@ -11,11 +11,13 @@ use raft_types::records::{BucketLock, DefaultRetention, RetentionMode};
 use super::document::TAGS;
 use super::fields::{amount, number, number_input};
 use super::{BucketView, declared, not_set};
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Params, Problem, digest};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{
     action, badge, card_with, checkbox, destructive, dialog, input, name, radios, select, url, when,
 };
+use crate::params::{Params, digest};
+use crate::problem::Problem;
 use crate::tags;
 
 const MODES: [(&str, &str, &str); 3] = [

@@ -8,11 +8,13 @@ use super::document::LIFECYCLE;
 use super::fields::{add_or_replace, amount, is_plain, number, number_input, plain, position};
 use super::transitions::{CURRENT, NONCURRENT};
 use super::{BucketView, Editor, not_set};
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Params, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{
     badge, card_with, checkbox, destructive, dialog, input, name, preview, select, table, typed_input,
 };
+use crate::params::Params;
+use crate::problem::Problem;
 
 const HORIZONS: [(&str, &str); 4] = [
     ("0", "Now"),

@@ -18,17 +18,17 @@ use std::collections::BTreeSet;
 use api_s3::documents::Permission;
 use api_s3::port::{BucketName, BucketSettings};
 use document::Document;
-pub(crate) use emptying::{all_uploads, all_versions};
 use http::StatusCode;
 use maud::{Markup, html};
 use node_storage::objects::BucketRights;
-pub(crate) use preview::ExpiryPreview;
 use raft_types::records::Declaration;
 
-use crate::actions::Done;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem, digest};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{badge, url};
+use crate::params::digest;
+use crate::problem::Problem;
 
 pub(crate) async fn run(
     context: &ConsoleContext<'_>,

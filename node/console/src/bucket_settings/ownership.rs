@@ -13,10 +13,12 @@ use raft_types::current::Feature;
 use serde_json::{Value, json};
 
 use super::BucketView;
-use crate::actions::Done;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem, digest};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{card_with, checkbox, dialog, input, name};
+use crate::params::digest;
+use crate::problem::Problem;
 
 /// How long to wait for the nodes to apply a quota.
 const WAIT_MS: u64 = 5_000;

@@ -12,11 +12,12 @@ use super::document::{BLOCK, POLICY};
 use super::fields::position;
 use super::statements::{Grant, READ, READ_WRITE, Statements, is_public};
 use super::{BucketView, Editor, not_set};
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{
     badge, card_with, checkbox, destructive, dialog, form, input, name, radios, table, textarea,
 };
+use crate::problem::Problem;
 
 const PREFIX_HINT: &str = "End a folder with a slash, as in photos/. Empty means the whole bucket.";
 const PRIVATE: &str = "Public statements are removed, and public ACLs of the bucket and its objects are ignored. Other statements stay.";

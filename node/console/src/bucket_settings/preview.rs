@@ -4,63 +4,44 @@ use api_s3::documents::{DAY_MILLIS, Lifecycle};
 use api_s3::port::BucketName;
 use maud::{Markup, html};
 use node_common::human::bytes;
-use node_storage::jobs::{Expired, ExpiredItem};
+use node_storage::jobs::ExpiredItem;
 use raft::{Clock, SystemClock};
 
 use super::document::LIFECYCLE;
 use super::fields::number;
 use super::lifecycle::drafted;
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{count, name, notice};
+use crate::problem::Problem;
+use crate::store::ExpiryPreview;
 
-const EXAMPLES: usize = 10;
-
-#[derive(Default)]
-pub(crate) struct ExpiryPreview {
-    count: u64,
-    bytes: u64,
-    examples: Vec<Expired>,
-    /// Whether the scan stopped at its limit.
-    pub(crate) is_partial: bool,
-}
-
-impl ExpiryPreview {
-    pub(crate) fn add(&mut self, expired: Expired) {
-        self.count += 1;
-        self.bytes = self.bytes.saturating_add(expired.size);
-        if self.examples.len() < EXAMPLES {
-            self.examples.push(expired);
-        }
-    }
-
-    fn show(&self) -> Markup {
-        if self.count == 0 && !self.is_partial {
-            return notice(
-                "info",
-                "Nothing would expire",
-                "No enabled rule deletes anything by then.",
-            );
-        }
-        let bound = if self.is_partial { "at least " } else { "" };
-        let title = format!(
-            "Items that would expire: {bound}{} ({})",
-            count(self.count),
-            bytes(self.bytes)
+fn show(preview: &ExpiryPreview) -> Markup {
+    if preview.count == 0 && !preview.is_partial {
+        return notice(
+            "info",
+            "Nothing would expire",
+            "No enabled rule deletes anything by then.",
         );
-        let more = self.count - self.examples.len() as u64;
-        let content = html! {
-            @if self.is_partial { p { "Only the first 100,000 entries were checked." } }
-            ul {
-                @for item in &self.examples {
-                    li { (name(item.key.as_str())) " " small { (kind(&item.what)) ", by the rule " (name(&item.rule)) } }
-                }
-                @if more > 0 { li { "and " (count(more)) " more" } }
-            }
-            p { "This covers all enabled rules. A locked version stays until its lock ends." }
-        };
-        notice("warn", title, content)
     }
+    let bound = if preview.is_partial { "at least " } else { "" };
+    let title = format!(
+        "Items that would expire: {bound}{} ({})",
+        count(preview.count),
+        bytes(preview.bytes)
+    );
+    let more = preview.count - preview.examples.len() as u64;
+    let content = html! {
+        @if preview.is_partial { p { "Only the first 100,000 entries were checked." } }
+        ul {
+            @for item in &preview.examples {
+                li { (name(item.key.as_str())) " " small { (kind(&item.what)) ", by the rule " (name(&item.rule)) } }
+            }
+            @if more > 0 { li { "and " (count(more)) " more" } }
+        }
+        p { "This covers all enabled rules. A locked version stays until its lock ends." }
+    };
+    notice("warn", title, content)
 }
 
 fn kind(item: &ExpiredItem) -> &'static str {
@@ -85,5 +66,5 @@ pub(super) async fn run(context: &ConsoleContext<'_>, bucket: &BucketName) -> Re
     let days = u64::from(number(form, "ahead")?.unwrap_or(0));
     let time = SystemClock.now().0.saturating_add(days * DAY_MILLIS);
     let preview = context.store.preview_expiry(bucket, lifecycle, time).await?;
-    Ok(Done::details(preview.show()))
+    Ok(Done::details(show(&preview)))
 }

@@ -4,7 +4,7 @@ use api_s3::documents::Policy;
 use serde_json::{Map, Value, json};
 
 use super::fields::plain;
-use crate::context::Problem;
+use crate::problem::Problem;
 
 pub(super) const READ: &[&str] = &["s3:GetObject"];
 pub(super) const READ_WRITE: &[&str] = &[

@@ -4,8 +4,9 @@ use maud::{Markup, html};
 use raft_types::records::StorageClass;
 
 use super::fields::{amount, number, number_input, plain};
-use crate::context::{Params, Problem};
 use crate::html::select;
+use crate::params::Params;
+use crate::problem::Problem;
 
 /// Days and class of each transition. `None` stands for transitions that the form cannot show, and keeps them.
 type Transitions<'a> = Option<&'a [(u32, String)]>;

@@ -8,11 +8,12 @@ use node_identity::grants::{CONSOLE_ADMIN, oidc_settings};
 
 use super::users::{KEY_COLUMNS, key_cells, key_form};
 use crate::client_configs::{ClientKey, Endpoint};
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{
     Page, action, badge, bar, card, card_with, copyable, destructive, dialog, facts, heading, name, table,
     tile, url,
 };
+use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.store.admit()?;

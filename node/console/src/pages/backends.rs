@@ -7,8 +7,9 @@ use node_common::human::{bytes, moment, span};
 use raft::{Clock, SystemClock};
 
 use crate::charts::Chart;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, action, badge, bar, card, count, destructive, empty, heading, prose, table, url};
+use crate::problem::Problem;
 use crate::{calls, new_backend};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {

@@ -13,12 +13,13 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Action;
 
 use crate::bucket_settings::public_badge;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{
     Page, action, badge, checkbox, destructive, dialog, empty, input, name, next_page, table, url,
 };
 use crate::objects::folder_of;
-use crate::selection::{MAX_ROWS, RowKind};
+use crate::objects::selection::{MAX_ROWS, RowKind};
+use crate::problem::Problem;
 
 /// A bucket as one user sees it.
 pub(super) struct Browser<'a> {

@@ -10,8 +10,9 @@ use node_storage::objects::{CreateBuckets, may_use};
 use crate::bucket_settings::PublicBuckets;
 use crate::bucket_settings::general::create_dialog;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, badge, card, count, empty, heading, name, next_page, table, url};
+use crate::problem::Problem;
 
 const PAGE: u32 = 200;
 

@@ -5,8 +5,9 @@ use maud::{Markup, html};
 use node_common::human::bytes;
 
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{card, count, table};
+use crate::problem::Problem;
 
 /// Empty if no class is defined.
 pub(super) async fn section(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {

@@ -7,8 +7,9 @@ use node_common::human::{list_or, moment};
 
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, action, badge, card, count, empty, heading, next_page, prose, table, url};
+use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let keys = context

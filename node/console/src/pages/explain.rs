@@ -8,8 +8,10 @@ use node_common::human::printable;
 use node_config::parse_size;
 
 use crate::calls;
-use crate::context::{ConsoleContext, Params, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, card, checkbox, code_block, heading, input, name, notice, prose, select, when};
+use crate::params::Params;
+use crate::problem::Problem;
 
 const CALLERS: [(&str, &str); 4] = [
     ("user", "A user"),

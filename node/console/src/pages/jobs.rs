@@ -5,8 +5,9 @@ use maud::{Markup, html};
 use node_common::human::{bytes, moment};
 
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, action, badge, count, destructive, heading, prose, table, url};
+use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let jobs = context.call::<calls::ListJobs>(()).await?;

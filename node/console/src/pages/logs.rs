@@ -6,8 +6,9 @@ use node_common::human::moment;
 use serde_json::{Map, Value};
 
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, badge, dialog, empty, heading, name, select, table};
+use crate::problem::Problem;
 
 const KINDS: [(&str, &str); 3] = [
     ("events", "Events"),

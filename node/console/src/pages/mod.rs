@@ -8,6 +8,7 @@ mod classes;
 mod encryption;
 mod explain;
 mod jobs;
+mod layout;
 mod logs;
 mod object;
 mod overview;
@@ -18,10 +19,13 @@ mod transfers;
 mod users;
 
 use http::StatusCode;
+pub(crate) use layout::error_page;
+use layout::frame;
 
-use crate::context::{ConsoleContext, Problem};
-use crate::html::{frame, problem};
-use crate::{Reply, calls};
+use crate::calls;
+use crate::context::ConsoleContext;
+use crate::problem::Problem;
+use crate::reply::Reply;
 
 /// An entry of the navigation.
 pub(crate) struct Section {
@@ -89,6 +93,6 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
     };
     match page {
         Ok(page) => frame(context, StatusCode::OK, section, &page),
-        Err(failure) => problem(Some((context, section)), &failure),
+        Err(failure) => error_page(Some((context, section)), &failure),
     }
 }

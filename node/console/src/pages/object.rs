@@ -13,10 +13,12 @@ use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::records::{Action, MetadataPair, ObjectAttributes, Retention};
 
 use super::browse::Browser;
-use crate::attributes::retention_fields;
-use crate::context::{ConsoleContext, Problem, digest};
+use crate::context::ConsoleContext;
 use crate::html::{Page, badge, card, card_with, count, dialog, empty, facts, hidden, name, select, table};
+use crate::objects::attributes::retention_fields;
 use crate::objects::{file_name, media_kind};
+use crate::params::digest;
+use crate::problem::Problem;
 use crate::store::ObjectRef;
 use crate::{calls, tags};
 

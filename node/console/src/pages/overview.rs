@@ -8,8 +8,9 @@ use node_common::human::{bytes, moment, span};
 use raft_machine::{Fault, ReadTables, queries};
 
 use crate::charts::Chart;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, badge, card_with, count, heading, notice, prose, table, tile};
+use crate::problem::Problem;
 use crate::{calls, invitations};
 
 /// The sums over all buckets and backends.

@@ -9,8 +9,9 @@ use raft_types::records::Declaration;
 
 use super::browse::Browser;
 use crate::bucket_settings::{BucketView, access, cors, emptying, general, lifecycle, ownership, policy};
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, url};
+use crate::problem::Problem;
 
 type Card = (Permission, fn(&BucketView<'_>, &BucketSettings) -> Markup);
 

@@ -8,8 +8,9 @@ use raft_types::records::AdminRole;
 
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, badge, card, empty, heading, name, prose, table};
+use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.require::<calls::GetSignOn>()?;

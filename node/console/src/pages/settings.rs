@@ -4,8 +4,9 @@ use maud::html;
 use node_common::human::{moment, printable};
 
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, card, empty, heading, name, prose, table};
+use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let settings = context.call::<calls::GetSettings>(()).await?;

@@ -6,8 +6,9 @@ use node_common::human::{bytes, span};
 
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem};
+use crate::context::ConsoleContext;
 use crate::html::{Page, badge, count, empty, facts, heading, name, next_page, notice, prose, table, url};
+use crate::problem::Problem;
 
 /// The size of a full response of `ListSkipped`.
 const SKIPPED_PAGE: usize = 1_000;

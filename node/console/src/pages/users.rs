@@ -10,11 +10,13 @@ use raft_types::records::Action;
 
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
-use crate::context::{ConsoleContext, Problem, digest};
+use crate::context::ConsoleContext;
 use crate::html::{
     Page, action, badge, bar, card, checkbox, destructive, dialog, empty, heading, input, name, next_page,
     select, table, tile, url,
 };
+use crate::params::digest;
+use crate::problem::Problem;
 
 pub(super) const KEY_COLUMNS: [&str; 6] = ["Access key", "Status", "Allows", "Scope", "Expires", ""];
 

@@ -6,15 +6,34 @@ use bytes::Bytes;
 use http::Method;
 use node_admin::service::fault;
 use node_common::AutomationSettings;
-use node_storage::jobs::{ExpiredItem, ExpiryScan};
+use node_storage::jobs::{Expired, ExpiredItem, ExpiryScan};
 use raft_machine::{Fault, ReadTables, queries};
 
-use super::Store;
-use crate::bucket_settings::{ExpiryPreview, all_uploads, all_versions};
-use crate::context::Problem;
+use super::{Store, all_uploads, all_versions};
+use crate::problem::Problem;
 
 /// Pages of 1,000 entries that one preview reads.
 const MAX_PAGES: usize = 100;
+const EXAMPLES: usize = 10;
+
+#[derive(Default)]
+pub(crate) struct ExpiryPreview {
+    pub(crate) count: u64,
+    pub(crate) bytes: u64,
+    pub(crate) examples: Vec<Expired>,
+    /// Whether the scan stopped at its limit.
+    pub(crate) is_partial: bool,
+}
+
+impl ExpiryPreview {
+    fn add(&mut self, expired: Expired) {
+        self.count += 1;
+        self.bytes = self.bytes.saturating_add(expired.size);
+        if self.examples.len() < EXAMPLES {
+            self.examples.push(expired);
+        }
+    }
+}
 
 struct Query {
     bucket: raft_types::BucketName,

@@ -17,11 +17,12 @@ use tokio::sync::mpsc;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
-use crate::context::{ConsoleContext, Problem};
-use crate::objects::{attachment, file_name, folder_of};
-use crate::selection::Selection;
+use super::selection::Selection;
+use super::{attachment, file_name, folder_of};
+use crate::context::ConsoleContext;
+use crate::problem::Problem;
+use crate::reply::{Reply, reply};
 use crate::store::{ObjectRef, Store};
-use crate::{Reply, reply};
 
 /// The entry that names the objects that could not be read.
 const OMISSIONS: &str = "NOT-INCLUDED.txt";

@@ -11,11 +11,9 @@ use api_admin::port::{Admin, AdminRole};
 use api_s3::port::{AuthType, Caller, Client, Connection, Credential, RequestContext, SecretKey, Session};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use http::header::{HOST, ORIGIN};
-use http::{HeaderMap, Request, StatusCode};
-use hyper::body::Incoming;
+use http::{HeaderMap, StatusCode};
 use node_admin::roles;
-use node_admin::service::{fault, no_leader, no_outcome, require};
+use node_admin::service::{fault, no_outcome, require};
 use node_common::audit;
 use node_config::{OPERATOR, Secret};
 use node_crypto::{ClusterSecret, Purpose};
@@ -28,21 +26,24 @@ use raft_types::MillisUtc;
 use raft_types::commands::LogOut;
 use raft_types::current::{Command, Feature, Outcome};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Params, Problem};
+use super::ConsoleContext;
+use crate::console::Console;
 use crate::cookies::SESSION;
-use crate::login::Destination;
-use crate::share::BucketIdentity;
-use crate::{Console, Reply, redirect, share};
+use crate::done::Done;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::reply::Reply;
 
-pub(crate) const MAX_FAILURES: u32 = 5;
-pub(crate) const FAILURE_WINDOW: Duration = Duration::from_secs(300);
 /// After single sign-on, the roles' limits shorten it.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(24 * 3600);
-/// How long a page that can do without a quorum waits for one.
-const QUORUM_WAIT: Duration = Duration::from_secs(1);
+
+/// Distinguishes a bucket from a later one of the same name. After a restore from a backup, the id alone could repeat.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BucketIdentity {
+    pub(crate) id: u64,
+    pub(crate) created_ms: u64,
+}
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Claims {
@@ -102,33 +103,6 @@ impl Claims {
 }
 
 impl Console {
-    pub(crate) fn secret(&self) -> Result<&ClusterSecret, Problem> {
-        Ok(self.services.secret()?)
-    }
-
-    /// The state and the permissions after a read barrier or, if that is allowed and fails, as this node knows them.
-    pub(crate) async fn state(&self, allows_stale: bool) -> Result<(View, Arc<dyn AccessPolicy>), Problem> {
-        let parts = self.stores.parts();
-        let current = async {
-            let view = parts
-                .metadata
-                .view(parts.metadata.barrier())
-                .await
-                .map_err(|_| no_leader())?;
-            Ok((view.tables().clone(), parts.access.as_of(&view).await?))
-        };
-        if !allows_stale {
-            return current.await;
-        }
-        match timeout(QUORUM_WAIT, current).await {
-            Ok(Ok(state)) => Ok(state),
-            _ => Ok((
-                parts.metadata.local(),
-                parts.access.as_of(&parts.metadata.unconfirmed_view()).await?,
-            )),
-        }
-    }
-
     fn credential(&self, policy: &dyn AccessPolicy, login: &str) -> Option<Arc<Credential>> {
         if login != CONSOLE_ADMIN {
             return policy.credential(login);
@@ -265,23 +239,12 @@ impl Console {
         ))
     }
 
-    pub(crate) async fn log_in(
+    /// Checks the password of a login form and returns a session token.
+    pub(crate) async fn start_session(
         &self,
         client: ConsoleClient,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Problem> {
-        let form = match login_form(request).await {
-            Ok(form) => form,
-            Err(problem) => return Ok(self.login_page(&Destination::default(), Some(&problem)).await),
-        };
-        let next = Destination::new(form.get("next"));
-        match self.start_session(client, &form).await {
-            Ok(token) => self.with_cookie(redirect(&next.link())?, client, &SESSION, &token, LIFETIME),
-            Err(problem) => Ok(self.login_page(&next, Some(&problem)).await),
-        }
-    }
-
-    async fn start_session(&self, client: ConsoleClient, form: &Params) -> Result<String, Problem> {
+        form: &Params,
+    ) -> Result<String, Problem> {
         let (tables, policy) = self.state(true).await?;
         require(&tables, Feature::Users)?;
         let throttle = self.logins.lock().await;
@@ -340,30 +303,29 @@ impl Console {
             .or(as_key)
     }
 
-    /// Downloads a shared object with the current rights of the user who shared it.
-    pub(crate) async fn open_share(
+    /// The context of a share link, with the current permissions of the user who created it.
+    pub(crate) async fn share_context(
         &self,
         client: ConsoleClient,
-        params: Params,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Problem> {
-        let sender = Client::of(request.headers(), request.extensions());
+        sender: Client,
+        token: &str,
+    ) -> Result<ConsoleContext<'_>, Problem> {
         let (tables, policy) = self.state(false).await?;
         let mut context = self
-            .verify(params.get("token"), client, sender, &policy)
-            .ok_or_else(share::revoked)?;
+            .verify(token, client, sender, &policy)
+            .ok_or_else(link_revoked)?;
         if context.is_logged_out(tables).await? {
-            return Err(share::revoked());
+            return Err(link_revoked());
         }
         context.params = Params::parse(
             context
                 .claims
                 .shared
                 .as_ref()
-                .ok_or_else(share::revoked)?
+                .ok_or_else(link_revoked)?
                 .as_bytes(),
         )?;
-        share::download(&context, request).await
+        Ok(context)
     }
 }
 
@@ -445,24 +407,8 @@ impl ConsoleContext<'_> {
     }
 }
 
-async fn login_form(request: Request<Incoming>) -> Result<Params, Problem> {
-    if is_cross_origin(request.headers()) {
-        return Err(Problem::new(
-            StatusCode::FORBIDDEN,
-            "That login came from another site. Log in here instead.",
-        ));
-    }
-    Params::of_form(request).await
-}
-
-/// Browsers send `Sec-Fetch-Site` only to HTTPS origins and localhost.
-fn is_cross_origin(headers: &HeaderMap) -> bool {
-    let text = |name: &str| headers.get(name)?.to_str().ok();
-    match (text("sec-fetch-site"), text(ORIGIN.as_str())) {
-        (Some(site), _) => site != "same-origin" && site != "none",
-        (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) != text(HOST.as_str()),
-        (None, None) => false,
-    }
+pub(crate) fn link_revoked() -> Problem {
+    Problem::new(StatusCode::FORBIDDEN, "This link has expired or was revoked.")
 }
 
 #[cfg(test)]

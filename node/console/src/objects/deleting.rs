@@ -2,11 +2,11 @@
 
 use api_s3::port::{DeleteObject, DeleteVersion, Error, WriteConditions};
 
-use crate::context::{ConsoleContext, Problem};
+use super::selection::Selection;
+use crate::context::ConsoleContext;
 use crate::html::count;
-use crate::objects::BATCH;
-use crate::selection::Selection;
-use crate::store::ObjectRef;
+use crate::problem::Problem;
+use crate::store::{BATCH, ObjectRef};
 
 /// Failures that a message names. The access log has all.
 const NAMED_FAILURES: usize = 5;

@@ -9,10 +9,12 @@ use raft_types::MillisUtc;
 use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::records::{MetadataPair, Retention, RetentionMode};
 
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Params, Problem};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{checkbox, radios, typed_input, when};
-use crate::{tags, wording};
+use crate::params::Params;
+use crate::problem::{Problem, wording};
+use crate::tags;
 
 const MINUTE_MILLIS: u64 = 60_000;
 

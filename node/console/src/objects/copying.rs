@@ -6,12 +6,12 @@ use api_s3::port::{
 use http::StatusCode;
 use raft_types::records::{AclGrant, Action};
 
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Problem};
-use crate::deleting;
+use super::selection::Selection;
+use super::{deleting, file_name, folder_of};
+use crate::context::ConsoleContext;
+use crate::done::Done;
 use crate::html::{count, url};
-use crate::objects::{file_name, folder_of};
-use crate::selection::Selection;
+use crate::problem::Problem;
 use crate::store::ObjectRef;
 
 /// Every mode keeps the storage class.

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use api_s3::port::{ListObjects, ObjectKey};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::context::{ConsoleContext, Params, Problem};
+use crate::context::ConsoleContext;
 use crate::html::count;
-use crate::objects::BATCH;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::store::BATCH;
 
 /// Rows on one page of a listing.
 pub(crate) const MAX_ROWS: usize = 100;

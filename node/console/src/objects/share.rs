@@ -2,35 +2,29 @@
 
 use std::time::Duration;
 
-use api_s3::port::Error;
+use api_s3::port::{Client, Error};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use maud::html;
 use node_admin::service::fault;
 use node_common::human::span;
 use node_config::parse_duration;
+use node_server::lifecycle::ConsoleClient;
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::{BucketId, BucketName};
-use serde::{Deserialize, Serialize};
 
-use crate::actions::Done;
-use crate::context::{ConsoleContext, Problem};
+use crate::console::Console;
+use crate::context::ConsoleContext;
+use crate::context::session::{BucketIdentity, link_revoked};
+use crate::done::Done;
 use crate::html::{copyable, url};
-use crate::{Reply, objects};
+use crate::objects;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::reply::Reply;
 
 const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
-
-/// Tells a bucket from a later one of the same name. After a restore from a backup, the id alone could repeat.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BucketIdentity {
-    id: u64,
-    created_ms: u64,
-}
-
-pub(crate) fn revoked() -> Problem {
-    Problem::new(StatusCode::FORBIDDEN, "This link has expired or was revoked.")
-}
 
 fn blocked() -> Problem {
     Problem::new(
@@ -68,15 +62,19 @@ pub(crate) async fn create(context: &ConsoleContext<'_>) -> Result<Done, Problem
     }))
 }
 
-/// Serves a link whose token was verified.
-pub(crate) async fn download(
-    context: &ConsoleContext<'_>,
+/// Verifies a link and downloads its object.
+pub(crate) async fn open(
+    console: &Console,
+    client: ConsoleClient,
+    params: Params,
     request: Request<Incoming>,
 ) -> Result<Reply, Problem> {
-    check(context).await?;
-    let response = objects::forward(context, request).await?;
+    let sender = Client::of(request.headers(), request.extensions());
+    let context = console.share_context(client, sender, params.get("token")).await?;
+    check(&context).await?;
+    let response = objects::forward(&context, request).await?;
     // The S3 service finds the bucket by name, and another bucket may have taken the name since the first check.
-    check(context).await?;
+    check(&context).await?;
     Ok(response)
 }
 
@@ -94,7 +92,7 @@ async fn check(context: &ConsoleContext<'_>) -> Result<(), Problem> {
         }),
     });
     let refusal = match is_same_bucket.await.map_err(fault)? {
-        false => revoked(),
+        false => link_revoked(),
         true if policy.blocks_public_access() => blocked(),
         true => return Ok(()),
     };
@@ -133,7 +131,7 @@ fn predates_link(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::Claims;
+    use crate::context::session::Claims;
 
     #[test]
     fn an_old_link_never_opens_a_newer_bucket() {

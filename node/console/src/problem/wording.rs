@@ -3,7 +3,7 @@
 use api_s3::port::Error;
 use http::StatusCode;
 
-use crate::context::Problem;
+use super::Problem;
 
 pub(crate) const DENIED: &str = "Your permissions or the bucket's policy do not allow this.";
 

@@ -1,0 +1,65 @@
+//! The response to a successful action.
+
+use http::StatusCode;
+use maud::{Markup, html};
+use serde_json::json;
+
+use crate::html::{notice, prose};
+use crate::reply::{Reply, reply};
+
+/// The result of an action, which `console.js` shows.
+#[derive(Default)]
+pub(crate) struct Done {
+    message: String,
+    /// Shown in a dialog.
+    details: Option<Markup>,
+    /// The page to go to.
+    location: Option<String>,
+}
+
+impl Done {
+    pub(crate) fn message(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn details(details: Markup) -> Self {
+        Self {
+            details: Some(details),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn with_warnings(mut self, warnings: &[String]) -> Self {
+        if !warnings.is_empty() {
+            self.details = Some(html! {
+                @if let Some(details) = &self.details { (details) } @else { h2 { (self.message) } }
+                @for warning in warnings { (notice("warn", "Warning", prose(warning))) }
+            });
+        }
+        self
+    }
+
+    pub(crate) fn then(self, location: String) -> Self {
+        Self {
+            location: Some(location),
+            ..self
+        }
+    }
+}
+
+impl From<Done> for Reply {
+    fn from(
+        Done {
+            message,
+            details,
+            location,
+        }: Done,
+    ) -> Self {
+        let done =
+            json!({"message": message, "details": details.map(Markup::into_string), "location": location});
+        reply(StatusCode::OK, "application/json", done.to_string())
+    }
+}

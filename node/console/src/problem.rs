@@ -1,0 +1,70 @@
+//! The console's error type.
+
+pub(crate) mod wording;
+
+use api_admin::port as admin;
+use api_s3::port::Error;
+use http::StatusCode;
+use node_admin::http_api::http_status;
+use node_admin::service::Seen;
+use tonic::Status;
+
+/// A failure, worded for the user.
+#[derive(Debug)]
+pub(crate) struct Problem {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
+        let mut message = message.to_string();
+        if let Some(first) = message.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        Self { status, message }
+    }
+
+    pub(crate) fn invalid(message: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(crate) fn internal(message: impl ToString) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(status: Status) -> Self {
+        Self::new(http_status(&status), status.message())
+    }
+}
+
+impl From<admin::Error> for Problem {
+    fn from(error: admin::Error) -> Self {
+        Status::from(error).into()
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, wording::DENIED),
+            Error::OperationAborted => Self::new(StatusCode::CONFLICT, Seen::STALE),
+            Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),
+            Error::NoSuchKey { .. } | Error::NoSuchVersion => {
+                Self::new(StatusCode::NOT_FOUND, "This object does not exist.")
+            }
+            Error::SlowDown { .. } => Self::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "Your request rate is used up. Try again in a moment.",
+            ),
+            Error::Unavailable { .. } => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The cluster has no leader or no usable backend right now. Try again in a moment.",
+            ),
+            Error::Internal => Self::internal("Something went wrong. This node's log has the cause."),
+            other => Self::new(StatusCode::CONFLICT, wording::conflict(&other)),
+        }
+    }
+}
