@@ -11,8 +11,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::cluster::{BackendKind, ClusterSettings};
-use super::problem::{Problem, Problems, Warning};
+use crate::problem::{Problem, Problems, Warning};
+use crate::settings::cluster::ClusterSettings;
+use crate::values::storage::BackendKind;
 
 /// Permission to write for others.
 const OTHERS_WRITE: u32 = 0o002;

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use raft_types::{BucketName, PrincipalName};
 
 use super::{Diagnostics, invalid_name};
-use crate::cluster::{AllowedBuckets, BucketCreation, CredentialSettings, OPERATOR};
-use crate::field::Entry;
 use crate::schema::RootKeys;
 use crate::schema::access::{BucketKeys, BucketSettings, UserKeys, UserSettings};
-use crate::secret::Secret;
+use crate::schema::field::Entry;
+use crate::settings::cluster::OPERATOR;
+use crate::values::access::{AllowedBuckets, BucketCreation, CredentialSettings};
+use crate::values::secret::Secret;
 
 /// Stands for every bucket in `allowed_buckets`.
 const EVERY_BUCKET: &str = "*";

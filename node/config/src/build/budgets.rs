@@ -9,10 +9,10 @@ use raft_types::BackendName;
 use raft_types::records::{Limit, Resource};
 
 use super::Diagnostics;
-use crate::field::Entry;
-use crate::provider::{CLASSES, Profile};
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 use crate::schema::storage::BackendKeys;
+use crate::values::provider::{CLASSES, Profile};
 
 const MAX_REQUEST_LIMITS: usize = 16;
 /// Operations that s3-orchestrator sends to providers and Holdfast does not.

@@ -7,10 +7,10 @@ use raft_types::records::{Coding, StorageClass};
 
 use super::{Diagnostics, storage};
 use crate::BackendSettings;
-use crate::field::Entry;
 use crate::schema::RootKeys;
 use crate::schema::access::BucketKeys;
 use crate::schema::classes::ClassKeys;
+use crate::schema::field::Entry;
 
 const DEFAULT_MIN_SIZE: u64 = 4 << 20;
 

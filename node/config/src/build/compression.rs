@@ -4,10 +4,10 @@ use node_common::{CompressionPolicy, CompressionSettings};
 use raft_types::BucketName;
 
 use super::Diagnostics;
+use crate::render::statement::statement;
 use crate::schema::RootKeys;
 use crate::schema::classes::CompressionLevel;
-use crate::statement::statement;
-use crate::tree::Section;
+use crate::schema::tree::Section;
 
 /// Whether the stored settings get a key that earlier releases refuse. Default values are not stored.
 pub(super) fn needs_feature(tree: &Section, root: &RootKeys) -> bool {

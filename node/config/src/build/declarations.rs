@@ -9,10 +9,10 @@ use raft_types::limits::{DECLARED_BUCKETS, DECLARED_SIZE};
 use raft_types::records::{BucketDocument, DocumentKind};
 
 use super::Diagnostics;
-use crate::field::{Entry, List};
 use crate::schema::RootKeys;
 use crate::schema::access::BucketKeys;
 use crate::schema::declarations::{CorsKeys, ExpiryKeys};
+use crate::schema::field::{Entry, List};
 
 /// Whether a key is present that earlier releases refuse, even with an empty list.
 pub(super) fn needs_feature(root: &RootKeys) -> bool {

@@ -22,21 +22,19 @@ mod safeguards;
 mod spread;
 mod storage;
 
-pub(super) use node::reserved_names;
-
 use std::path::{Component, Path, PathBuf};
 
 use raft_types::{Feature, FeatureV2, InvalidName};
 
-use super::document::document;
-use super::field::FromSection;
-use super::forms::is_host_name;
-use super::problem::{Problem, Warning};
-use super::schema::RootKeys;
-use super::schema::server::ServerKeys;
-use super::statement::statement;
-use super::tree::Section;
-use super::{ClusterSettings, Config, GarbageSettings, SessionSettings, UploadSettings};
+use crate::problem::{Problem, Warning};
+use crate::render::document::document;
+use crate::render::statement::statement;
+use crate::schema::RootKeys;
+use crate::schema::field::FromSection;
+use crate::schema::server::ServerKeys;
+use crate::schema::tree::Section;
+use crate::values::forms::is_host_name;
+use crate::{ClusterSettings, Config, GarbageSettings, SessionSettings, UploadSettings};
 
 /// What the rules found.
 #[derive(Default)]

@@ -6,18 +6,18 @@ use raft_types::NodeName;
 
 use super::peers::{self, LocalNode};
 use super::{Diagnostics, climbs, invalid_name};
-use crate::field::Entry;
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 use crate::schema::server::TlsKeys;
+use crate::settings::master_key;
+use crate::settings::node::{first_segment, reserved_names};
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
     ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels,
-    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush, master_key,
+    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush,
 };
 
-/// First path segments that the S3 listener reserves for its own endpoints.
-const RESERVED: [&str; 3] = ["health", "admin", "ui"];
 const MIN_TOKEN_LENGTH: usize = 16;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeConfig> {
@@ -295,32 +295,11 @@ fn wrong_path(path: &str) -> Option<&'static str> {
     (first_segment(path) == "health").then_some("is reserved for health checks")
 }
 
-fn first_segment(path: &str) -> &str {
-    path.trim_start_matches('/').split('/').next().unwrap_or_default()
-}
-
 /// Bucket names that would collide with the S3 listener's own endpoints.
 pub(super) fn reserved_bucket_names(root: &RootKeys) -> Vec<String> {
     let mut ignored = Diagnostics::default();
     let metrics = metrics(root, &mut ignored);
     reserved_names(metrics.as_ref(), &console(root, &mut ignored))
-}
-
-/// As [`reserved_bucket_names`], from the typed configuration.
-pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>, console: &ConsoleConfig) -> Vec<String> {
-    let shared = metrics
-        .filter(|metrics| metrics.address.is_none())
-        .map(|metrics| first_segment(&metrics.path));
-    RESERVED
-        .iter()
-        .copied()
-        .chain([shared.unwrap_or("metrics")])
-        .chain(
-            Some(first_segment(&console.path))
-                .filter(|name| console.enabled && console.listen_addr.is_none() && !RESERVED.contains(name)),
-        )
-        .map(str::to_owned)
-        .collect()
 }
 
 /// Whether the directories are the same or one contains the other.

@@ -7,8 +7,8 @@ use http::Uri;
 use raft_types::limits;
 
 use super::{Diagnostics, access};
-use crate::field::Entry;
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 use crate::schema::oidc::{ConditionKeys, IssuerKeys, RoleKeys};
 use crate::{BucketCreation, ClaimCondition, IssuerSettings, KeyScope, OidcSettings, RoleSettings};
 

@@ -4,13 +4,13 @@ use node_crypto::ClusterSecret;
 use raft_types::NodeName;
 
 use super::{Diagnostics, invalid_name};
-use crate::field::Entry;
-use crate::forms::{ListenAddr, ListenHost};
 use crate::schema::cluster::{ClusterKeys, PeerKeys, PeerTlsKeys};
+use crate::schema::field::Entry;
+use crate::schema::tree::{Value, read};
 use crate::schema::{Form, RootKeys};
 use crate::tls::credentials::{Credentials, PeerFiles};
 use crate::tls::{FromFiles, TlsFile};
-use crate::tree::{Value, read};
+use crate::values::forms::{ListenAddr, ListenHost};
 use crate::{
     BackendKind, BackendSettings, ClusterConfig, DiscoveryConfig, JoinConfig, PeerConfig, Sharing,
     TokenSource,

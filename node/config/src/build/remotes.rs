@@ -9,8 +9,8 @@ use raft_types::BackendName;
 use super::node::overlap;
 use super::{Diagnostics, climbs, invalid_name, s3};
 use crate::Remote;
-use crate::field::Entry;
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 use crate::schema::storage::BackendKeys;
 use crate::schema::transfers::RemoteKeys;
 

@@ -12,11 +12,11 @@ use raft_types::address::FOLDER;
 
 use super::Diagnostics;
 use super::storage::reject_fs_keys;
-use crate::backend_secrets::{Connection, CredentialSource, Credentials};
-use crate::cluster::BackendType;
-use crate::field::Entry;
-use crate::provider::Profile;
+use crate::schema::field::Entry;
 use crate::schema::storage::BackendKeys;
+use crate::values::backend_secrets::{Connection, CredentialSource, Credentials};
+use crate::values::provider::Profile;
+use crate::values::storage::BackendType;
 use crate::{BackendSecrets, Secret};
 
 const REQUIRED: &str = "is required for a backend of type s3";

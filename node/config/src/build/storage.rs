@@ -7,10 +7,10 @@ use raft_types::{BackendName, NodeName};
 
 use super::node::overlap;
 use super::{Diagnostics, climbs, invalid_name};
-use crate::cluster::BackendType;
-use crate::field::Entry;
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 use crate::schema::storage::{BackendKeys, EncryptionKeys};
+use crate::values::storage::BackendType;
 use crate::{BackendKind, BackendSettings, EncryptionMode, EncryptionSettings};
 
 /// `data_dir` is the folder of the node that is to use them.

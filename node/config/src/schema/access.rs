@@ -6,7 +6,7 @@ use raft_types::{BucketName, PrincipalName};
 use super::classes::CLASS;
 use super::declarations::{CorsKeys, ExpiryKeys};
 use super::{ANY_COUNT, ANY_SIZE, Form, key};
-use crate::field::{FieldType, List};
+use crate::schema::field::{FieldType, List};
 use crate::{AllowedBuckets, BucketCreation, CredentialSettings, Secret};
 
 section! {

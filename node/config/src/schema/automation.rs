@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{ANY_COUNT, Form, POSITIVE_TIME, hours, key, millis, seconds};
 use crate::Secret;
-use crate::field::List;
+use crate::schema::field::List;
 
 section! {
     struct LifecycleKeys {

@@ -3,7 +3,7 @@
 use raft_types::records::StorageClass;
 
 use super::{ANY_SIZE, Form, key};
-use crate::field::FieldType;
+use crate::schema::field::FieldType;
 
 pub(super) const CLASS: Form = Form::Choice(StorageClass::WORDS);
 

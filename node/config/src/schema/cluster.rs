@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Form, hours, key, millis};
-use crate::field::List;
-use crate::tls::credentials::PeerFiles;
+use crate::schema::field::List;
+use crate::values::peers::PeerFiles;
 use crate::{DiscoveryConfig, JoinConfig, ListenAddr, PeerConfig, Secret};
 
 section! {
@@ -115,5 +115,13 @@ section! {
         /// File with the peer addresses (`host:port`) of other nodes, one per line, of which the first 64 are used. A
         /// node with an empty `data_dir` reads it every second until it has joined.
         addresses_file: Option<PathBuf> = key(Form::Path).required().local();
+    }
+}
+
+impl ClusterConfig {
+    /// Whether the cluster begins with more nodes than this one.
+    #[must_use]
+    pub fn has_several_nodes(&self) -> bool {
+        self.peers.len() > 1
     }
 }

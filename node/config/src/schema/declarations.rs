@@ -4,7 +4,7 @@ use raft_types::records::StorageClass;
 
 use super::classes::CLASS;
 use super::{ANY_SIZE, Form, key};
-use crate::field::List;
+use crate::schema::field::List;
 
 const DAYS: Form = Form::Count(1, 36_500);
 

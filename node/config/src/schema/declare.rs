@@ -42,7 +42,7 @@ macro_rules! section {
 
     (@keys $keys:ident $($(#[doc = $doc:literal])+ $vis:vis $field:ident $(: $ty:ty)? = $key:expr;)*) => {
         pub(crate) struct $keys {
-            $($(pub(crate) $field: $crate::field::Entry<$ty>,)?)*
+            $($(pub(crate) $field: $crate::schema::field::Entry<$ty>,)?)*
         }
 
         impl $keys {
@@ -50,10 +50,10 @@ macro_rules! section {
                 keys!($($(#[doc = $doc])+ $field $(: $ty)? = $key;)*);
         }
 
-        impl $crate::field::FromSection for $keys {
-            fn from_section(section: &$crate::tree::Section) -> Self {
+        impl $crate::schema::field::FromSection for $keys {
+            fn from_section(section: &$crate::schema::tree::Section) -> Self {
                 Self {
-                    $($($field: $crate::field::Entry::<$ty>::read(
+                    $($($field: $crate::schema::field::Entry::<$ty>::read(
                         section,
                         $key.declared(stringify!($field), "").name,
                     ),)?)*

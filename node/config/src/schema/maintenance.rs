@@ -6,7 +6,7 @@ use node_common::ScrubMode;
 use node_planner::RoutingStrategy;
 
 use super::{ANY_COUNT, ANY_SIZE, ANY_TIME, Form, POSITIVE_TIME, key};
-use crate::field::FieldType;
+use crate::schema::field::FieldType;
 
 const ALWAYS_VERIFIED: &str = "all data is always verified on write and on read";
 

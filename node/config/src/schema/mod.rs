@@ -17,6 +17,7 @@ pub(super) mod cache;
 pub(super) mod classes;
 pub(super) mod cluster;
 pub(super) mod declarations;
+pub(super) mod field;
 pub(super) mod jobs;
 mod later;
 pub(super) mod limits;
@@ -28,6 +29,7 @@ pub(super) mod server;
 pub(super) mod storage;
 pub(super) mod telemetry;
 pub(super) mod transfers;
+pub(super) mod tree;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,6 +44,7 @@ use self::budgets::UsageFlushKeys;
 use self::cache::CacheKeys;
 use self::classes::{CLASS, ClassKeys, CompressionKeys};
 use self::cluster::ClusterKeys;
+use self::field::{FieldType, List};
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
 use self::later::DatabaseKeys;
 use self::limits::{DegradedKeys, RateLimitKeys};
@@ -54,7 +57,6 @@ use self::server::{AdminApiKeys, ServerKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
 use self::transfers::{ReconcileKeys, RemoteKeys};
-use super::field::{FieldType, List};
 
 /// One key of a section.
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,7 @@ use raft_types::records::AdminRole;
 
 use super::{ANY_SIZE, Form, hours, key, seconds};
 use crate::Secret;
-use crate::field::{FieldType, List};
+use crate::schema::field::{FieldType, List};
 
 section! {
     struct OidcKeys {

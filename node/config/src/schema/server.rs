@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{ANY_COUNT, ANY_TIME, Form, POSITIVE_TIME, hours, key, seconds};
-use crate::field::FieldType;
+use crate::schema::field::FieldType;
 use crate::{HttpProtocols, ListenAddr, LogLevel, RootAnswer, TlsVersion};
 
 const BESIDE_FILES: &str = "requires cert_file and key_file, and is rejected without them";

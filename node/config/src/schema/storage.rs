@@ -7,10 +7,10 @@ use raft_types::BackendName;
 
 use super::budgets::{PriceKeys, RequestLimitKeys};
 use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, key};
-use crate::backend_secrets::CredentialSource;
-use crate::cluster::BackendType;
-use crate::field::{FieldType, List};
-use crate::provider::Provider;
+use crate::schema::field::{FieldType, List};
+use crate::values::backend_secrets::CredentialSource;
+use crate::values::provider::Provider;
+use crate::values::storage::BackendType;
 use crate::{BackendKind, EncryptionMode, Secret, Sharing, Shortage};
 
 const S3_ONLY: &str = "applies only to backends of type s3";

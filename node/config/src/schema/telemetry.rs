@@ -1,7 +1,7 @@
 //! Schema of `logging`, `metrics` and `telemetry`.
 
 use super::{Form, key};
-use crate::field::FieldType;
+use crate::schema::field::FieldType;
 use crate::{ListenAddr, LogFormat, LogLevel};
 
 section! {
@@ -79,4 +79,18 @@ section! {
     #[derive(Clone, Debug, Default, PartialEq)]
     #[non_exhaustive]
     pub struct TracingConfig {}
+}
+
+impl LogLevel {
+    /// The level with this name, in any letter case.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Trace, Self::Debug, Self::Info, Self::Warn, Self::Error]
+            .into_iter()
+            .find(|level| level.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The name used in configuration files.
+    pub fn name(self) -> &'static str {
+        <Self as FieldType>::WORDS[self as usize]
+    }
 }

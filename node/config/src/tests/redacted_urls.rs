@@ -2,7 +2,7 @@
 
 use super::{load, problems_beside_minimal};
 use crate::ClusterSettings;
-use crate::revision::SettingsFile;
+use crate::load::revision::SettingsFile;
 
 const SETTINGS: &str = "
 backends:

@@ -158,11 +158,11 @@ fn every_default_of_the_schema_can_be_read_in_its_own_form() {
         for key in keys {
             let path = format!("{path}.{}", key.name);
             if let Some(text) = key.default {
-                assert!(tree::read(key.form, text).is_ok(), "{path}: {text}");
+                assert!(schema::tree::read(key.form, text).is_ok(), "{path}: {text}");
             }
             if let schema::KeySupport::NotBuilt { harmless, .. } = key.standing {
                 for text in harmless {
-                    assert!(tree::read(key.form, text).is_ok(), "{path}: {text}");
+                    assert!(schema::tree::read(key.form, text).is_ok(), "{path}: {text}");
                 }
             }
             visit(key.children(), &path);

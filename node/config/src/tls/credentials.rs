@@ -1,6 +1,6 @@
 //! TLS credentials of a node, loaded from its CA, certificate and key files.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use raft_types::NodeName;
@@ -19,20 +19,7 @@ use super::expiry::Expiry;
 use super::identity::{Identity, parse};
 use super::verifier::RoleVerifier;
 use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
-
-/// The files, and whose they must be.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerFiles {
-    /// The node that they are for.
-    pub name: NodeName,
-    /// Certificates of the authorities whose peers are trusted, at least one; two while one replaces the
-    /// other.
-    pub ca_file: PathBuf,
-    /// The node's certificate, with those between it and an authority behind it.
-    pub cert_file: PathBuf,
-    /// Its private key.
-    pub key_file: PathBuf,
-}
+pub use crate::values::peers::PeerFiles;
 
 /// Certificates that were read and found to fit: to each other, to the authorities, to the node.
 #[derive(Debug)]

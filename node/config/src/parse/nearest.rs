@@ -2,7 +2,7 @@
 
 use strsim::damerau_levenshtein;
 
-use super::schema::{Form, Key, ROOT};
+use crate::schema::{Form, Key, ROOT};
 
 /// A word of this length or less is too short for "nearest" to mean anything beyond one edit.
 const SHORT_WORD: usize = 4;

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use super::forms::{format_duration, format_size};
-use super::schema::{Change, Form, Key, KeySupport, Presence, ROOT, Scope};
+use crate::schema::{Change, Form, Key, KeySupport, Presence, ROOT, Scope};
+use crate::values::forms::{format_duration, format_size};
 
 const INTRODUCTION: &str = "\
 # Configuration

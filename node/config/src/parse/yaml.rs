@@ -9,9 +9,9 @@ use serde::de::{
     Visitor,
 };
 
-use super::problem::Problem;
-use super::schema::ROOT;
-use super::tree::join;
+use crate::problem::Problem;
+use crate::schema::ROOT;
+use crate::schema::tree::join;
 
 /// Maximum nesting of mappings and lists.
 const MAX_DEPTH: usize = 32;

@@ -5,10 +5,15 @@ use std::time::Duration;
 
 use raft_types::NodeName;
 
-use super::backend_secrets::BackendSecrets;
-use super::forms::ListenAddr;
-use super::master_key::{MasterKeySource, VaultConfig};
-use super::{ClusterConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush};
+use crate::settings::master_key::{MasterKeySource, VaultConfig};
+use crate::values::backend_secrets::BackendSecrets;
+use crate::values::forms::ListenAddr;
+use crate::{
+    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush,
+};
+
+/// First path segments that the S3 listener reserves for its own endpoints.
+const RESERVED: [&str; 3] = ["health", "admin", "ui"];
 
 /// The node-local part of a configuration.
 #[derive(Clone, Debug)]
@@ -46,7 +51,7 @@ pub struct NodeConfig {
     /// The read cache.
     pub cache: crate::CacheConfig,
     /// The web console.
-    pub console: crate::ConsoleConfig,
+    pub console: ConsoleConfig,
     /// Credentials for the S3 backends.
     pub backend_secrets: BackendSecrets,
     /// Cluster membership; `None` for a single node without a peer listener.
@@ -85,35 +90,8 @@ impl NodeConfig {
     /// Reserved bucket names: the S3 listener serves `/NAME` itself.
     #[must_use]
     pub fn reserved_bucket_names(&self) -> Vec<String> {
-        super::build::reserved_names(self.metrics.as_ref(), &self.console)
+        reserved_names(self.metrics.as_ref(), &self.console)
     }
-}
-
-/// The response to an unsigned `GET /`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RootAnswer {
-    /// An error, as in S3.
-    S3,
-    /// 200, for health checks that cannot use another path.
-    Health,
-}
-
-/// A TLS version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TlsVersion {
-    /// TLS 1.2.
-    V1_2,
-    /// TLS 1.3.
-    V1_3,
-}
-
-/// The HTTP versions that a listener supports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HttpProtocols {
-    /// HTTP/1.1 only.
-    Http1,
-    /// HTTP/1.1, and HTTP/2 if the client negotiates it with ALPN.
-    Http1AndHttp2,
 }
 
 /// The metrics endpoint.
@@ -139,40 +117,23 @@ pub struct RequestLabels {
     pub max_sets: usize,
 }
 
-/// Severity of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogLevel {
-    /// The most verbose level.
-    Trace,
-    /// Details for debugging.
-    Debug,
-    /// Requests and state changes.
-    Info,
-    /// Conditions that need an operator's attention.
-    Warn,
-    /// Failures.
-    Error,
+/// Bucket names that would collide with the S3 listener's own endpoints.
+pub(crate) fn reserved_names(metrics: Option<&MetricsConfig>, console: &ConsoleConfig) -> Vec<String> {
+    let shared = metrics
+        .filter(|metrics| metrics.address.is_none())
+        .map(|metrics| first_segment(&metrics.path));
+    RESERVED
+        .iter()
+        .copied()
+        .chain([shared.unwrap_or("metrics")])
+        .chain(
+            Some(first_segment(&console.path))
+                .filter(|name| console.enabled && console.listen_addr.is_none() && !RESERVED.contains(name)),
+        )
+        .map(str::to_owned)
+        .collect()
 }
 
-impl LogLevel {
-    /// The level with this name, in any letter case.
-    pub fn named(name: &str) -> Option<Self> {
-        [Self::Trace, Self::Debug, Self::Info, Self::Warn, Self::Error]
-            .into_iter()
-            .find(|level| level.name().eq_ignore_ascii_case(name))
-    }
-
-    /// The name used in configuration files.
-    pub fn name(self) -> &'static str {
-        <Self as crate::field::FieldType>::WORDS[self as usize]
-    }
-}
-
-/// Format of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    /// One JSON object per line.
-    Json,
-    /// Human-readable text.
-    Text,
+pub(crate) fn first_segment(path: &str) -> &str {
+    path.trim_start_matches('/').split('/').next().unwrap_or_default()
 }

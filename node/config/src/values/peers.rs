@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use raft_types::NodeName;
 
-use super::ClusterConfig;
-use super::secret::Secret;
+use crate::values::secret::Secret;
 
-/// How a node joins a cluster that is there.
+/// How a node joins an existing cluster.
 #[derive(Clone, Debug)]
 pub struct JoinConfig {
-    /// What lets it in.
+    /// The join token.
     pub token: TokenSource,
     /// Where nodes of the cluster are reached, `host:port` each.
     pub addresses: Vec<String>,
@@ -25,7 +24,7 @@ pub struct DiscoveryConfig {
     pub addresses_file: PathBuf,
 }
 
-/// Where the token stands.
+/// The source of a token.
 #[derive(Clone, Debug)]
 pub enum TokenSource {
     /// In the configuration.
@@ -43,10 +42,16 @@ pub struct PeerConfig {
     pub addr: String,
 }
 
-impl ClusterConfig {
-    /// Whether the cluster begins with more nodes than this one.
-    #[must_use]
-    pub fn has_several_nodes(&self) -> bool {
-        self.peers.len() > 1
-    }
+/// The certificate files of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerFiles {
+    /// The node that the certificate must name.
+    pub name: NodeName,
+    /// Certificates of the authorities whose peers are trusted, at least one; two while one replaces the
+    /// other.
+    pub ca_file: PathBuf,
+    /// The node's certificate, followed by any intermediates.
+    pub cert_file: PathBuf,
+    /// Its private key.
+    pub key_file: PathBuf,
 }

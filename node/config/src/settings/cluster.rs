@@ -1,14 +1,11 @@
 //! Cluster-wide settings, which must be the same on every node.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use node_backend::KeyPrefix;
 use node_backend::breaker::BreakerSettings;
-use node_backend::s3::S3Options;
 use node_common::{
     AutomationSettings, BackgroundSettings, BucketOverrides, BudgetSettings, ClassSettings,
     CompressionPolicy, MaintenanceSettings, ReplicationSettings, Shortage,
@@ -16,10 +13,10 @@ use node_common::{
 use node_planner::RoutingStrategy;
 use raft_types::commands::DeclaredBucket;
 use raft_types::{BackendName, BucketName, Feature, FeatureV2};
-use zeroize::Zeroizing;
 
-use super::secret::Secret;
-use super::{
+use crate::render::statement::Statement;
+use crate::values::storage::{BackendKind, Sharing};
+use crate::{
     BackendSettings, BucketSettings, EncryptionSettings, GarbageSettings, SessionSettings, UploadSettings,
     UserSettings,
 };
@@ -53,13 +50,13 @@ pub struct ClusterSettings {
     pub routing: RoutingStrategy,
     /// Encryption of what goes to a backend.
     pub encryption: EncryptionSettings,
-    /// Copies.
+    /// Replication.
     pub replication: ReplicationSettings,
-    /// When a failing backend is left alone.
+    /// The circuit breaker of the backends.
     pub breaker: BreakerSettings,
-    /// When dead bytes are deleted.
+    /// When unreferenced data is deleted.
     pub garbage: GarbageSettings,
-    /// When what a silent node left is given up.
+    /// When the session of an unresponsive node is fenced.
     pub sessions: SessionSettings,
     /// Multipart uploads.
     pub uploads: UploadSettings,
@@ -108,45 +105,18 @@ pub struct ClusterSettings {
     /// The warnings of `config check` about these keys. Empty for the settings of a node's own file.
     #[doc(hidden)]
     pub warnings: Vec<String>,
-    pub(super) has_oidc_keys: bool,
-    pub(super) has_declaration_keys: bool,
-    pub(super) has_level_6_keys: bool,
+    pub(crate) has_oidc_keys: bool,
+    pub(crate) has_declaration_keys: bool,
+    pub(crate) has_level_6_keys: bool,
     /// Features that are needed because a key is present, whatever its value.
-    pub(super) features: Vec<Feature>,
-    pub(super) features_v2: Vec<FeatureV2>,
-    pub(super) statement: Statement,
-    pub(super) document: Statement,
-}
-
-/// An access key with its secret.
-#[derive(Clone, Debug)]
-pub struct CredentialSettings {
-    /// The access key, public.
-    pub access_key_id: String,
-    /// The secret that signs.
-    pub secret_access_key: Secret,
-}
-
-/// The buckets that a user may use, whoever owns them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AllowedBuckets {
-    /// Every bucket.
-    All,
-    /// These.
-    Named(Vec<BucketName>),
-}
-
-/// Whether a user may create buckets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BucketCreation {
-    /// It may, and owns what it creates.
-    Allowed,
-    /// It may not.
-    Denied,
+    pub(crate) features: Vec<Feature>,
+    pub(crate) features_v2: Vec<FeatureV2>,
+    pub(crate) statement: Statement,
+    pub(crate) document: Statement,
 }
 
 impl BackendSettings {
-    /// Whether every node of a cluster sees the same there.
+    /// Whether all nodes see the same data on this backend.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         match &self.kind {
@@ -172,7 +142,7 @@ impl BackendSettings {
         self.domain.clone().or_else(of_node)
     }
 
-    /// What stands before every key of ours there.
+    /// The prefix of every key that Holdfast writes to this backend.
     #[must_use]
     pub fn prefix(&self) -> KeyPrefix {
         match &self.kind {
@@ -180,56 +150,6 @@ impl BackendSettings {
             BackendKind::Fs { .. } | BackendKind::Memory | BackendKind::Node { .. } => KeyPrefix::root(),
         }
     }
-}
-
-/// The `type` key of a backend.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BackendType {
-    Fs,
-    S3,
-    Memory,
-    Node,
-}
-
-/// The kinds of backends.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BackendKind {
-    /// A directory.
-    Fs {
-        /// The directory; absolute.
-        path: PathBuf,
-        /// Who sees it.
-        sharing: Sharing,
-    },
-    /// A bucket at a provider.
-    S3(Box<S3Options>),
-    /// Memory of the process; for tests.
-    Memory,
-    /// A directory of one node, which serves it to the others.
-    Node {
-        /// The node.
-        node: raft_types::NodeName,
-        /// The directory there; absolute.
-        path: PathBuf,
-    },
-}
-
-/// Who sees the directory of an `fs` backend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sharing {
-    /// Every node.
-    Shared,
-    /// This node alone.
-    NodeLocal,
-}
-
-/// Whether encryption is on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EncryptionMode {
-    /// Everything is encrypted; there is a master key.
-    On,
-    /// Nothing is.
-    Off,
 }
 
 impl ClusterSettings {
@@ -280,9 +200,8 @@ impl ClusterSettings {
             .collect()
     }
 
-    /// Tells two settings apart without telling what they are: `mac` over everything in them that is
-    /// not a default, secrets included, so it must be keyed with a secret of the cluster. A key that
-    /// a later version adds does not change it until somebody sets that key.
+    /// Applies `mac` to all non-default values. They include secrets, so it must be keyed with a cluster secret.
+    /// A key that a later release adds changes the result only once it is set.
     pub fn fingerprint(&self, mac: impl FnOnce(&[u8]) -> [u8; 32]) -> Fingerprint {
         Fingerprint(mac(self.statement.0.as_slice()))
     }
@@ -291,13 +210,3 @@ impl ClusterSettings {
 /// See [`ClusterSettings::fingerprint`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
-
-/// The canonical text that a fingerprint is made from; secret.
-#[derive(Clone, Default)]
-pub(super) struct Statement(pub(super) Arc<Zeroizing<Vec<u8>>>);
-
-impl fmt::Debug for Statement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Statement(..)")
-    }
-}

@@ -1,110 +1,16 @@
-//! Managed settings: the cluster holds them, and each node keeps a copy in `cluster.settings_file` (ADR 48).
-//!
-//! The copy outlives the data directory. It tells a node without metadata which disks to serve, where its peers are,
-//! and that it must not found a cluster.
+//! Merges a file with the managed settings that are saved in `cluster.settings_file`.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use std::{fmt, io};
 
-use node_crypto::{ClusterSecret, Purpose};
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-use crate::effective::written;
-use crate::field::FromSection;
+use crate::render::effective::written;
+use crate::render::statement::works;
+use crate::schema::field::FromSection;
+use crate::schema::tree::{Origin, Section, Value};
 use crate::schema::{Form, RootKeys, Scope};
-use crate::statement::works;
-use crate::tree::{Origin, Section, Value};
+use crate::settings::managed::{FileSource, SavedCluster};
 use crate::{ClusterSettings, Config, JoinConfig, Problem, Secret, TokenSource};
-
-/// The first line of the file, and the associated data of the rest.
-const HEADER: &str = "holdfast cluster settings 1";
-
-/// The content of `cluster.settings_file`. Secret.
-#[doc(hidden)]
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SavedCluster {
-    /// The settings document.
-    pub settings: String,
-    /// Peer addresses by node name.
-    pub members: BTreeMap<String, String>,
-    /// What `init` wrote to `cluster.peers`.
-    pub founders: BTreeMap<String, String>,
-    /// Whether the cluster exists.
-    pub is_founded: bool,
-    /// The token with which this node joins, until it has joined.
-    pub join_token: Option<String>,
-    /// The cluster keys of this node's file when it was last loaded.
-    pub file_keys: Option<Json>,
-}
-
-/// The keys that a configuration file sets, with variables expanded. Secret.
-#[doc(hidden)]
-#[derive(Default)]
-pub struct FileSource {
-    pub node_keys: Json,
-    /// With the connection keys.
-    pub cluster_keys: Json,
-    /// `cluster.settings_file`.
-    pub settings_file: Option<PathBuf>,
-    /// Its content; the default while it does not exist.
-    pub saved: SavedCluster,
-    /// Why the default `data_dir` may not be persistent.
-    pub data_dir_warning: Option<crate::Warning>,
-    /// `metadata.block_cache_size`; `None` without a file.
-    pub block_cache_size: Option<usize>,
-    /// `cluster.max_round_trip` and `cluster.digest_interval`; `None` without a file.
-    pub max_round_trip: Option<Duration>,
-    pub digest_interval: Option<Duration>,
-    /// `server.header_v2`.
-    pub header_v2: bool,
-    /// Whether `holdfast serve DIR` has generated the keys from the environment.
-    pub is_standalone: bool,
-}
-
-impl fmt::Debug for FileSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("FileSource(..)")
-    }
-}
-
-impl FileSource {
-    pub fn is_managed(&self) -> bool {
-        self.settings_file.is_some()
-    }
-}
-
-impl SavedCluster {
-    /// The text of the file.
-    pub fn seal(&self, secret: &ClusterSecret) -> io::Result<String> {
-        let sealed = secret.seal(Purpose::Settings, HEADER.as_bytes(), &serde_json::to_vec(self)?);
-        Ok(format!(
-            "{HEADER}\n{}\n",
-            hex::encode(sealed.map_err(io::Error::other)?)
-        ))
-    }
-
-    pub fn read(path: &Path, secret_file: &Path) -> io::Result<Self> {
-        let text = match std::fs::read_to_string(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            text => text?,
-        };
-        let secret = ClusterSecret::from_file(secret_file).map_err(io::Error::other)?;
-        let sealed = text
-            .strip_prefix(HEADER)
-            .and_then(|rest| hex::decode(rest.trim()).ok());
-        let json = sealed.and_then(|sealed| secret.open(Purpose::Settings, HEADER.as_bytes(), &sealed).ok());
-        let why = "it is damaged or belongs to another cluster secret; if the secret is right, delete the file, and the \
-            node fetches the settings from its cluster";
-        Ok(serde_json::from_slice(
-            &json.ok_or_else(|| io::Error::other(why))?,
-        )?)
-    }
-}
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
 pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool) -> Result<(), Vec<Problem>> {

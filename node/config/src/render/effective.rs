@@ -2,21 +2,21 @@
 
 use std::fmt::{self, Write};
 
-use super::forms::{format_duration, format_size};
-use super::schema::{Change, Key, KeySupport, Scope};
-use super::tree::{Origin, Section, Value};
-use super::urls;
+use crate::render::urls;
+use crate::schema::tree::{Origin, Section, Value};
+use crate::schema::{Change, Key, KeySupport, Scope};
+use crate::values::forms::{format_duration, format_size};
 
-/// What is written where a secret stands.
+/// The placeholder for a secret.
 pub const REDACTED: &str = "<secret>";
 
 /// Spaces of one level of YAML.
-pub(super) const INDENT: usize = 2;
+pub(crate) const INDENT: usize = 2;
 
 /// A configuration with every default, to be shown and compared. `Display` writes YAML without
 /// secrets.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Effective(pub(super) Section);
+pub struct Effective(pub(crate) Section);
 
 /// A key whose value differs between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ fn write_section(section: &Section, depth: usize, out: &mut String) -> fmt::Resu
     Ok(())
 }
 
-pub(super) fn written(value: &Value) -> String {
+pub(crate) fn written(value: &Value) -> String {
     match value {
         Value::Text(text) => quoted(text),
         Value::Secret(_) => format!("{REDACTED:?}"),
@@ -180,7 +180,7 @@ pub(super) fn written(value: &Value) -> String {
 
 /// Plain where YAML could not take it for anything but text, else in double quotes. A dollar is
 /// doubled, so that what is printed can be read again.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     const WORDS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b'/');
     let starts_plain = text

@@ -37,7 +37,7 @@ pub(crate) enum Credentials {
 }
 
 impl BackendSecrets {
-    pub(super) fn new(connections: BTreeMap<BackendName, Connection>) -> Self {
+    pub(crate) fn new(connections: BTreeMap<BackendName, Connection>) -> Self {
         Self(Arc::new(ArcSwap::from_pointee(connections)))
     }
 

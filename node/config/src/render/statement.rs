@@ -1,17 +1,27 @@
 //! Canonical text of the cluster-wide settings, used to compute their fingerprint.
 
+use std::fmt;
 use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
-use super::cluster::Statement;
-use super::forms::{format_duration, format_size};
-use super::schema::{Key, KeySupport, Scope};
-use super::tree::{Section, Value, read};
+use crate::schema::tree::{Section, Value, read};
+use crate::schema::{Key, KeySupport, Scope};
+use crate::values::forms::{format_duration, format_size};
+
+/// The canonical text that a fingerprint is made from; secret.
+#[derive(Clone, Default)]
+pub(crate) struct Statement(pub(crate) Arc<Zeroizing<Vec<u8>>>);
+
+impl fmt::Debug for Statement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Statement(..)")
+    }
+}
 
 /// One line per cluster-wide value that is given and not the default, in the order of the keys'
 /// names. Defaults are left out so that a key added later changes nothing until it is set.
-pub(super) fn statement(root: &Section) -> Statement {
+pub(crate) fn statement(root: &Section) -> Statement {
     let mut out = Zeroizing::new(Vec::new());
     section(root, &mut out);
     Statement(Arc::new(out))
@@ -40,20 +50,20 @@ fn section(section: &Section, out: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn works(key: &Key) -> bool {
+pub(crate) fn works(key: &Key) -> bool {
     matches!(
         key.standing,
         KeySupport::Works | KeySupport::NotBuilt { .. } | KeySupport::GoesWith(_)
     )
 }
 
-pub(super) fn matters(key: &Key, value: &Value) -> bool {
+pub(crate) fn matters(key: &Key, value: &Value) -> bool {
     !key.default
         .and_then(|text| read(key.form, text).ok())
         .is_some_and(|default| default == *value)
 }
 
-/// Lengths in front keep two different statements from having one text.
+/// The length prefix keeps the encoding unambiguous.
 fn line(path: &str, text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(format!("{path}={}:", text.len()).as_bytes());
     out.extend_from_slice(text.as_bytes());

@@ -2,11 +2,11 @@
 //!
 //! List items are matched by name, so adding a user is one difference instead of a change to the whole list.
 
-use super::effective::{REDACTED, written};
-use super::schema::{Change, Form, Key, Scope};
-use super::statement::{matters, works};
-use super::tree::{Section, Value};
-use super::urls;
+use crate::render::effective::{REDACTED, written};
+use crate::render::statement::{matters, works};
+use crate::render::urls;
+use crate::schema::tree::{Section, Value};
+use crate::schema::{Change, Form, Key, Scope};
 
 /// Longest value that is told whole: a line on a screen and a bit.
 const LONGEST_VALUE: usize = 160;
@@ -25,7 +25,7 @@ pub struct SettingChange {
 }
 
 /// What `new` says otherwise than `old`.
-pub(super) fn changes(old: &Section, new: &Section) -> Vec<SettingChange> {
+pub(crate) fn changes(old: &Section, new: &Section) -> Vec<SettingChange> {
     let mut found = Found::default();
     found.sections(old, new, "", None);
     found.0

@@ -4,13 +4,15 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 
-use crate::document::{NAME, document, nothing_set, read_adjusted};
-use crate::expand::process_environment;
+use crate::load::document::{NAME, nothing_set, read_adjusted};
+use crate::parse::expand::process_environment;
+use crate::parse::source::Layer;
+use crate::render::document::document;
+use crate::render::urls;
 use crate::schema::Scope;
 use crate::schema::storage::BackendKeys;
-use crate::source::Layer;
-use crate::tree::{Origin, Section, Value};
-use crate::{ClusterSettings, Problem, Problems, REDACTED, Secret, urls};
+use crate::schema::tree::{Origin, Section, Value};
+use crate::{ClusterSettings, Problem, Problems, REDACTED, Secret};
 
 /// The keys that identify an item of a list, in order of preference.
 const ITEM_NAMES: [&str; 3] = ["name", "access_key_id", "url"];
@@ -155,8 +157,8 @@ fn restore_secrets(
         match value {
             Value::Secret(secret) if secret.expose() == REDACTED => {
                 let kept = current.and_then(|current| current.value(name)).cloned();
-                let restored =
-                    kept.or_else(|| fallback(crate::tree::join(&section.path, name)).map(Value::Secret));
+                let restored = kept
+                    .or_else(|| fallback(crate::schema::tree::join(&section.path, name)).map(Value::Secret));
                 *value = restored.unwrap_or(Value::Invalid);
             }
             Value::Section(below) => {

@@ -7,13 +7,12 @@ use node_crypto::DomainId;
 use node_crypto::keys::{InlineKey, KeyFileProvider, KeyProvider, LoadRequest, SeedKey};
 use zeroize::Zeroizing;
 
-use super::TokenSource;
-use super::problem::Problem;
-use super::schema::storage::EncryptionKeys;
-use super::secret::Secret;
+use crate::TokenSource;
+use crate::problem::Problem;
+use crate::schema::storage::EncryptionKeys;
+use crate::values::secret::Secret;
 
-/// Where the master key comes from. What it names was loaded once when the configuration was
-/// checked, so that a key that cannot be had stops a start before anything else happens.
+/// The source of the master key. Validation loads the key once, so an unusable one fails startup early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MasterKeySource {
     /// A file with 32 raw bytes, or their base64 or hex.
@@ -67,7 +66,7 @@ pub struct VaultConfig {
 }
 
 /// The source that the `encryption` section names.
-pub(super) fn find(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option<MasterKeySource> {
+pub(crate) fn find(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option<MasterKeySource> {
     let inline = keys
         .master_key
         .value()
@@ -98,7 +97,7 @@ pub(super) fn find(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option
     file.or(inline).or(seed).map(|(_, source)| source)
 }
 
-pub(super) fn previous(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Vec<MasterKeySource> {
+pub(crate) fn previous(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Vec<MasterKeySource> {
     let mut sources = Vec::new();
     let lines = keys.previous_keys.value();
     for (index, line) in lines
@@ -118,7 +117,7 @@ pub(super) fn previous(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Ve
     sources
 }
 
-pub(super) fn vault(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option<VaultConfig> {
+pub(crate) fn vault(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Option<VaultConfig> {
     let vault = Some(&keys.vault).filter(|vault| vault.is_given())?;
     let is_plain = |text: &str, more: &str| {
         text.chars()

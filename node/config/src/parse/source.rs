@@ -12,9 +12,9 @@ use std::path::Path;
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider};
 
-use super::problem::{Problem, Warning};
-use super::text::{decode, lookalikes};
-use super::yaml::parse;
+use crate::parse::yaml::parse;
+use crate::problem::{Problem, Warning};
+use crate::text::{decode, lookalikes};
 
 /// Largest file that is read: far above any real configuration, far below what would hurt.
 const MAX_FILE_BYTES: u64 = 4 << 20;

@@ -9,15 +9,16 @@ use node_common::{ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
 use raft_types::records::{AdminRole, StorageClass, Versioning};
 
-use super::backend_secrets::CredentialSource;
-use super::cluster::{BackendType, EncryptionMode, Sharing};
-use super::forms::ListenAddr;
-use super::node::{HttpProtocols, LogFormat, LogLevel, RootAnswer, TlsVersion};
-use super::provider::Provider;
-use super::schema::Kind;
-use super::schema::classes::CompressionLevel;
-use super::secret::Secret;
-use super::tree::{Section, Value};
+use crate::schema::Kind;
+use crate::schema::classes::CompressionLevel;
+use crate::schema::tree::{Section, Value};
+use crate::values::backend_secrets::CredentialSource;
+use crate::values::forms::ListenAddr;
+use crate::values::logging::{LogFormat, LogLevel};
+use crate::values::provider::Provider;
+use crate::values::secret::Secret;
+use crate::values::server::{HttpProtocols, RootAnswer, TlsVersion};
+use crate::values::storage::{BackendType, EncryptionMode, Sharing};
 
 /// The value of one key, with its path for messages. Dereferences to the value, which is a placeholder if
 /// the key is absent or invalid.

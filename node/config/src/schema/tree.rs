@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::forms::{self, ListenAddr};
-use super::schema::{Form, Key, Scope};
-use super::secret::Secret;
+use crate::schema::{Form, Key, Scope};
+use crate::values::forms::{self, ListenAddr};
+use crate::values::secret::Secret;
 
 /// A value in the form that its key demands.
 #[derive(Clone, Debug, PartialEq)]

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use figment::value::{Dict, Tag, Value as Raw};
 use figment::{Figment, Profile, Provider};
 
-use super::expand::{Environment, expand};
-use super::nearest::nearest;
-use super::problem::{Problem, Warning};
-use super::schema::{Form, Key, KeySupport, Presence};
-use super::tree::{Origin, Section, Value, expected, join, read};
+use crate::parse::expand::{Environment, expand};
+use crate::parse::nearest::nearest;
+use crate::problem::{Problem, Warning};
+use crate::schema::tree::{Origin, Section, Value, expected, join, read};
+use crate::schema::{Form, Key, KeySupport, Presence};
 
 /// Most characters of a wrong value that a message repeats.
 const SHOWN_CHARS: usize = 60;

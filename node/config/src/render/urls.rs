@@ -9,7 +9,7 @@ use node_common::url_origin;
 
 use crate::REDACTED;
 use crate::schema::Form;
-use crate::tree::{Section, Value, join};
+use crate::schema::tree::{Section, Value, join};
 
 /// The URL with a placeholder for everything but its origin.
 pub(crate) fn redacted(url: &str) -> String {

@@ -1,0 +1,7 @@
+//! Reads YAML layers and checks them against the schema, which yields a tree of values.
+
+pub(crate) mod check;
+pub(crate) mod expand;
+mod nearest;
+pub(crate) mod source;
+mod yaml;
