@@ -16,6 +16,7 @@
 
 mod backup;
 mod client;
+mod compat;
 pub mod port;
 pub mod proto;
 mod server;

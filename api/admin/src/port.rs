@@ -61,13 +61,6 @@ impl Admin {
         Self::Certified(format!("{name} ({})", role.name()))
     }
 
-    /// The role given to [`with_role`](Self::with_role). Any other caller has the role admin.
-    #[must_use]
-    #[deprecated(note = "use `granted_role`, which has no default")]
-    pub fn role(&self) -> AdminRole {
-        self.granted_role().unwrap_or(AdminRole::Admin)
-    }
-
     /// The role given to [`with_role`](Self::with_role), or admin for a user of the local socket. Any other caller has
     /// none, and must be refused.
     #[must_use]

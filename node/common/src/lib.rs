@@ -6,6 +6,7 @@ mod automation;
 mod budget;
 mod cipher_time;
 mod classes;
+mod compat;
 mod failure;
 #[doc(hidden)]
 pub mod human;
@@ -21,9 +22,8 @@ pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
 #[doc(hidden)]
 pub use classes::{ClassDefinition, ClassSettings, CompressionPolicy, CompressionSettings};
+pub use compat::BucketPolicy;
 pub use failure::{Failure, chain};
-/// The former name of [`BucketOverrides`].
-pub use maintenance::BucketOverrides as BucketPolicy;
 pub use maintenance::{
     BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
 };

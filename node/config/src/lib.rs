@@ -19,6 +19,7 @@
 //! `docs/reference/configuration.md`.
 
 mod build;
+mod compat;
 mod load;
 mod parse;
 mod places;
@@ -32,13 +33,14 @@ mod text;
 pub mod tls;
 mod values;
 
+pub use compat::BucketPolicy;
 pub use load::document::data_dir;
 pub use load::revision::{SettingsFile, merge};
 pub use load::{Loaded, Loader};
 pub use node_backend::breaker::BreakerSettings;
 pub use node_common::{
-    Billing, BucketOverrides, BucketPolicy, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings,
-    Shortage, UsageFlush,
+    Billing, BucketOverrides, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
+    UsageFlush,
 };
 pub use node_planner::RoutingStrategy;
 pub use places::Places;

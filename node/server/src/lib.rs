@@ -3,6 +3,7 @@
 //! This crate knows nothing of metadata, backends or S3 operations. [`supervisor::run`] runs anything that implements
 //! [`lifecycle::Assemble`].
 
+mod compat;
 pub mod http;
 pub mod lifecycle;
 pub mod peers;

@@ -78,17 +78,12 @@ impl SettingsValidator {
 
 /// Whether every release that may run at `level` can read these settings.
 pub fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
-    let early = new
-        .features()
+    let missing = new
+        .required_features()
         .into_iter()
-        .map(|feature| (feature.since(), feature.summary()));
-    let later = new
-        .features_v2()
-        .into_iter()
-        .map(|feature| (feature.since(), feature.summary()));
-    let missing = early.chain(later).find(|(since, _)| level < *since);
-    missing.map_or(Ok(()), |(since, summary)| {
-        Err(InvalidSettings::Level(since, summary))
+        .find(|feature| level < feature.since());
+    missing.map_or(Ok(()), |feature| {
+        Err(InvalidSettings::Level(feature.since(), feature.summary()))
     })
 }
 

@@ -24,7 +24,8 @@ mod storage;
 
 use std::path::{Component, Path, PathBuf};
 
-use raft_types::{Feature, FeatureV2, InvalidName};
+use raft_types::InvalidName;
+use raft_types::current::Feature;
 
 use crate::problem::{Problem, Warning};
 use crate::render::document::document;
@@ -157,11 +158,11 @@ fn cluster(
         (Feature::Placement, maintenance::needs_feature(root)),
         (Feature::BucketConfiguration, automation::needs_feature(root)),
     ];
-    let features_v2 = [
-        classes::needs_feature(root).then_some(FeatureV2::StorageClasses),
-        spread::needs_feature(root).then_some(FeatureV2::Spread),
-        safeguards::needs_feature(root).then_some(FeatureV2::Safeguards),
-        compression::needs_feature(tree, root).then_some(FeatureV2::Compression),
+    let later_features = [
+        classes::needs_feature(root).then_some(Feature::StorageClasses),
+        spread::needs_feature(root).then_some(Feature::Spread),
+        safeguards::needs_feature(root).then_some(Feature::Safeguards),
+        compression::needs_feature(tree, root).then_some(Feature::Compression),
     ];
     let replaced = storage::replaced(root, findings);
     let mut settings = ClusterSettings {
@@ -196,7 +197,7 @@ fn cluster(
             .into_iter()
             .filter_map(|(feature, is_used)| is_used.then_some(feature))
             .collect(),
-        features_v2: features_v2.into_iter().flatten().collect(),
+        later_features: later_features.into_iter().flatten().collect(),
         max_object_size: *root.server.max_object_size,
         backend_timeout: *root.server.backend_timeout,
         buckets,

@@ -12,7 +12,8 @@ use node_common::{
 };
 use node_planner::RoutingStrategy;
 use raft_types::commands::DeclaredBucket;
-use raft_types::{BackendName, BucketName, Feature, FeatureV2};
+use raft_types::current::Feature;
+use raft_types::{BackendName, BucketName};
 
 use crate::render::statement::Statement;
 use crate::values::storage::{BackendKind, Sharing};
@@ -110,7 +111,8 @@ pub struct ClusterSettings {
     pub(crate) has_level_6_keys: bool,
     /// Features that are needed because a key is present, whatever its value.
     pub(crate) features: Vec<Feature>,
-    pub(crate) features_v2: Vec<FeatureV2>,
+    /// The same from level 6 on. They are listed last, and errors name the first missing feature.
+    pub(crate) later_features: Vec<Feature>,
     pub(crate) statement: Statement,
     pub(crate) document: Statement,
 }
@@ -160,8 +162,9 @@ impl ClusterSettings {
         own.chain(of_classes).fold(self.replication.factor, u32::max)
     }
 
-    /// What the feature level must have switched on, because earlier releases refuse such settings.
-    pub fn features(&self) -> Vec<Feature> {
+    /// The features that must be enabled, because earlier releases reject these settings.
+    #[doc(hidden)]
+    pub fn required_features(&self) -> Vec<Feature> {
         let copies = self.replication.factor > 1
             || self.replication.shortage == Shortage::Refused
             || (self.routing == RoutingStrategy::Spread && self.backends.len() > 1)
@@ -178,17 +181,12 @@ impl ClusterSettings {
                 .map(|_| Feature::NodeDisks),
         );
         features.extend(&self.features);
-        features
-    }
-
-    /// Like [`features`](Self::features), from level 6 on.
-    pub fn features_v2(&self) -> Vec<FeatureV2> {
         let is_needed = self.has_level_6_keys || !self.credentials.is_empty();
         let declares = self.has_declaration_keys || !self.key_scopes.is_empty();
-        let mut features = Vec::from_iter(is_needed.then_some(FeatureV2::ManagedSettings));
-        features.extend(declares.then_some(FeatureV2::Declarations));
-        features.extend(self.has_oidc_keys.then_some(FeatureV2::SingleSignOn));
-        features.extend(&self.features_v2);
+        features.extend(is_needed.then_some(Feature::ManagedSettings));
+        features.extend(declares.then_some(Feature::Declarations));
+        features.extend(self.has_oidc_keys.then_some(Feature::SingleSignOn));
+        features.extend(&self.later_features);
         features
     }
 

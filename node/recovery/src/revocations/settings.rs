@@ -61,8 +61,10 @@ impl Comparison<'_> {
             "the keys, issuers, roles and revoked sessions in the settings stay as they were last known"
                 .to_owned(),
         );
-        for feature in merged.features_v2() {
-            self.draft.enable(feature.into())?;
+        for feature in merged.required_features() {
+            if feature.since() >= Feature::ManagedSettings.since() {
+                self.draft.enable(feature)?;
+            }
         }
         if queries::has_feature(&self.draft.view(), Feature::Tenants)? {
             for user in &own.users {

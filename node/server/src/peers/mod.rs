@@ -31,11 +31,11 @@ mod tests;
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
 pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
-// Former names, kept for compatibility.
-pub use cert_policy::{AdminCertPolicy as AdminDoor, CertPolicy as Door, PeerCertPolicy as PeerDoor};
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;
 pub use listener::{INVITED, ListenerLimits, PeerListener, ProvenListener};
 pub use node_config::tls::credentials::{Credentials, PeerFiles, PeerTls};
 pub use node_config::tls::expiry::Expiry;
 pub use node_config::tls::identity::{AdminName, Identity, IdentityError};
+
+pub use crate::compat::{AdminDoor, Door, PeerDoor};

@@ -1,0 +1,3 @@
+//! Former names of released types.
+
+pub use crate::peers::{AdminCertPolicy as AdminDoor, CertPolicy as Door, PeerCertPolicy as PeerDoor};
