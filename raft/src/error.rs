@@ -1,4 +1,4 @@
-//! Errors from opening a data directory or starting a node.
+//! Errors from opening a data directory, starting a node or reading a state export.
 //!
 //! Every message that rejects a directory tells the operator what to do. Missing data is never reinitialised
 //! automatically.
@@ -125,7 +125,7 @@ pub enum Error {
     },
     /// What was to be restored is not whole.
     #[error(transparent)]
-    Copy(#[from] crate::copy::CopyError),
+    Copy(#[from] CopyError),
     /// A new incarnation of the cluster could not begin.
     #[error("cannot start a new cluster incarnation: {0}")]
     NewLife(String),
@@ -218,4 +218,36 @@ impl Error {
             damage,
         }
     }
+}
+
+/// Why a state export cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CopyError {
+    /// Reading or decrypting the export failed, or its files cannot be written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// A later release wrote it.
+    #[error(
+        "the state export has format {found}, but this release supports up to {supported}; use the release \
+         that wrote it, or a later one"
+    )]
+    Newer {
+        /// Its format.
+        found: u32,
+        /// The newest supported format.
+        supported: u32,
+    },
+    /// The state is at a feature level that this release does not know.
+    #[error(transparent)]
+    Level(#[from] raft_types::UnknownLevel),
+    /// The header is invalid.
+    #[error("invalid state export header: {0}")]
+    Header(String),
+    /// A file does not match its checksum.
+    #[error("file {0} in the state export is corrupt")]
+    File(String),
+    /// Data follows the last file.
+    #[error("the state export has trailing data")]
+    Trailing,
 }

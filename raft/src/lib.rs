@@ -14,17 +14,20 @@
 //!    a new cluster incarnation, offline.
 //! 6. [`Node::shutdown`] stops the node gracefully. Unrecoverable errors terminate the process through [`Fatal`].
 //!
-//! # Map
+//! # Layers
 //!
-//! ```text
-//! Session ─► MetadataHandle ─► handle::{propose, barrier} ─► openraft ─► network
-//!                 │                                           │     │
-//!                 ▼                                           ▼     ▼
-//!            state::View ◄──────── state (apply, tables) ◄── log  snapshot
-//!                                        │                    │     │
-//!                                        └──── directory: files, identity, lock
-//!                                               torn_tail: WAL tail recovery
-//! ```
+//! A module imports only from the rows below it and from the modules to its right.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | lifecycle | `node`, its planners `members` and `compaction`, `incarnation` |
+//! | services | `peering`, `monitor`, `session`, `copy` |
+//! | running member | `handle`, `replication`, `health` |
+//! | open data directory | `store` |
+//! | transport and messages | `network` |
+//! | databases | `state_machine`, `snapshot`, `state`, `log` |
+//! | files | `torn_tail`, `directory`, `rocksdb_options` |
+//! | foundation | `consensus`, `clock`, `timing`, `telemetry`, `failpoint`, `random`, `fatal`, `error` |
 //!
 //! # Out of scope
 //!
@@ -47,13 +50,18 @@ mod health;
 mod incarnation;
 mod log;
 mod members;
+mod monitor;
 mod network;
 mod node;
+mod peering;
 mod random;
+mod replication;
 mod rocksdb_options;
 mod session;
 mod snapshot;
 mod state;
+mod state_machine;
+mod store;
 mod telemetry;
 mod timing;
 mod torn_tail;
@@ -66,19 +74,21 @@ mod testing;
 pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
 pub use compat::Applied;
-pub use copy::{CopyAbout, CopyError, LogSegment, RollForward, StateCopy, check_copy};
-pub use directory::{Condition, OpenOptions, Store};
-pub use error::{Damage, Error};
+pub use copy::{CopyAbout, LogSegment, StateCopy, check_copy};
+pub use error::{CopyError, Damage, Error};
 pub use fatal::{Fatal, FatalCause};
 pub use handle::{
     Applied as AppliedCommand, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle,
     NodeIdentity, Overview, OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
-pub use health::{Divergence, Finding, PeerLink};
 pub use incarnation::{
-    Beginning, NewLife, OtherNode, Rebuilding, Replacement, Scratch, ScratchRow, Survey, Whereabouts,
+    Beginning, NewLife, OtherNode, Rebuilding, Replacement, RollForward, Scratch, ScratchRow, Survey,
+    Whereabouts,
 };
-pub use network::{Admission, Dial, PeerIo, PeerStream, Peering};
-pub use node::{Join, Node, NodeOptions, Witness};
+pub use monitor::{Finding, PeerLink};
+pub use network::{Dial, PeerIo, PeerStream};
+pub use node::{Node, NodeOptions};
+pub use peering::{Admission, Divergence, Join, Peering, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};
 pub use state::{NotInMemory, RowWatch, View};
+pub use store::{Condition, OpenOptions, Store};

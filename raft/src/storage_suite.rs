@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use crate::consensus::TypeConfig;
 use crate::fatal::Fatal;
 use crate::log::LogStore;
-use crate::state::StateMachine;
+use crate::state_machine::StateMachine;
 use crate::testing;
 
 struct Builder;

@@ -8,6 +8,6 @@ mod types;
 
 pub(crate) use codec::{StoredCommitted, StoredLogId, StoredMembershipRow, StoredVote};
 pub(crate) use types::{
-    Callback, Entry, LogId, Membership, Peer, Proposal, RaftId, Snapshot, SnapshotMeta, StoredMembership,
-    TypeConfig, Vote, WriteResult, log_id, members_of, term_of,
+    Answers, Callback, Entry, LogId, Membership, Peer, Proposal, RaftId, Snapshot, SnapshotMeta,
+    StoredMembership, TypeConfig, Vote, WriteResult, log_id, members_of, term_of,
 };

@@ -7,8 +7,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 use raft_types::NodeName;
-
-use crate::state::Answers;
+use raft_types::current::Outcome;
 
 /// A node's number in the Raft group. Never used again after the node was removed.
 pub(crate) type RaftId = u64;
@@ -24,6 +23,10 @@ pub(crate) type StoredMembership = openraft::StoredMembership<Committed, RaftId,
 pub(crate) type SnapshotMeta = openraft::storage::SnapshotMeta<Committed, RaftId, Peer>;
 pub(crate) type Snapshot<D> = openraft::storage::Snapshot<Committed, RaftId, Peer, D>;
 pub(crate) type WriteResult = openraft::raft::ClientWriteResult<TypeConfig>;
+
+/// The outcomes of an entry's commands, in their order.
+#[derive(Debug, Default)]
+pub(crate) struct Answers(pub(crate) Vec<Outcome>);
 
 /// The log id at `index`, proposed in `term`.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {

@@ -4,8 +4,8 @@ use prost::Message;
 use raft_types::records::Identity;
 use raft_types::{ClusterId, FeatureLevel, Incarnation, IncarnationCounter, NodeName};
 
-use super::CopyError;
 use crate::consensus::{LogId, members_of, term_of};
+use crate::error::CopyError;
 use crate::snapshot::{MANIFEST_BYTES, Manifest};
 use crate::state::Generation;
 

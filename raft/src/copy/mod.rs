@@ -18,9 +18,8 @@ mod send;
 mod tests;
 
 pub use header::CopyAbout;
-pub use log::{LogSegment, RollForward};
-pub(crate) use log::{batch_of, proposals_of};
-pub use receive::{CopyError, check_copy};
+pub use log::LogSegment;
+pub use receive::check_copy;
 pub use send::StateCopy;
 
 pub(crate) use receive::receive;

@@ -10,42 +10,10 @@ use crc_fast::{CrcAlgorithm, Digest};
 use super::CopyAbout;
 use super::header::{Header, Known};
 use crate::directory::files::{self, FILE_MODE};
+use crate::error::CopyError;
 
 /// Read at once.
 const BUFFER_BYTES: usize = 1 << 20;
-
-/// Why a copy cannot be used.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum CopyError {
-    /// It cannot be read, or what it holds cannot be written. Where the stream is a sealed one this says what
-    /// is wrong with that.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// A later release wrote it.
-    #[error(
-        "the state export has format {found}, but this release supports up to {supported}; use the release \
-         that wrote it, or a later one"
-    )]
-    Newer {
-        /// Its format.
-        found: u32,
-        /// The newest that is read.
-        supported: u32,
-    },
-    /// The state is at a feature level that this release does not know.
-    #[error(transparent)]
-    Level(#[from] raft_types::UnknownLevel),
-    /// Its beginning makes no sense.
-    #[error("invalid state export header: {0}")]
-    Header(String),
-    /// A file is not what the beginning says.
-    #[error("file {0} in the state export is corrupt")]
-    File(String),
-    /// It goes on after its last file.
-    #[error("the state export has trailing data")]
-    Trailing,
-}
 
 /// Reads a copy to its end and says whose it is. Writes nothing.
 ///

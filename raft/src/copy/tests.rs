@@ -2,6 +2,7 @@ use std::io::Read;
 
 use super::*;
 use crate::NodeOptions;
+use crate::error::CopyError;
 use crate::testing::history::create_bucket;
 use crate::testing::pristine;
 use crate::{Session, SessionOptions};

@@ -1,10 +1,10 @@
-//! The data directory: its layout, creation and validation.
+//! The data directory: its layout, identity file and lock. [`crate::store`] creates and validates it.
 //!
 //! ```text
 //! <data>/            mode 0700
 //!   LOCK             held by the process that has it open
 //!   IDENTITY         format, disk id, node name, boot counter, phase, cluster id, raft id
-//!   HEALTH           whether the metadata can be trusted, and the peers' progress (crate::health)
+//!   HEALTH           whether the metadata can be trusted, and the peers' progress (crate::store)
 //!   raftlog/         the log                  (crate::log)
 //!   state/CURRENT    names the generation     (crate::state)
 //!   state/00000001/  the state
@@ -36,15 +36,12 @@ pub(crate) mod files;
 pub(crate) mod identity;
 mod lock;
 mod membership;
-mod open;
-
-pub use open::{Condition, OpenOptions, Store};
-
-pub(crate) use open::{create_databases, log_identity};
 
 pub(crate) use identity::{Identity, Phase};
 pub(crate) use lock::DirectoryLock;
 pub(crate) use membership::{Founder, Membership};
 
-#[cfg(test)]
-mod tests;
+/// The staging directory for a new incarnation, inside the data directory.
+pub(crate) const STAGING: &str = "new-life";
+/// The scratch directory of a rebuild, inside the data directory.
+pub(crate) const SCRATCH: &str = "rebuild";

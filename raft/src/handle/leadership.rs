@@ -8,8 +8,9 @@ use openraft::metrics::RaftServerMetrics;
 use raft_types::NodeId;
 use tokio::sync::watch;
 
-use super::{RaftCore, SoleLeader};
+use super::SoleLeader;
 use crate::consensus::{RaftId, StoredMembership, TypeConfig};
+use crate::state_machine::RaftCore;
 use crate::telemetry::HandleMetrics;
 
 /// This node's Raft role.

@@ -41,14 +41,12 @@ pub(crate) use reports::Reports;
 pub(crate) use sole_leader::SoleLeader;
 
 use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
-use crate::consensus::TypeConfig;
 use crate::directory::Identity;
 use crate::error::Error;
 use crate::network::{PeerResolver, wire, within};
 use crate::snapshot::SnapshotStore;
-use crate::state::{RowWatch, StateMachine, StateStore, View};
-
-pub(crate) type RaftCore = openraft::Raft<TypeConfig, StateMachine>;
+use crate::state::{RowWatch, StateStore, View};
+use crate::state_machine::RaftCore;
 
 /// Timeout for applying an index that the leader has returned. After that, replication to this node is assumed broken.
 const APPLY_LIMIT: Duration = Duration::from_secs(5);

@@ -13,10 +13,10 @@ use raft_types::current::Outcome;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::RaftCore;
 use crate::clock::Stamper;
 use crate::consensus::{Callback, Proposal, TypeConfig, WriteResult};
 use crate::log::batch::CommandBatch;
+use crate::state_machine::RaftCore;
 use crate::telemetry::HandleMetrics;
 
 /// Limit of commands in flight on one node, about one second of work at a few thousand commands per second. Further

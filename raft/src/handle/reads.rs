@@ -8,11 +8,11 @@ use openraft::raft::ReadPolicy;
 use raft_types::NodeId;
 use tokio::sync::watch;
 
-use super::RaftCore;
 use super::barrier::{ReadIndex, ReadIndexSource, RoundError};
 use super::leadership::Leadership;
 use crate::health::Health;
 use crate::network::{PeerResolver, wire, within};
+use crate::state_machine::RaftCore;
 
 /// Gets the read index from the local core on the leader, and by RPC on other nodes.
 pub(crate) struct RoutedReads {

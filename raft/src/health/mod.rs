@@ -1,17 +1,8 @@
-//! Detects the failures that Raft assumes away: lost writes, damaged state, and links that half work (ADR 61).
+//! The health of this node and its peers, which decides whether a node may vote, campaign or lead.
 //!
-//! All members probe each other, and each probe exchanges two reports. `exchange` builds and evaluates the reports,
-//! `monitor` acts on them, and `findings` describes them for operators. A node that must not serve restarts into
-//! `standby`, where it runs no Raft core. `record` is what survives a restart.
+//! [`crate::monitor`] updates it, and [`Record`] is the part that survives a restart.
 
-mod digests;
-mod exchange;
-mod findings;
-mod history;
-mod monitor;
-mod peers;
-mod record;
-mod standby;
+pub(crate) mod peers;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,44 +12,36 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::peers::Peers;
-use self::record::Record;
 use crate::consensus::RaftId;
 use crate::network::wire::{self, Stage};
+use crate::store::health_record::Record;
 use crate::timing::Timing;
 use crate::{Error, Fatal, Store};
-
-pub use findings::{Finding, PeerLink};
-pub use standby::Divergence;
-
-pub(crate) use history::{compare, contradicts};
-pub(crate) use monitor::start;
-pub(crate) use record::finish_reset;
-pub(crate) use standby::Standby;
 
 /// What a running node knows about itself and its peers.
 pub(crate) struct Health {
     pub(crate) timing: Timing,
-    nonce: Bytes,
+    pub(crate) nonce: Bytes,
     path: PathBuf,
-    fatal: Fatal,
+    pub(crate) fatal: Fatal,
     /// Never held during I/O, so that status works while the disk hangs.
-    known: Mutex<Known>,
+    pub(crate) known: Mutex<Known>,
     /// The record on the disk. Held while it is written.
     saved: Mutex<Record>,
 }
 
-struct Known {
-    record: Record,
-    peers: Peers,
-    start_index: u64,
+pub(crate) struct Known {
+    pub(crate) record: Record,
+    pub(crate) peers: Peers,
+    pub(crate) start_index: u64,
     /// Counts this boot's reports.
-    sequence: u64,
-    checksum: Option<wire::StateChecksum>,
+    pub(crate) sequence: u64,
+    pub(crate) checksum: Option<wire::StateChecksum>,
     /// Whether a peer has seen this very process further along, so its memory is outdated too.
-    was_resumed: bool,
+    pub(crate) was_resumed: bool,
     /// See [`Health::may_campaign`].
-    is_last_resort: bool,
-    last_tick: Instant,
+    pub(crate) is_last_resort: bool,
+    pub(crate) last_tick: Instant,
 }
 
 impl Health {
@@ -152,21 +135,21 @@ impl Health {
         Ok(())
     }
 
-    async fn save_async(self: &Arc<Self>) -> Result<(), Error> {
+    pub(crate) async fn save_async(self: &Arc<Self>) -> Result<(), Error> {
         let health = Arc::clone(self);
         blocking(move || health.save()).await
     }
 }
 
 impl Known {
-    fn is_best_candidate(&self, last: Option<wire::LogId>, term: u64) -> bool {
+    pub(crate) fn is_best_candidate(&self, last: Option<wire::LogId>, term: u64) -> bool {
         term >= self.record.min_term
             && self
                 .peers
                 .is_best_candidate(last, term, self.record.watermarks.keys().copied())
     }
 
-    fn note_rollback(&mut self) {
+    pub(crate) fn note_rollback(&mut self) {
         let is_recorded = self.start_index == u64::MAX && !self.was_resumed;
         if is_recorded || self.record.stage() != Stage::Sound {
             return;
@@ -180,7 +163,7 @@ impl Known {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;

@@ -12,36 +12,36 @@ use crate::timing::{Timing, millis};
 /// The lowest of this many round trips is reported, which leaves out queueing.
 const ROUND_TRIPS: usize = 10;
 
-pub(super) struct Peers {
-    pub(super) own: RaftId,
+pub(crate) struct Peers {
+    pub(crate) own: RaftId,
     timing: Timing,
     by_id: BTreeMap<RaftId, Peer>,
     /// All members, including this node.
-    pub(super) names: BTreeMap<RaftId, String>,
-    pub(super) voters: BTreeSet<RaftId>,
+    pub(crate) names: BTreeMap<RaftId, String>,
+    pub(crate) voters: BTreeSet<RaftId>,
     /// When a boot of this node or a peer was last noticed. Any boot may follow a rollback.
-    pub(super) last_boot: Instant,
+    pub(crate) last_boot: Instant,
 }
 
-pub(super) struct Peer {
+pub(crate) struct Peer {
     /// Empty for a release without probes.
-    pub(super) report: HealthReport,
+    pub(crate) report: HealthReport,
     /// The last exchange, in either direction.
-    pub(super) heard: Option<Instant>,
+    pub(crate) heard: Option<Instant>,
     /// When this node last had everything that the peer has committed.
-    pub(super) covered: Option<Instant>,
+    pub(crate) covered: Option<Instant>,
     /// The last response to a probe, or when the peer became known.
     responded: Instant,
     round_trips: VecDeque<Duration>,
     /// Since when this node or a third one has been in contact with it.
-    pub(super) alive_since: Option<Instant>,
+    pub(crate) alive_since: Option<Instant>,
     /// Whether its history differs, in its current boot.
-    pub(super) differs: bool,
-    pub(super) lost_index: u64,
+    pub(crate) differs: bool,
+    pub(crate) lost_index: u64,
 }
 
 impl Peer {
-    pub(super) fn nonce(&self) -> Bytes {
+    pub(crate) fn nonce(&self) -> Bytes {
         self.report
             .own
             .as_ref()
@@ -49,7 +49,7 @@ impl Peer {
             .unwrap_or_default()
     }
 
-    pub(super) fn note_response(&mut self, round_trip: Duration) {
+    pub(crate) fn note_response(&mut self, round_trip: Duration) {
         self.responded = Instant::now();
         self.round_trips.truncate(ROUND_TRIPS - 1);
         self.round_trips.push_front(round_trip);
@@ -61,7 +61,7 @@ impl Peer {
 }
 
 impl Peers {
-    pub(super) fn new(own: RaftId, timing: Timing) -> Self {
+    pub(crate) fn new(own: RaftId, timing: Timing) -> Self {
         Self {
             own,
             timing,
@@ -72,11 +72,11 @@ impl Peers {
         }
     }
 
-    pub(super) fn get(&self, id: RaftId) -> Option<&Peer> {
+    pub(crate) fn get(&self, id: RaftId) -> Option<&Peer> {
         self.by_id.get(&id)
     }
 
-    pub(super) fn entry(&mut self, id: RaftId) -> &mut Peer {
+    pub(crate) fn entry(&mut self, id: RaftId) -> &mut Peer {
         self.by_id.entry(id).or_insert_with(|| Peer {
             report: HealthReport::default(),
             heard: None,
@@ -89,7 +89,7 @@ impl Peers {
         })
     }
 
-    pub(super) fn others(&self) -> BTreeSet<RaftId> {
+    pub(crate) fn others(&self) -> BTreeSet<RaftId> {
         self.names.keys().copied().filter(|id| *id != self.own).collect()
     }
 
@@ -97,7 +97,7 @@ impl Peers {
         self.voters.iter().copied().filter(|id| *id != self.own)
     }
 
-    pub(super) fn name(&self, id: RaftId) -> String {
+    pub(crate) fn name(&self, id: RaftId) -> String {
         self.names
             .get(&id)
             .cloned()
@@ -105,18 +105,18 @@ impl Peers {
     }
 
     /// The peer, if its report is recent.
-    pub(super) fn fresh(&self, id: RaftId) -> Option<&Peer> {
+    pub(crate) fn fresh(&self, id: RaftId) -> Option<&Peer> {
         self.get(id).filter(|peer| {
             peer.heard
                 .is_some_and(|heard| heard.elapsed() < self.timing.call())
         })
     }
 
-    pub(super) fn all_fresh(&self) -> impl Iterator<Item = (RaftId, &Peer)> {
+    pub(crate) fn all_fresh(&self) -> impl Iterator<Item = (RaftId, &Peer)> {
         self.by_id.keys().filter_map(|id| Some((*id, self.fresh(*id)?)))
     }
 
-    pub(super) fn sound_voters(&self) -> impl Iterator<Item = (RaftId, &Peer)> {
+    pub(crate) fn sound_voters(&self) -> impl Iterator<Item = (RaftId, &Peer)> {
         self.all_fresh()
             .filter(|(id, peer)| self.voters.contains(id) && peer.is_sound())
     }
@@ -125,7 +125,7 @@ impl Peers {
         count > self.voters.len() / 2
     }
 
-    pub(super) fn link(&self, from: RaftId, to: RaftId) -> Option<LinkReport> {
+    pub(crate) fn link(&self, from: RaftId, to: RaftId) -> Option<LinkReport> {
         if from != self.own {
             return self
                 .fresh(from)?
@@ -153,7 +153,7 @@ impl Peers {
         Some(self.link(from, to)?.round_trip_micros.is_some())
     }
 
-    pub(super) fn update_liveness(&mut self) {
+    pub(crate) fn update_liveness(&mut self) {
         for id in self.others() {
             let is_alive =
                 self.fresh(id).is_some() || self.names.keys().any(|from| self.is_up(*from, id) == Some(true));
@@ -170,7 +170,7 @@ impl Peers {
     }
 
     /// A voter that more members could use than this node or, if this node is unfit, as many.
-    pub(super) fn better_leader(&self, is_unfit: bool) -> Option<RaftId> {
+    pub(crate) fn better_leader(&self, is_unfit: bool) -> Option<RaftId> {
         let needed = self.followers(self.own) + usize::from(!is_unfit);
         self.sound_voters()
             .filter(|(id, peer)| !peer.report.has_slow_log && self.is_up(self.own, *id) == Some(true))
@@ -182,7 +182,7 @@ impl Peers {
 
     /// Whether no voter, and none of the `recorded` members, is absent or ahead of this log and term. A node that is
     /// refilled knows no membership, or an old one.
-    pub(super) fn is_best_candidate(
+    pub(crate) fn is_best_candidate(
         &self,
         last: Option<wire::LogId>,
         term: u64,
@@ -198,12 +198,12 @@ impl Peers {
         witnesses.peek().is_some() && witnesses.all(|id| self.fresh(id).is_some_and(is_no_better))
     }
 
-    pub(super) fn is_only_voter(&self) -> bool {
+    pub(crate) fn is_only_voter(&self) -> bool {
         self.voters.iter().eq([&self.own])
     }
 
     /// The node that a sound leader lets heal next: one at a time, while a majority shares the leader's state.
-    pub(super) fn next_to_heal(&self, own: Option<StateChecksum>) -> Option<RaftId> {
+    pub(crate) fn next_to_heal(&self, own: Option<StateChecksum>) -> Option<RaftId> {
         let sharing = self
             .sound_voters()
             .filter(|(_, peer)| !mismatch(own, peer.report.checksum));
@@ -218,14 +218,14 @@ impl Peers {
     }
 
     /// A leader with a quorum whose history differs. One that went back to fewer voters proves nothing.
-    pub(super) fn differing_leader(&self) -> Option<RaftId> {
+    pub(crate) fn differing_leader(&self) -> Option<RaftId> {
         self.all_fresh()
             .find(|(_, peer)| peer.differs && peer.report.leads_voters as usize > self.voters.len() / 2)
             .map(|(id, _)| id)
     }
 
     /// Whether a majority has the same history as this node, and agrees on another state.
-    pub(super) fn is_outvoted(&self, own: Option<StateChecksum>) -> bool {
+    pub(crate) fn is_outvoted(&self, own: Option<StateChecksum>) -> bool {
         let checksums = || self.sound_voters().map(|(_, peer)| peer.report.checksum);
         checksums().any(|theirs| {
             mismatch(own, theirs) && self.is_majority(checksums().filter(|other| *other == theirs).count())
@@ -234,7 +234,7 @@ impl Peers {
 
     /// A member that may alone hold committed entries, because it was last seen before some node's boot. Learners count
     /// only beside a single voter, because otherwise a second voter has each entry.
-    pub(super) fn unconfirmed_member(&self) -> Option<RaftId> {
+    pub(crate) fn unconfirmed_member(&self) -> Option<RaftId> {
         let mut witnesses = self
             .others()
             .into_iter()
@@ -246,7 +246,7 @@ impl Peers {
     }
 }
 
-pub(super) fn mismatch(one: Option<StateChecksum>, other: Option<StateChecksum>) -> bool {
+pub(crate) fn mismatch(one: Option<StateChecksum>, other: Option<StateChecksum>) -> bool {
     one.zip(other)
         .is_some_and(|(one, other)| one.index == other.index && one.value != other.value)
 }

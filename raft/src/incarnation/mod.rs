@@ -21,10 +21,10 @@
 
 mod rebuild;
 mod replace;
+mod roll_forward;
 mod scratch;
 mod stage;
 mod survey;
-mod switch;
 #[cfg(test)]
 mod tests;
 
@@ -35,33 +35,17 @@ use raft_types::{ClusterId, Incarnation, IncarnationCounter, NodeId};
 
 pub use rebuild::Rebuilding;
 pub use replace::Replacement;
+pub use roll_forward::RollForward;
 pub use scratch::{Scratch, ScratchRow};
 pub use survey::{OtherNode, Survey, Whereabouts};
 
-pub(crate) use scratch::FOLDER as SCRATCH;
-pub(crate) use stage::{FOLDER, Stage};
-pub(crate) use switch::put_in_place;
-
 use crate::copy;
-use crate::directory::{Condition, Phase, Store};
+use crate::directory::Phase;
 use crate::error::Error;
 use crate::state::StateStore;
-use stage::Begun;
-
-/// The steps after which a test may let the process die.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
-    StateCopied,
-    LogApplied,
-    LifeBegun,
-    StagePrepared,
-    Committed,
-    /// One of the folders is in place.
-    FolderMoved,
-    MemberWritten,
-}
-
-pub(crate) type After<'a> = &'a mut dyn FnMut(Step) -> Result<(), Error>;
+use crate::store::switch::{After, Step, put_in_place};
+use crate::store::{Condition, Store};
+use stage::{Begun, Stage};
 
 /// Parameters for starting a new incarnation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

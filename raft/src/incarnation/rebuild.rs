@@ -14,10 +14,10 @@ use super::{Beginning, NewLife};
 use crate::clock::{Clock, SystemClock};
 use crate::consensus::{Entry, LogId, Proposal, log_id, term_of};
 use crate::copy;
-use crate::directory::{Condition, Store};
 use crate::error::Error;
 use crate::log::batch::CommandBatch;
 use crate::state::{StateStore, View};
+use crate::store::{Condition, Store};
 
 /// A staged, uncommitted incarnation. If dropped, it leaves the data directory empty except for its [`Scratch`]. All
 /// calls do blocking IO.

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::RollForward;
 use super::stage::{self, Stage};
-use crate::copy::RollForward;
-use crate::directory::{DirectoryLock, Store, files, identity};
+use crate::directory::{DirectoryLock, files, identity};
 use crate::error::Error;
+use crate::store::Store;
 use crate::{log, snapshot, state};
 
 /// A directory that has only some of these is refused at startup.

@@ -4,11 +4,8 @@ use std::path::{Path, PathBuf};
 
 use rocksdb::{DB, DBCompressionType, Direction, IteratorMode, LogLevel, Options};
 
-use crate::directory::files;
+use crate::directory::{SCRATCH, files};
 use crate::error::Error;
-
-/// Its folder in the data directory.
-pub(crate) const FOLDER: &str = "rebuild";
 
 /// Rows in memory before they are sorted into a file; two such buffers at most.
 const MEMTABLE_BYTES: usize = 32 << 20;
@@ -28,7 +25,7 @@ pub struct Scratch {
 impl Scratch {
     /// Opens what an earlier rebuild has left, or begins anew where that cannot be opened.
     pub(super) fn open(data: &Path) -> Result<Self, Error> {
-        let path = data.join(FOLDER);
+        let path = data.join(SCRATCH);
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_write_buffer_size(MEMTABLE_BYTES);

@@ -14,16 +14,14 @@ use raft_types::{DiskId, NodeName, Record};
 
 use super::{Beginning, NewLife};
 use crate::consensus::{Entry, LogId, Membership as Members, Peer, Proposal, log_id, term_of};
-use crate::directory::{DirectoryLock, Founder, Identity, Membership, files, log_identity};
+use crate::directory::{DirectoryLock, Founder, Identity, Membership, STAGING, files};
 use crate::error::{Damage, Error};
 use crate::log::batch::CommandBatch;
 use crate::log::{self, LogStore};
 use crate::random;
 use crate::snapshot::SnapshotStore;
 use crate::state::{self, FIRST, Generation, StateStore, write_pointer};
-
-/// The staging directory for a new incarnation, inside the data directory.
-pub(crate) const FOLDER: &str = "new-life";
+use crate::store::log_identity;
 
 /// A data directory in the making: log, state and snapshots, without an identity of its own.
 pub(crate) struct Stage {
@@ -42,7 +40,7 @@ pub(super) struct Begun {
 impl Stage {
     /// An empty stage; what an earlier attempt has left is thrown away.
     pub(crate) fn begin(data: &Path, lock: &Arc<DirectoryLock>) -> Result<Self, Error> {
-        let path = data.join(FOLDER);
+        let path = data.join(STAGING);
         files::remove_directory(&path).map_err(Error::io("remove", &path))?;
         let state = path.join(state::FOLDER);
         files::create_directory_all(&state).map_err(Error::io("create", &state))?;

@@ -11,9 +11,10 @@ use tokio::sync::watch;
 
 use crate::clock::SystemClock;
 use crate::consensus::{Membership, members_of, term_of};
-use crate::directory::{Phase, Store};
+use crate::directory::Phase;
 use crate::error::Error;
-use crate::network::{PeerNetwork, Peering};
+use crate::peering::{PeerNetwork, Peering};
+use crate::store::Store;
 
 /// What stands in the data directory of a member that is not running.
 #[derive(Debug, Clone, PartialEq, Eq)]

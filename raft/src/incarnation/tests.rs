@@ -7,6 +7,7 @@ use raft_types::keys::Table;
 use raft_types::{BucketName, NodeName};
 
 use super::*;
+use crate::directory::STAGING;
 use crate::testing::history::create_bucket;
 use crate::testing::{open, pristine, rows};
 use crate::{MetadataHandle, Node, NodeOptions, Session, SessionOptions};
@@ -243,7 +244,7 @@ async fn a_copy_that_is_not_whole_leaves_the_directory_empty() {
     let refused = pristine(folder.path()).restore(&mut &bytes[..], &Beginning::default());
     assert!(matches!(refused, Err(Error::Copy(_))), "{refused:?}");
     assert_eq!(open(folder.path()).condition(), Condition::Pristine);
-    assert!(!folder.path().join("data").join(FOLDER).exists());
+    assert!(!folder.path().join("data").join(STAGING).exists());
     drop(copy);
     node.shutdown().await.unwrap();
 }

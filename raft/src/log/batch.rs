@@ -1,7 +1,12 @@
 //! The payload of a normal entry: commands proposed together, and the leader's clock.
 
 use bytes::Bytes;
+use openraft::EntryPayload;
 use prost::Message;
+use raft_types::Record;
+use raft_types::current::{Envelope, Proposal};
+
+use crate::consensus::Entry;
 
 /// Commands that one leader appended at one moment. The position of a command in the batch is part
 /// of the version order, so a batch is never reordered or split.
@@ -25,4 +30,16 @@ impl CommandBatch {
     pub(crate) fn from_bytes(bytes: Bytes) -> Result<Self, prost::DecodeError> {
         Self::decode(bytes)
     }
+}
+
+pub(crate) fn batch_of(entry: &Entry) -> Option<CommandBatch> {
+    let EntryPayload::Normal(proposal) = &entry.payload else {
+        return None;
+    };
+    CommandBatch::from_bytes(proposal.0.clone()).ok()
+}
+
+pub(crate) fn proposals_of(entry: &Entry) -> impl Iterator<Item = Proposal> {
+    let commands = batch_of(entry).into_iter().flat_map(|batch| batch.commands);
+    commands.filter_map(|bytes| Some(Envelope::decode(bytes).ok()?.proposal))
 }

@@ -21,15 +21,15 @@ use super::wire::MESSAGE_BYTES;
 use super::wire::peer_client::PeerClient;
 
 /// Keepalive interval for idle connections.
-pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection whose peer has not answered that for so long is given up: nothing else notices a peer
 /// whose machine has vanished.
-pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes on their way in one call before the receiver has taken any: what a gigabit line with 20 ms
 /// holds.
-pub(super) const STREAM_WINDOW: u32 = 2 << 20;
+pub(crate) const STREAM_WINDOW: u32 = 2 << 20;
 /// Bytes on their way over one connection.
-pub(super) const CONNECTION_WINDOW: u32 = 8 << 20;
+pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
 /// HTTP/2 requires an authority; the value is ignored.
 const ORIGIN: &str = "http://peer.holdfast.internal";
 

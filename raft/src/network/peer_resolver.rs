@@ -11,7 +11,7 @@ use super::gate::Gate;
 use super::links::{Lane, Link, Links};
 use super::wire::Header;
 use crate::consensus::Peer;
-use crate::handle::RaftCore;
+use crate::state_machine::RaftCore;
 
 /// What is needed to call a member of the cluster.
 pub(crate) struct PeerResolver {

@@ -11,10 +11,11 @@ use raft_types::{ClusterId, EncryptionDomain, FeatureLevel, Incarnation, Incarna
 
 use super::{Node, NodeOptions};
 use crate::consensus::Peer;
-use crate::directory::{Founder, Membership, Phase, Store};
+use crate::directory::{Founder, Membership, Phase};
 use crate::error::Error;
 use crate::handle::{MetadataHandle, ProposeError};
 use crate::random;
+use crate::store::Store;
 
 /// The first node id that the state machine assigns.
 const FIRST_NODE: u64 = 1;

@@ -10,10 +10,10 @@ use raft_types::NodeId;
 use crate::compaction::{CompactionLimits, Facts, plan};
 use crate::consensus::RaftId;
 use crate::error::Error;
-use crate::handle::RaftCore;
 use crate::log::LogStore;
 use crate::snapshot::SnapshotStore;
 use crate::state::StateStore;
+use crate::state_machine::RaftCore;
 
 /// Periodically checks the log against its limits, and triggers snapshots and purges.
 pub(super) struct Compactor {

@@ -7,12 +7,11 @@ use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::consensus::RaftId;
-use crate::directory::Store;
 use crate::error::Error;
-use crate::handle::RaftCore;
 use crate::health::Health;
-use crate::network::Network;
-use crate::state::StateMachine;
+use crate::replication::Network;
+use crate::state_machine::{RaftCore, StateMachine};
+use crate::store::Store;
 use crate::timing::millis;
 
 /// A periodic heartbeat is skipped if the follower acknowledged a request sent within this many milliseconds. Read

@@ -6,28 +6,22 @@
 //! it. A node that learns of an existing cluster enters it or fails; it never bootstraps another.
 //!
 //! Nodes that have all lost their disks look new to each other, and so does a node configured without peers. So a
-//! [`Witness`] is consulted before bootstrapping.
+//! [`Witness`](crate::Witness) is consulted before bootstrapping.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use raft_types::{ClusterId, DiskId, EncryptionDomain, Incarnation, IncarnationCounter, NodeName};
 
-use crate::directory::{Founder, Membership, Phase, Store};
+use crate::directory::{Founder, Membership, Phase};
 use crate::error::Error;
-use crate::network::{Introduction, PeerNetwork};
+use crate::peering::{Introduction, PeerNetwork};
 use crate::random;
+use crate::store::Store;
 
 /// Delay between two rounds of `Hello` requests.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// Detects an existing cluster from evidence outside the nodes' data directories.
-pub trait Witness: Send + Sync + 'static {
-    /// The reason, for an operator, why no cluster may be bootstrapped; `None` if one may. Can wait until that is
-    /// known.
-    fn objection(&self) -> BoxFuture<'_, Option<String>>;
-}
 
 /// Waits until the node can enter a cluster, and persists its membership.
 pub(super) async fn enter_cluster(store: &mut Store, network: &PeerNetwork) -> Result<(), Error> {

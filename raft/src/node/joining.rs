@@ -8,45 +8,16 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use raft_machine::queries;
-use raft_types::{JoinToken, NodeId};
+use raft_types::NodeId;
 
 use super::Node;
-use crate::directory::{Identity, Membership, Phase, Store};
+use crate::directory::{Identity, Membership, Phase};
 use crate::error::Error;
-use crate::network::{Invitation, PeerNetwork};
+use crate::peering::{Invitation, Join, PeerNetwork};
+use crate::store::Store;
 
 /// Delay before retrying all addresses.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Addresses used from one file.
-const MAX_LISTED: usize = 64;
-
-/// The token and addresses for joining a cluster.
-#[derive(Debug, Clone)]
-pub struct Join {
-    /// A join token created by an operator.
-    pub token: JoinToken,
-    /// Where nodes of the cluster are reached. Each is `host:port`, or the absolute path of a file that lists such
-    /// addresses and is read before each attempt.
-    pub addresses: Vec<String>,
-}
-
-impl Join {
-    /// Replaces each file with its addresses. A file that is missing or empty stays, so that the log names it.
-    fn current_addresses(&self) -> Vec<String> {
-        let mut addresses = Vec::new();
-        for entry in &self.addresses {
-            let text = entry
-                .starts_with('/')
-                .then(|| std::fs::read_to_string(entry).ok())
-                .flatten();
-            let text = text
-                .filter(|text| !text.trim().is_empty())
-                .unwrap_or_else(|| entry.clone());
-            addresses.extend(text.split_whitespace().take(MAX_LISTED).map(str::to_owned));
-        }
-        addresses
-    }
-}
 
 /// Waits until a node accepts the join request, and persists the membership.
 pub(super) async fn join_cluster(store: &mut Store, network: &PeerNetwork, join: &Join) -> Result<(), Error> {

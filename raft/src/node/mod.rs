@@ -21,20 +21,21 @@ use tokio::task::JoinHandle;
 
 use crate::clock::{Clock, ComparedClock, PeerClocks, Stamper};
 use crate::compaction::CompactionLimits;
-use crate::directory::{Identity, Phase, Store};
+use crate::directory::{Identity, Phase};
 use crate::error::Error;
 use crate::fatal::{Fatal, FatalCause};
 use crate::handle::{
-    Barrier, Boot, Boots, Forwarder, Leadership, MetadataHandle, NodeIdentity, OwnState, Proposer, RaftCore,
-    Reports, RoutedReads, Shared, SoleLeader, watch_leadership,
+    Barrier, Boot, Boots, Forwarder, Leadership, MetadataHandle, NodeIdentity, OwnState, Proposer, Reports,
+    RoutedReads, Shared, SoleLeader, watch_leadership,
 };
 use crate::health::Health;
 use crate::log::LogStore;
-use crate::network::{Network, PeerNetwork, Peering};
+use crate::peering::{PeerNetwork, Peering};
+use crate::replication::Network;
 use crate::state::StateStore;
+use crate::state_machine::RaftCore;
+use crate::store::Store;
 use clock_guard::ClockGuard;
-pub use formation::Witness;
-pub use joining::Join;
 use runtime::RaftRuntime;
 
 /// Default number of Raft runtime threads. Each message passes through a chain of short tasks, so a second thread
@@ -406,7 +407,7 @@ impl Launch {
             runtime,
         };
         let handle = MetadataHandle::new(shared);
-        crate::health::start(&handle);
+        crate::monitor::start(&handle);
         if let Some((network, gate)) = peers {
             let reconciler = reconciler::Reconciler {
                 handle: handle.clone(),

@@ -21,7 +21,7 @@ use super::generation::Generation;
 use super::meta;
 use super::store::StateStore;
 use super::tables::Tables;
-use crate::consensus::{Entry, LogId, StoredMembership, TypeConfig, term_of};
+use crate::consensus::{Answers, Entry, LogId, StoredMembership, TypeConfig, term_of};
 use crate::error::Error;
 use crate::log::batch::CommandBatch;
 
@@ -29,16 +29,12 @@ use crate::log::batch::CommandBatch;
 /// apply call, however much its commands write.
 const ROWS_PER_WRITE: usize = 32_768;
 
-/// The outcomes of an entry's commands, in their order.
-#[derive(Debug, Default)]
-pub(crate) struct Answers(pub(crate) Vec<Outcome>);
-
 /// An entry, and who waits for its answers on this node.
-pub(super) type ToApply = (Entry, Option<ApplyResponder<TypeConfig>>);
+pub(crate) type ToApply = (Entry, Option<ApplyResponder<TypeConfig>>);
 
 /// Why an entry could not be applied. The node stops.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApplyError {
+pub(crate) enum ApplyError {
     #[error("entry {index}, command {position}: {}", chain(.source))]
     Halt { index: u64, position: u32, source: Halt },
     #[error("entry {index} is not a batch of commands: {message}")]
@@ -71,13 +67,13 @@ struct Job {
 }
 
 /// Hands entries to the thread.
-pub(super) struct Applier {
+pub(crate) struct Applier {
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Applier {
-    pub(super) fn start(store: Arc<StateStore>) -> Result<Self, Error> {
+    pub(crate) fn start(store: Arc<StateStore>) -> Result<Self, Error> {
         // At most one job is ever in it: openraft waits for one apply before the next.
         let (jobs, received) = mpsc::channel::<Job>();
         let thread = std::thread::Builder::new()
@@ -101,7 +97,7 @@ impl Applier {
     }
 
     /// Applies `entries` and responds to their proposers.
-    pub(super) async fn apply(&self, entries: Vec<ToApply>) -> Result<(), ApplyError> {
+    pub(crate) async fn apply(&self, entries: Vec<ToApply>) -> Result<(), ApplyError> {
         let (done, applied) = oneshot::channel();
         let jobs = self.jobs.as_ref().ok_or(ApplyError::Gone)?;
         jobs.send(Job { entries, done }).map_err(|_| ApplyError::Gone)?;

@@ -21,7 +21,6 @@
 
 mod apply;
 mod generation;
-mod machine;
 mod meta;
 mod options;
 mod store;
@@ -33,9 +32,8 @@ pub use tables::NotInMemory;
 pub use view::View;
 pub use watch::RowWatch;
 
-pub(crate) use apply::Answers;
+pub(crate) use apply::{Applier, ApplyError, ToApply};
 pub(crate) use generation::{FIRST, FOLDER, Generation, write_pointer};
-pub(crate) use machine::StateMachine;
 pub(crate) use store::StateStore;
 
 #[cfg(test)]

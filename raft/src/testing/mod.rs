@@ -13,10 +13,12 @@ use raft_types::keys::{IdentityKey, TableKey};
 use raft_types::{Digest, FeatureLevel, NodeName, Record};
 
 use crate::consensus::{Entry, Proposal, log_id};
-use crate::directory::{OpenOptions, Phase, Store};
+use crate::directory::Phase;
 use crate::fatal::Fatal;
 use crate::log::batch::CommandBatch;
-use crate::state::{StateMachine, View};
+use crate::state::View;
+use crate::state_machine::StateMachine;
+use crate::store::{OpenOptions, Store};
 
 /// The node of all tests.
 pub(crate) fn name() -> NodeName {

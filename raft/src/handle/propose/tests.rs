@@ -5,8 +5,7 @@ use raft_types::MillisUtc;
 
 use super::*;
 use crate::clock::{ComparedClock, FakeClock, PeerClocks};
-use crate::consensus::{Peer, log_id};
-use crate::state::Answers;
+use crate::consensus::{Answers, Peer, log_id};
 
 fn queued(length: usize) -> Queued {
     let budget = Arc::new(Budget::new(Gauge::noop()));

@@ -17,18 +17,18 @@ use raft_types::NodeName;
 use tonic::Status;
 
 use super::acks::Acks;
-use super::address_book::Source;
 use super::commit_demand::CommitDemand;
-use super::failure::{CallFailed, within};
-use super::gate::Gate;
 use super::heartbeat::Heartbeats;
-use super::links::{Lane, Link, Links};
 use super::outgoing::Outgoing;
 use super::pacing::Pacer;
-use super::wire::{self, Header};
 use super::{append, snapshot_sender};
 use crate::consensus::{Peer, RaftId, Snapshot, TypeConfig, Vote};
 use crate::health::Health;
+use crate::network::address_book::Source;
+use crate::network::gate::Gate;
+use crate::network::links::{Lane, Link, Links};
+use crate::network::wire::{self, Header};
+use crate::network::{CallFailed, within};
 use crate::snapshot::{BackgroundRelease, SnapshotHandle};
 
 /// Pause after a call that could not be opened. openraft's own pauses are taken while its requests are read,

@@ -5,8 +5,8 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::*;
 use crate::consensus::{Vote, log_id};
-use crate::network::append::Answer;
-use crate::network::commit_demand::CommitDemand;
+use crate::replication::append::Answer;
+use crate::replication::commit_demand::CommitDemand;
 use crate::testing::blank;
 
 const FOLLOWER: u64 = 2;

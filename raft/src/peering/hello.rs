@@ -7,10 +7,10 @@ use raft_types::{
     ClusterId, DiskId, EncryptionDomain, FeatureLevel, Incarnation, IncarnationCounter, JoinToken, NodeName,
 };
 
-use super::address_book::{AddressBook, Source};
-use super::wire::{self, Malformed};
 use crate::clock::Clock;
 use crate::directory::{Founder, Membership};
+use crate::network::address_book::{AddressBook, Source};
+use crate::network::wire::{self, Malformed};
 
 /// This node, as it introduces itself.
 pub(crate) struct Hello {

@@ -7,13 +7,15 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
-use super::apply::{Applier, ApplyError, ToApply};
-use super::store::StateStore;
 use crate::consensus::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::error::Error;
 use crate::fatal::{Fatal, FatalCause};
 use crate::log::payload_bytes;
 use crate::snapshot::{SnapshotBuilder, SnapshotHandle, SnapshotStore};
+use crate::state::{Applier, ApplyError, StateStore, ToApply};
+
+/// The openraft instance that drives a [`StateMachine`].
+pub(crate) type RaftCore = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Payload applied and written at once. Large enough to share the write, small enough that readers
 /// see progress.

@@ -1,6 +1,6 @@
 //! The gRPC service for peers.
 //!
-//! It only translates: a request is authorized by the [`Gate`], decoded and passed to the Raft core or the handle,
+//! It only translates: a request is authorized by the gate, decoded and passed to the Raft core or the handle,
 //! and the response is encoded. Until the node belongs to a cluster, only `Hello` is served. Raft core requests are
 //! accepted from any potential member; all others except `Hello` and `Join` only from known members.
 
@@ -13,15 +13,16 @@ use raft_types::{DiskId, NodeName};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::gate::CallerTrust;
+use super::Peering;
 use super::hello::Hello;
 use super::incoming::{Caller, Incoming};
-use super::links::{CONNECTION_WINDOW, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW};
 use super::member::Member;
-use super::wire::peer_server::{Peer, PeerServer};
-use super::wire::{self, Malformed};
-use super::{PeerStream, Peering};
-use crate::health::Standby;
+use super::standby::Standby;
+use crate::network::PeerStream;
+use crate::network::gate::CallerTrust;
+use crate::network::links::{CONNECTION_WINDOW, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW};
+use crate::network::wire::peer_server::{Peer, PeerServer};
+use crate::network::wire::{self, Malformed};
 
 /// How long a call may take to say who it is from.
 const FIRST_MESSAGE_LIMIT: Duration = Duration::from_secs(5);
@@ -202,7 +203,7 @@ impl Peer for PeerService {
             CallerTrust::Possible,
         )?;
         let position = request.into_inner().position.unwrap_or_default();
-        let comparison = crate::health::compare(member.handle.shared(), position)
+        let comparison = crate::monitor::compare(member.handle.shared(), position)
             .await
             .into();
         Ok(Response::new(wire::CompareReply { comparison }))

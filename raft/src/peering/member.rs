@@ -16,13 +16,13 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::commit_demand::CommitDemand;
-use super::gate::Gate;
 use super::joining::Admission;
-use super::snapshot_receiver::SnapshotReceiver;
-use super::wire;
 use crate::consensus::{RaftId, TypeConfig, Vote};
-use crate::handle::{Applied, MetadataHandle, ProposeError, RaftCore, Role, TransferError};
+use crate::handle::{Applied, MetadataHandle, ProposeError, Role, TransferError};
+use crate::network::gate::Gate;
+use crate::network::wire;
+use crate::replication::{CommitDemand, SnapshotReceiver};
+use crate::state_machine::RaftCore;
 
 /// Commands of one peer that may be in this node's hands at once: as many as a peer has on its way.
 const COMMANDS_IN_HAND: usize = 4096;
@@ -282,7 +282,7 @@ impl Member {
 fn check_append(handle: &MetadataHandle, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
     let shared = handle.shared();
     let leader = wire::Ballot::from(&request.vote);
-    if crate::health::contradicts(shared, request) {
+    if crate::monitor::contradicts(shared, request) {
         shared.health.note_different(leader.node);
     }
     if shared.health.differs_from(leader.node) || !shared.health.may_follow(leader.term) {

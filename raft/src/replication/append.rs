@@ -11,10 +11,10 @@ use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tonic::Streaming;
 
-use super::failure::{CallFailed, within};
-use super::links::Link;
-use super::wire::{AppendReply, AppendRequest, Header};
 use crate::consensus::TypeConfig;
+use crate::network::links::Link;
+use crate::network::wire::{AppendReply, AppendRequest, Header};
+use crate::network::{CallFailed, within};
 
 /// How long opening the call may take, connecting included.
 const OPEN_LIMIT: Duration = Duration::from_secs(3);

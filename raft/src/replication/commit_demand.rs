@@ -16,7 +16,7 @@ pub(crate) struct CommitDemand(Mutex<HashMap<RaftId, watch::Sender<u64>>>);
 
 impl CommitDemand {
     /// Records that a read or write on `follower` waits until `index` is applied there.
-    pub(super) fn note(&self, follower: RaftId, index: u64) {
+    pub(crate) fn note(&self, follower: RaftId, index: u64) {
         let wanted = index.saturating_add(ENTRIES_AHEAD);
         if let Some(demand) = self.0.lock().get(&follower) {
             demand.send_modify(|demand| *demand = wanted.max(*demand));

@@ -15,11 +15,11 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::*;
 use crate::consensus::{Peer, Proposal, RaftId, Snapshot, Vote};
-use crate::directory::Store;
-use crate::handle::RaftCore;
 use crate::log::batch::CommandBatch;
-use crate::network::outgoing::Outgoing;
+use crate::replication::outgoing::Outgoing;
 use crate::snapshot::SnapshotHandle;
+use crate::state_machine::RaftCore;
+use crate::store::Store;
 use crate::testing::{history, machine, member};
 
 type Request = AppendEntriesRequest<TypeConfig>;

@@ -8,7 +8,7 @@ use raft_types::NodeName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-use super::stream::{PeerIo, PeerStream};
+use crate::network::{PeerIo, PeerStream};
 
 /// Who has opened the stream under a call.
 #[derive(Debug, Clone)]

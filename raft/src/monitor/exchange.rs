@@ -7,9 +7,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raft_types::NodeId;
 use tonic::{Code, Status};
 
-use super::{Known, history};
+use super::history;
 use crate::consensus::RaftId;
 use crate::handle::Shared;
+use crate::health::Known;
 use crate::network::wire::{Comparison, HealthReport, ProbeRequest, Stage, Watermark};
 use crate::network::{CallFailed, within};
 

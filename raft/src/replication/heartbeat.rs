@@ -12,8 +12,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::append::Answer;
-use super::failure::CallFailed;
 use crate::consensus::TypeConfig;
+use crate::network::CallFailed;
 
 type Request = AppendEntriesRequest<TypeConfig>;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::peers::{Peers, mismatch};
 use crate::consensus::RaftId;
 use crate::handle::Shared;
+use crate::health::peers::{Peers, mismatch};
 use crate::network::wire::Stage;
 use crate::timing::{Timing, millis};
 use crate::{ClockVerdict, MetadataHandle};
@@ -12,11 +12,11 @@ use crate::{ClockVerdict, MetadataHandle};
 /// A shorter fault is not reported, because starts and elections cause such faults too.
 const LASTING: Duration = Duration::from_secs(3);
 
-pub(super) const DIVERGED: &str = "it alone has acknowledged changes that the cluster lost when another node was \
+pub(crate) const DIVERGED: &str = "it alone has acknowledged changes that the cluster lost when another node was \
     rolled back. It stays out of service, and the sweep keeps their replicas; run `holdfast heal --config FILE` on it \
     to list them and get them back";
 
-pub(super) const NEEDS_QUORUM: &str = "this needs a healthy majority of the other nodes, so start any that are stopped; if they \
+pub(crate) const NEEDS_QUORUM: &str = "this needs a healthy majority of the other nodes, so start any that are stopped; if they \
     are lost or damaged, stop this node and run `holdfast recover` on a sound one, or `holdfast restore`";
 
 /// A problem of one node.
@@ -41,7 +41,7 @@ pub struct PeerLink {
     pub round_trip: Option<Duration>,
 }
 
-pub(super) fn damaged(cause: impl std::fmt::Display) -> String {
+pub(crate) fn damaged(cause: impl std::fmt::Display) -> String {
     format!("its metadata is damaged ({cause})")
 }
 

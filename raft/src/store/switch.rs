@@ -2,15 +2,29 @@
 
 use std::path::Path;
 
-use super::{After, FOLDER, Step};
-use crate::directory::{Identity, Phase, files};
+use crate::directory::{Identity, Phase, STAGING, files};
 use crate::error::Error;
 use crate::{log, snapshot, state};
 
-/// Moves what stands in the stage to where it belongs, and writes down that it is done. May be cut off and
-/// repeated: a folder that is not in the stage any more is in its place.
+/// The steps after which a test may inject a crash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    StateCopied,
+    LogApplied,
+    LifeBegun,
+    StagePrepared,
+    Committed,
+    /// One of the folders is in place.
+    FolderMoved,
+    MemberWritten,
+}
+
+pub(crate) type After<'a> = &'a mut dyn FnMut(Step) -> Result<(), Error>;
+
+/// Moves the staged folders into place and records the phase *member*. Can be repeated after a crash: a folder that
+/// is no longer staged has already been moved.
 pub(crate) fn put_in_place(data: &Path, identity: &mut Identity, after: After<'_>) -> Result<(), Error> {
-    let stage = data.join(FOLDER);
+    let stage = data.join(STAGING);
     for part in [log::FOLDER, state::FOLDER, snapshot::FOLDER] {
         let staged = stage.join(part);
         let place = data.join(part);

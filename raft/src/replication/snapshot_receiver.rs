@@ -14,8 +14,8 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tonic::{Code, Status};
 
-use super::wire::SnapshotPiece;
 use crate::directory::files as durable;
+use crate::network::wire::SnapshotPiece;
 use crate::snapshot::{IncomingSnapshot, Manifest, SnapshotHandle};
 
 /// How long an offer waits for the call before it to end: its connection has usually died.

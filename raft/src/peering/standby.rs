@@ -10,12 +10,13 @@ use raft_types::current::Proposal;
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::blocking;
-use super::findings::{DIVERGED, NEEDS_QUORUM, damaged};
-use super::record::Record;
-use crate::copy::{batch_of, proposals_of};
+use super::server::serve_standby;
 use crate::directory::{Identity, Membership, Phase};
+use crate::health::blocking;
+use crate::log::batch::{batch_of, proposals_of};
+use crate::monitor::{DIVERGED, NEEDS_QUORUM, damaged};
 use crate::network::wire::{HealthReport, ProbeRequest, Stage};
+use crate::store::health_record::Record;
 use crate::{Error, Fatal, FatalCause, OpenOptions, Peering, Store, View, network};
 
 /// How often the record is read again, for an operator's decision.
@@ -180,7 +181,7 @@ impl Store {
                     report: Mutex::default(),
                     permission: watch::Sender::new(None),
                 });
-                network::serve_standby(peering, Arc::clone(&standby), standby.wait(&path, notify)).await?;
+                serve_standby(peering, Arc::clone(&standby), standby.wait(&path, notify)).await?;
             }
             let options = options.clone();
             let opened = blocking(move || match Self::open(options) {

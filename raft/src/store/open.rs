@@ -7,10 +7,10 @@ use std::time::Duration;
 use raft_machine::queries;
 use raft_types::{BootNonce, ClusterId, DiskId, NodeId, NodeName};
 
-use super::{DirectoryLock, Identity, Membership, Phase, files};
+use super::{health_record, switch};
+use crate::directory::{DirectoryLock, Identity, Membership, Phase, SCRATCH, STAGING, files};
 use crate::error::{Damage, Error};
 use crate::fatal::Fatal;
-use crate::incarnation;
 use crate::log::{self, LogIdentity, LogStore};
 use crate::random;
 use crate::snapshot::{self, SnapshotStore};
@@ -20,11 +20,11 @@ use crate::timing::Timing;
 /// Which directory to open, and for whom.
 #[derive(Debug, Clone)]
 pub struct OpenOptions {
-    /// The data directory. Created, with what is missing above it, if there is none.
+    /// The data directory. Created with its parents if it is missing.
     pub path: PathBuf,
     /// The node's configured name.
     pub node_name: NodeName,
-    /// What ends the process when it cannot go on.
+    /// Terminates the process after an unrecoverable error.
     pub fatal: Fatal,
 }
 
@@ -56,7 +56,7 @@ pub struct Store {
     pub(crate) lock: Arc<DirectoryLock>,
 }
 
-/// The steps after which a test may let the process die.
+/// The steps after which a test may inject a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     IdentityCreating,
@@ -109,19 +109,19 @@ impl Store {
         let renewed = identity.life_phase() == Phase::Renewing;
         if renewed {
             tracing::info!("completing an interrupted switch to a new cluster incarnation");
-            incarnation::put_in_place(&path, &mut identity, &mut |_| Ok(()))?;
+            switch::put_in_place(&path, &mut identity, &mut |_| Ok(()))?;
         }
-        crate::health::finish_reset(&path, &identity)?;
+        health_record::finish_reset(&path, &identity)?;
         require_folders(&path)?;
         // Counted before anything is written under this boot.
         identity.boot += 1;
         identity.write(&path)?;
         after(Step::BootCounted)?;
 
-        let left_over = path.join(incarnation::FOLDER);
+        let left_over = path.join(STAGING);
         files::remove_directory(&left_over).map_err(Error::io("remove", &left_over))?;
         if identity.life_phase() == Phase::Member {
-            let scratch = path.join(incarnation::SCRATCH);
+            let scratch = path.join(SCRATCH);
             files::remove_directory(&scratch).map_err(Error::io("remove", &scratch))?;
         }
         let state = StateStore::open(&path, Arc::clone(&lock))?;
@@ -244,7 +244,7 @@ fn other_node(path: &Path, identity: &Identity, name: &NodeName) -> Error {
     }
 }
 
-/// Who a member is to the others.
+/// The name under which the other members know this node.
 enum Known {
     /// There are no others: it may take any name.
     Alone,
@@ -283,7 +283,7 @@ fn new_identity(
     Ok(identity)
 }
 
-/// Creates the databases. Nothing has ever been stored in what may stand there.
+/// Creates the databases. Existing folders hold no data and are replaced.
 pub(crate) fn create_databases(
     path: &Path,
     identity: &Identity,

@@ -10,27 +10,24 @@ use raft_types::{JoinToken, MillisUtc, NodeId, NodeName};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::address_book::{AddressBook, Source};
-use super::client::Network;
-use super::commit_demand::CommitDemand;
-use super::failure::within;
-use super::gate::Gate;
 use super::hello::{Hello, Introduction};
 use super::joining::Admission;
-use super::links::{Lane, Links};
 use super::member::Member;
-use super::peer_resolver::PeerResolver;
 use super::server::PeerService;
-use super::snapshot_receiver::SnapshotReceiver;
-use super::stream::{Dial, PeerStream};
-use super::wire::{self};
+use super::{Join, Witness};
 use crate::clock::{Clock, PeerClocks};
-use crate::directory::{Membership, Store};
-use crate::handle::{MetadataHandle, RaftCore};
+use crate::directory::Membership;
+use crate::handle::MetadataHandle;
 use crate::health::Health;
-use crate::node::{Join, Witness};
+use crate::network::address_book::{AddressBook, Source};
+use crate::network::gate::Gate;
+use crate::network::links::{Lane, Links};
+use crate::network::{Dial, PeerResolver, PeerStream, wire, within};
+use crate::replication::{CommitDemand, Network, SnapshotReceiver};
+use crate::state_machine::RaftCore;
+use crate::store::Store;
 
-/// Pause before peers that have not heard where this node is are told again.
+/// Delay before announcing this node's address again to unreachable peers.
 const ANNOUNCE_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 /// How often peers are asked what their clocks show. A jump of this node's own is seen without that.
 const CLOCK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
@@ -167,7 +164,7 @@ impl PeerNetwork {
             .heard(name, MillisUtc(reply.clock), asked, Instant::now());
         reply
             .try_into()
-            .map_err(|error: super::wire::Malformed| error.to_string())
+            .map_err(|error: wire::Malformed| error.to_string())
     }
 
     /// Connects to `address` from the configuration, and records it as the address of the peer that responds.
@@ -262,7 +259,7 @@ impl PeerNetwork {
         if number.is_some() && !reach.knows_members() {
             return false;
         }
-        // Where those are who joined later, the log alone says.
+        // Only the log has the addresses of nodes that joined later.
         let way = match number.map(|number| reach.to(number)) {
             // It has left meanwhile.
             Some(None) => return true,
@@ -280,7 +277,7 @@ impl PeerNetwork {
             );
         }
         if let Some((mut link, header)) = way {
-            // Any question will do that a member alone may ask.
+            // Any request that requires membership will do.
             let question = wire::ReadIndexRequest { header: Some(header) };
             if let Err(failed) = within(HELLO_LIMIT, link.read_index(question)).await {
                 reach.heard(&failed);
@@ -289,12 +286,12 @@ impl PeerNetwork {
         true
     }
 
-    /// Asks the other members again and again what their clocks show.
+    /// Polls the other members' clocks.
     pub(crate) fn compare_clocks(self: Arc<Self>, raft: RaftCore, mut stopping: watch::Receiver<bool>) {
         tokio::spawn(async move {
             loop {
                 let members = self.other_members(&raft);
-                // Who does not answer has no clock.
+                // An unreachable peer provides no clock sample.
                 join_all(members.iter().map(|name| self.ask(name))).await;
                 self.clocks.asked_all();
                 let stopped = stopping.wait_for(|&stopping| stopping);
@@ -325,7 +322,7 @@ impl PeerNetwork {
         Arc::new(Gate::new(membership, own, Arc::clone(&store.state)))
     }
 
-    /// What openraft makes its clients with.
+    /// openraft's client factory.
     pub(crate) fn clients(&self, gate: &Arc<Gate>, health: &Arc<Health>) -> Network {
         Network::new(
             Arc::clone(gate),
@@ -335,7 +332,7 @@ impl PeerNetwork {
         )
     }
 
-    /// The way of this node's own calls to its peers.
+    /// The resolver for this node's own calls to its peers.
     pub(crate) fn reach(&self, gate: &Arc<Gate>, raft: &RaftCore) -> Arc<PeerResolver> {
         Arc::new(PeerResolver::new(
             Arc::clone(gate),
@@ -366,7 +363,7 @@ impl PeerNetwork {
     }
 }
 
-/// What a node says to one that wants to join.
+/// The response to a join request.
 pub(crate) enum Invitation {
     /// It is a node of this cluster now.
     Joined {

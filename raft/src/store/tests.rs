@@ -7,6 +7,7 @@ use raft_types::NodeName;
 
 use super::open::Step;
 use super::*;
+use crate::directory::Phase;
 use crate::error::{Damage, Error};
 use crate::node::bootstrap::Step as BootstrapStep;
 use crate::testing::history::{self, prelude};

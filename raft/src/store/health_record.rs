@@ -5,7 +5,8 @@ use std::path::Path;
 
 use prost::Message;
 
-use crate::directory::{self, Identity, files};
+use super::open::create_databases;
+use crate::directory::{Identity, files};
 use crate::network::wire::{Position, Stage, Watermark};
 use crate::{Error, log, snapshot, state};
 
@@ -17,43 +18,43 @@ const MAX_LENGTH: u64 = 1 << 20;
 const DAMAGED_FOLDER: &str = "damaged";
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Record {
+pub(crate) struct Record {
     /// The directory and incarnation that the record applies to.
     #[prost(bytes = "vec", tag = "1")]
     owner: Vec<u8>,
     #[prost(enumeration = "Stage", tag = "2")]
-    pub(super) stage: i32,
+    pub(crate) stage: i32,
     /// Why the node is not sound.
     #[prost(string, tag = "3")]
-    pub(super) reason: String,
+    pub(crate) reason: String,
     /// Set after a divergence: the last index that the cluster is known to share.
     #[prost(uint64, optional, tag = "4")]
-    pub(super) fork: Option<u64>,
+    pub(crate) fork: Option<u64>,
     /// The leader's term when the metadata was discarded; 0 once the node has caught up.
     #[prost(uint64, tag = "5")]
-    pub(super) min_term: u64,
+    pub(crate) min_term: u64,
     #[prost(bool, tag = "6")]
-    pub(super) recheck_disks: bool,
+    pub(crate) recheck_disks: bool,
     /// Has an entry for every other member.
     #[prost(btree_map = "uint64, message", tag = "7")]
-    pub(super) watermarks: BTreeMap<u64, Watermark>,
+    pub(crate) watermarks: BTreeMap<u64, Watermark>,
     /// The peers that last reported a divergence.
     #[prost(uint64, repeated, tag = "8")]
-    pub(super) diverged: Vec<u64>,
+    pub(crate) diverged: Vec<u64>,
     /// An early entry of each recent term, to compare histories after the log is purged.
     #[prost(message, repeated, tag = "9")]
-    pub(super) landmarks: Vec<Position>,
+    pub(crate) landmarks: Vec<Position>,
     /// A recent entry, to compare histories while the databases cannot be opened.
     #[prost(message, optional, tag = "10")]
-    pub(super) committed: Option<Position>,
+    pub(crate) committed: Option<Position>,
     /// Set if the databases could not be opened: the stage in which the next start tries them again.
     #[prost(enumeration = "Stage", optional, tag = "11")]
-    pub(super) retry_stage: Option<i32>,
+    pub(crate) retry_stage: Option<i32>,
 }
 
 impl Record {
     /// A missing, damaged or foreign file reads as empty, because the peers can tell its content again.
-    pub(super) fn read(directory: &Path, identity: &Identity) -> Result<Self, Error> {
+    pub(crate) fn read(directory: &Path, identity: &Identity) -> Result<Self, Error> {
         let path = directory.join(FILE);
         let bytes = files::read_file(&path, MAX_LENGTH).map_err(Error::io("read", &path))?;
         let tag = identity.membership().map_or(0, |known| known.incarnation.tag);
@@ -73,18 +74,18 @@ impl Record {
         Self::decode(body).ok().filter(|_| is_intact)
     }
 
-    pub(super) fn write(&self, directory: &Path) -> Result<(), Error> {
+    pub(crate) fn write(&self, directory: &Path) -> Result<(), Error> {
         let body = self.encode_to_vec();
         let checksum = files::versioned_checksum(FORMAT, &body).to_le_bytes();
         files::replace_file(directory, FILE, &[&checksum[..], &body].concat())
             .map_err(Error::io("write", &directory.join(FILE)))
     }
 
-    pub(super) fn is_out_of_service(&self) -> bool {
+    pub(crate) fn is_out_of_service(&self) -> bool {
         matches!(self.stage(), Stage::Damaged | Stage::Diverged)
     }
 
-    pub(super) fn set_peers(&mut self, peers: &BTreeSet<u64>) {
+    pub(crate) fn set_peers(&mut self, peers: &BTreeSet<u64>) {
         self.watermarks.retain(|peer, _| peers.contains(peer));
         self.diverged.retain(|peer| peers.contains(peer));
         for peer in peers {
@@ -93,7 +94,7 @@ impl Record {
     }
 
     /// Commits the node to discarding its metadata when the directory is opened next.
-    pub(super) fn begin_reset(&mut self, directory: &Path, term: u64) -> Result<(), Error> {
+    pub(crate) fn begin_reset(&mut self, directory: &Path, term: u64) -> Result<(), Error> {
         let earlier = directory.join(DAMAGED_FOLDER);
         files::remove_directory(&earlier).map_err(Error::io("remove", &earlier))?;
         self.set_stage(Stage::MovingAside);
@@ -129,7 +130,7 @@ pub(crate) fn finish_reset(directory: &Path, identity: &Identity) -> Result<(), 
         record.write(directory)?;
     }
     if record.stage() == Stage::Recreating {
-        directory::create_databases(directory, identity, &mut |_| Ok(()))?;
+        create_databases(directory, identity, &mut |_| Ok(()))?;
         record.set_stage(Stage::CatchingUp);
         record.write(directory)?;
     }

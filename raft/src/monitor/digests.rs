@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::monitor::INTERVAL;
+use super::tasks::INTERVAL;
 use crate::MetadataHandle;
 use crate::consensus::Proposal;
 use crate::log::batch::CommandBatch;

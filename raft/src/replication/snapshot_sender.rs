@@ -10,10 +10,10 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::failure::{CallFailed, within};
-use super::links::Link;
-use super::wire::{Header, Malformed, OfferSnapshotRequest, SnapshotPiece, vote};
 use crate::consensus::Vote;
+use crate::network::links::Link;
+use crate::network::wire::{Header, Malformed, OfferSnapshotRequest, SnapshotPiece, vote};
+use crate::network::{CallFailed, within};
 use crate::snapshot::SnapshotHandle;
 
 /// Bytes of one piece.

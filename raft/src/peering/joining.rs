@@ -10,7 +10,7 @@ use raft_types::{DiskId, FeatureLevel, JoinToken, NodeName, Record};
 use tonic::Status;
 
 use super::member::Member;
-use super::wire::{self, join_reply::Result as Answered};
+use crate::network::wire::{self, join_reply::Result as Answered};
 
 /// Whether instances may join through this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
