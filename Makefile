@@ -1,5 +1,5 @@
 # make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
-# make deb · make tarball · make test-deploy · make test-install · make screenshot · make fuzz FUZZ_SECONDS=120 · make check-api FROM=COMMIT
+# make book · make deb · make tarball · make test-deploy · make test-install · make screenshot · make fuzz FUZZ_SECONDS=120 · make check-api FROM=COMMIT
 # make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
@@ -170,7 +170,14 @@ fuzz: build-deps
 test-backends: test-deps
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
 
+# Builds the manual, and fails on mdBook warnings and dead links.
+.PHONY: book
+book:
+	@CARGO="$(CARGO)" HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
+	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 deploy/build_book.py "$(CARGO_TARGET_DIR)/book"
+
 verify: test-deps
+	@$(MAKE) --no-print-directory book
 	@deploy/install-venv "$(HOLDFAST_VENV)-lint" deploy/lint-tools.txt
 	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
 	@deploy/install-build-deps lint

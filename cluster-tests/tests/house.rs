@@ -509,3 +509,39 @@ fn paths(text: &str) -> Vec<String> {
         .map(str::to_owned)
         .collect()
 }
+
+#[test]
+fn summary_lists_every_page() {
+    let docs = root().join("docs");
+    let summary = docs.join("SUMMARY.md");
+    let targets = links(&read(&summary));
+    let listed: BTreeSet<PathBuf> = targets.iter().map(|target| docs.join(target)).collect();
+    let mut missing = markdown_files(&docs);
+    missing.retain(|page| *page != summary && !listed.contains(page));
+    assert!(missing.is_empty(), "not in SUMMARY.md: {missing:?}");
+}
+
+#[test]
+fn pages_named_outside_the_manual_exist() {
+    let root = root();
+    let pattern = r"docs/[A-Za-z0-9_/-]+\.md(#[a-z0-9_-]+)?";
+    let output = std::process::Command::new("git")
+        .args(["grep", "--no-index", "--exclude-standard", "--no-color"])
+        .args(["-IoE", pattern, "--", ":!*.md"])
+        .current_dir(&root)
+        .output()
+        .expect("git is installed");
+    assert!(output.status.success(), "git grep failed: {output:?}");
+    let mentions = String::from_utf8(output.stdout).unwrap();
+    let mut broken = Vec::new();
+    for mention in mentions.lines() {
+        let (_, target) = mention.rsplit_once(':').unwrap();
+        let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
+        let page = root.join(path);
+        let resolves = page.is_file() && (anchor.is_empty() || has_anchor(&page, anchor));
+        if !resolves {
+            broken.push(mention);
+        }
+    }
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}

@@ -1,4 +1,4 @@
-# Holdfast on Nomad 1.7 or later, with secrets and the master key in Vault. See docs/guides/nomad.md, which also says how
+# Holdfast on Nomad 1.7 or later, with secrets and the master key in Vault. See docs/guides/containers.md#run-on-nomad, which also says how
 # to create the host volumes: this job does not create them.
 
 variable "count" {

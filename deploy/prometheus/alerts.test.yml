@@ -18,7 +18,7 @@ tests:
           - exp_labels: {job: holdfast, severity: warning}
             exp_annotations:
               summary: The cluster has problems; run `holdfast admin status`
-              runbook: docs/guides/alerts.md#holdfaststatusproblems
+              runbook: docs/reference/alerts.md#holdfaststatusproblems
       - {alertname: HoldfastStatusProblems, eval_time: 25m, exp_alerts: []}
 
   - name: error rate of 4%, then 10%
@@ -100,7 +100,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {job: holdfast, instance: b, severity: critical}
-            exp_annotations: {summary: Prometheus cannot scrape b, runbook: "docs/guides/alerts.md#holdfastnodedown"}
+            exp_annotations: {summary: Prometheus cannot scrape b, runbook: "docs/reference/alerts.md#holdfastnodedown"}
 
   - name: service discovery loses every node
     interval: 1m

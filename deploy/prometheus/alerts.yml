@@ -1,4 +1,4 @@
-# Alert rules for a cluster scraped as job `holdfast`. The runbook is docs/guides/alerts.md.
+# Alert rules for a cluster scraped as job `holdfast`. The runbook is docs/reference/alerts.md.
 # Test with `promtool test rules alerts.test.yml`.
 groups:
   - name: holdfast-status
@@ -10,7 +10,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The cluster has problems; run `holdfast admin status`
-          runbook: docs/guides/alerts.md#holdfaststatusproblems
+          runbook: docs/reference/alerts.md#holdfaststatusproblems
 
   - name: holdfast-requests
     rules:
@@ -24,7 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: More than 5% of S3 requests fail with a 5xx status
-          runbook: docs/guides/alerts.md#holdfasthigherrorrate
+          runbook: docs/reference/alerts.md#holdfasthigherrorrate
 
       - alert: HoldfastHighLatency
         expr: |
@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The 95th percentile of request duration is above 2 s
-          runbook: docs/guides/alerts.md#holdfasthighlatency
+          runbook: docs/reference/alerts.md#holdfasthighlatency
 
       - alert: HoldfastVeryHighLatency
         expr: |
@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The 95th percentile of {{ $labels.method }} duration is above 5 s
-          runbook: docs/guides/alerts.md#holdfastveryhighlatency
+          runbook: docs/reference/alerts.md#holdfastveryhighlatency
 
       # `or` instead of `+`, because either counter may be missing. Their labels differ, so no series is dropped.
       - alert: HoldfastHighAuthFailureRate
@@ -55,7 +55,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: More than 10 requests per second fail authentication or are denied
-          runbook: docs/guides/alerts.md#holdfasthighauthfailurerate
+          runbook: docs/reference/alerts.md#holdfasthighauthfailurerate
 
   - name: holdfast-nodes
     rules:
@@ -66,7 +66,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape {{ or $labels.instance "any node" }}
-          runbook: docs/guides/alerts.md#holdfastnodedown
+          runbook: docs/reference/alerts.md#holdfastnodedown
 
       # No `for`, so that a single panic fires. `increase` misses a series that starts above 0; the second term finds it.
       - alert: HoldfastPanic
@@ -77,7 +77,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} panicked'
-          runbook: docs/guides/alerts.md#holdfastpanic
+          runbook: docs/reference/alerts.md#holdfastpanic
 
       # Not based on holdfast_raft_leader: a leader may have lost its quorum, or only be unreachable for Prometheus.
       - alert: HoldfastNoLeader
@@ -86,7 +86,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The cluster has no leader with a quorum
-          runbook: docs/guides/alerts.md#holdfastnoleader
+          runbook: docs/reference/alerts.md#holdfastnoleader
 
       # The number of voters comes from nodes with a quorum, because the others may have an outdated membership.
       - alert: HoldfastQuorumAtRisk
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A voter is unavailable, and one more failure loses the quorum
-          runbook: docs/guides/alerts.md#holdfastquorumatrisk
+          runbook: docs/reference/alerts.md#holdfastquorumatrisk
 
       - alert: HoldfastCertificateExpiring
         expr: |
@@ -110,7 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.certificate }} certificate on {{ $labels.instance }} expires within 14 days
-          runbook: docs/guides/alerts.md#holdfastcertificateexpiring
+          runbook: docs/reference/alerts.md#holdfastcertificateexpiring
 
       # The threshold of `admin status`: 1 GiB, or a quarter of a small disk.
       - alert: HoldfastDiskNearlyFull
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The metadata disk of {{ $labels.instance }} is nearly full
-          runbook: docs/guides/alerts.md#holdfastdisknearlyfull
+          runbook: docs/reference/alerts.md#holdfastdisknearlyfull
 
   - name: holdfast-storage
     rules:
@@ -131,7 +131,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The 95th percentile of response time of backend {{ $labels.backend }} is above 10 s
-          runbook: docs/guides/alerts.md#holdfasthighbackendlatency
+          runbook: docs/reference/alerts.md#holdfasthighbackendlatency
 
       # The three gauges overlap, so take the largest instead of their sum.
       - alert: HoldfastUnderReplicated
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Blobs have been waiting for repair for 30 minutes
-          runbook: docs/guides/alerts.md#holdfastunderreplicated
+          runbook: docs/reference/alerts.md#holdfastunderreplicated
 
       - alert: HoldfastRepairStopped
         expr: max by (job) (s3o_mass_suspicion{job="holdfast"}) > 0
@@ -151,7 +151,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The repair safety stop is active
-          runbook: docs/guides/alerts.md#holdfastrepairstopped
+          runbook: docs/reference/alerts.md#holdfastrepairstopped
 
       - alert: HoldfastBlobsLost
         expr: max by (job) (s3o_blobs_lost{job="holdfast"}) > 0
@@ -159,7 +159,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Blobs have lost their last replica
-          runbook: docs/guides/alerts.md#holdfastblobslost
+          runbook: docs/reference/alerts.md#holdfastblobslost
 
       - alert: HoldfastBudgetNearlySpent
         expr: max by (job, backend, budget) (s3o_usage_budget_ratio{job="holdfast"}) > 0.9
@@ -167,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Backend {{ $labels.backend }} has used over 90% of its monthly {{ $labels.budget }} budget
-          runbook: docs/guides/alerts.md#holdfastbudgetnearlyspent
+          runbook: docs/reference/alerts.md#holdfastbudgetnearlyspent
 
       # Only the leader updates this gauge; a former leader keeps its last value.
       - alert: HoldfastGarbageStuck
@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Garbage cannot be deleted from backend {{ $labels.backend }}
-          runbook: docs/guides/alerts.md#holdfastgarbagestuck
+          runbook: docs/reference/alerts.md#holdfastgarbagestuck
 
       # Not based on the age of the last backup, which grows while nothing changes. Followers report 0.
       - alert: HoldfastBackupLate
@@ -188,4 +188,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Metadata changes have not been backed up for more than 5 minutes
-          runbook: docs/guides/alerts.md#holdfastbackuplate
+          runbook: docs/reference/alerts.md#holdfastbackuplate

@@ -1,6 +1,6 @@
 # Recording rules that serve the metric names of the IAM proxy and the encrypting proxy (s3proxy), so that their
 # dashboards keep working. Counters are never summed across nodes, so `rate` still sees each restart.
-# docs/guides/alerts.md lists the differences.
+# docs/reference/alerts.md#keep-the-proxies-dashboards lists the differences.
 groups:
   - name: holdfast-iam-proxy-names
     interval: 15s

@@ -1,5 +1,5 @@
 # One node of a three-node cluster on 10.0.0.11 to 10.0.0.13. The three files differ only in `node_name`.
-# See docs/guides/three-nodes.md.
+# See docs/guides/manual-setup.md#run-three-nodes.
 #
 # Secrets come from the environment (EnvironmentFile=/etc/default/holdfast) and must be the same on every node.
 

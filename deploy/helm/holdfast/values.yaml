@@ -1,4 +1,4 @@
-# See docs/guides/kubernetes.md. A new key also needs an entry in values.schema.json.
+# See docs/guides/containers.md#run-on-kubernetes. A new key also needs an entry in values.schema.json.
 
 # pass-through: a Deployment of stateless encrypting proxies. cluster: a StatefulSet of Raft nodes.
 mode: pass-through
@@ -63,7 +63,7 @@ cluster:
   keysSecret: ""
   # A cert-manager issuer for the CA in ca.crt. If set, it issues POD.crt and POD.key.
   issuerRef: {}
-  # The metadata volume of each node: 10Gi, plus 1Gi per million object versions. See docs/guides/sizing.md.
+  # The metadata volume of each node: 10Gi, plus 1Gi per million object versions. See docs/guides/cluster.md#size-the-machines.
   storage:
     size: 20Gi
     className: ""

@@ -22,6 +22,14 @@ fn document(path: &str) -> String {
     fs::read_to_string(repository().join(path)).unwrap()
 }
 
+/// The text under a second-level heading.
+fn section(path: &str, heading: &str) -> String {
+    let text = document(path);
+    let mut sections = text.split("\n## ");
+    let found = sections.find(|section| section.lines().next() == Some(heading));
+    found.unwrap().to_owned()
+}
+
 /// The blocks of code of a language, in their order.
 fn blocks(text: &str, language: &str) -> Vec<String> {
     text.split(&format!("```{language}\n"))
@@ -151,7 +159,7 @@ fn what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, root.below(&document(name))).unwrap();
     }
-    let guide = document("docs/guides/one-node.md");
+    let guide = section("docs/guides/manual-setup.md", "Run a single node");
     let scripts = blocks(&guide, "sh");
     assert!(scripts.len() >= 3);
     let ran = root.shell(&root.below(&scripts.concat())).output().unwrap();
@@ -209,7 +217,7 @@ fn what_the_guide_of_certificates_tells_to_type_ends_in_files_that_a_check_accep
         "systemctl",
         "echo \"systemctl $*\"; holdfast config check holdfast.yaml",
     );
-    let guide = document("docs/guides/certificates.md");
+    let guide = section("docs/guides/manual-setup.md", "Manage certificates");
     let yaml = blocks(&guide, "yaml").remove(0);
     let backend = "backends: [{name: shelf, path: /srv/holdfast, shared: true}]\n\
                    users: [{access_key: someone, secret_key: canary-of-the-tests, allowed_buckets: ['*']}]\n";
@@ -280,14 +288,11 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
         tokio::task::yield_now().await;
     }
 
-    let guide = document("docs/guides/disaster.md");
+    let guide = document("docs/guides/recovery.md");
     let scripts = blocks(&guide, "sh");
-    let [look, recover, restore, of_admins @ ..] = &scripts[..] else {
+    let [look, recover, restore] = &scripts[..] else {
         panic!("{} blocks", scripts.len())
     };
-    // Those need a node that runs: `cluster-tests/tests/three_nodes/incarnation.rs` types them.
-    let asks_a_node = |script: &String| script.starts_with("holdfast admin quarantine");
-    assert!(of_admins.iter().all(asks_a_node), "{of_admins:?}");
     let run = |script: &str| {
         let ran = root.shell(&root.below(script)).output().unwrap();
         let (said, words) = (

@@ -1,4 +1,4 @@
-//! Moves a real MinIO that is in use, with the commands of `docs/guides/move-from-minio.md`.
+//! Moves a real MinIO that is in use, with the commands of `docs/guides/switching.md#move-from-minio`.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -161,7 +161,7 @@ async fn assert_permissions(address: SocketAddr) {
 
 /// Runs the guide's search on the server's drive. Returns the command that verifies with its result.
 fn search_drive(server: &RealServer, home: &Path) -> String {
-    let guide = include_str!("../../../../docs/guides/move-from-minio.md");
+    let guide = include_str!("../../../../docs/guides/switching.md");
     let block = guide.split("```").find(|block| block.contains("xl.meta"));
     let script = block.unwrap().strip_prefix("sh").unwrap();
     let mut search = tools::command(Path::new("/bin/sh"), home);

@@ -28,7 +28,7 @@ spec:
 {{- range $key, $duration := .for }}
   {{- $alert := get $alertOf $key | default $key }}
   {{- if not (toJson $file | contains (printf `"alert":%q` $alert)) }}
-    {{- fail (printf "prometheusRule.for.%s is unknown; use the name of an alert in docs/guides/alerts.md" $key) }}
+    {{- fail (printf "prometheusRule.for.%s is unknown; use the name of an alert in docs/reference/alerts.md" $key) }}
   {{- end }}
   {{- $durations = merge $durations (dict $alert $duration) }}
 {{- end }}

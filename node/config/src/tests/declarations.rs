@@ -9,7 +9,7 @@ use super::*;
 const KEY: &str = "access_key: app, secret_key: secret-of-app";
 
 fn guide() -> &'static str {
-    let page = include_str!("../../../../docs/guides/declare-buckets.md");
+    let page = include_str!("../../../../docs/guides/buckets.md");
     let (_, rest) = page.split_once("```yaml\n").unwrap();
     rest.split_once("```").unwrap().0
 }

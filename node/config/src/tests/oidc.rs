@@ -80,7 +80,7 @@ fn even_an_empty_list_needs_level_6() {
 
 #[test]
 fn guide_example_loads() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/single-sign-on.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/sts.md");
     let guide = std::fs::read_to_string(path).unwrap();
     let (_, rest) = guide.split_once("```yaml\n").unwrap();
     let (yaml, _) = rest.split_once("```").unwrap();

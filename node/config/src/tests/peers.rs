@@ -451,7 +451,7 @@ fn the_shipped_file_is_whole_with_what_the_guide_of_disasters_puts_in_the_place_
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         std::fs::read_to_string(repository.join(path)).unwrap()
     };
-    let guide = read("docs/guides/disaster.md");
+    let guide = read("docs/reference/recovery.md");
     let (_, block) = guide.split_once("```yaml\ncluster:\n").unwrap();
     let (joins, _) = block.split_once("```").unwrap();
     let shipped = read("deploy/three-nodes/node-1.yaml");

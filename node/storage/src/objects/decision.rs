@@ -1,4 +1,4 @@
-//! The one decision on access to buckets and objects. Its steps are those of `docs/guides/bucket-access.md`.
+//! The one decision on access to buckets and objects. Its steps are those of `docs/reference/access.md`.
 
 use api_s3::documents::{Audience, BucketDocuments, Effect, Facts, Permission, Policy, PublicAccessBlock};
 use api_s3::port::{Caller, Error};
