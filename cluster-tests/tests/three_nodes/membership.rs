@@ -163,7 +163,8 @@ async fn the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_o
     rig.finish().await;
 }
 
-/// The way of `docs/guides/manual-setup.md#change-the-membership`, with the mistake that lies beside it: the secret of `pki init` for the new nodes.
+/// Follows `docs/guides/manual-setup.md#change-the-membership`, with a likely mistake: giving the new nodes the secret
+/// of `pki init`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_gets_no_vote() {
     let mut cluster = Cluster::prepare_shared_growing(3, "").await;

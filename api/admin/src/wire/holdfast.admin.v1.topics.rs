@@ -3168,7 +3168,7 @@ pub struct AccessDecision {
     pub caller: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub allowed: bool,
-    /// A stable name for what decides, such as "policy_deny" or "quota". docs/reference/access.md#access-checks lists them.
+    /// A stable name for what decides, such as "policy_deny" or "quota". See docs/reference/access.md#access-checks.
     #[prost(string, tag = "3")]
     pub cause: ::prost::alloc::string::String,
     /// The cause and its remedy, in words.

@@ -15,7 +15,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<String>, AdminError> {
         .and_then(parse);
     names.map_err(|cause| {
         AdminError::other(format!(
-            "cannot use {}: {cause}; create it as in \"Find hidden keys\" in the guide \"Move from MinIO\"",
+            "cannot use {}: {cause}; create it as in \"Find hidden keys\" in docs/guides/switching.md",
             path.display()
         ))
     })

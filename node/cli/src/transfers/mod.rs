@@ -161,7 +161,7 @@ pub(crate) enum TransfersCommand {
         #[arg(long)]
         bytes: bool,
         /// Also compare the objects in this file, one BUCKET/KEY per line. MinIO needs this, because it does not list
-        /// every key. The guide "Move from MinIO" shows how to create the file.
+        /// every key. The page docs/guides/switching.md shows how to create the file.
         #[arg(long, value_name = "FILE")]
         hidden_keys: Option<PathBuf>,
     },

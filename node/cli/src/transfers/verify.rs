@@ -20,7 +20,7 @@ const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast 
     --source-bucket, or verify the transfers one by one";
 
 const HIDDEN_KEYS: &str = "MinIO does not list `a/b` while it has an object `a`; search its drives as in \
-    \"Find hidden keys\" in the guide \"Move from MinIO\", and pass the result with --hidden-keys";
+    \"Find hidden keys\" in docs/guides/switching.md, and pass the result with --hidden-keys";
 
 /// The sum of all pages of one transfer.
 #[derive(Default, Serialize)]
