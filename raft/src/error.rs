@@ -201,7 +201,7 @@ impl Damage {
     /// What an operator can do. The same for every kind: a damaged replica is replaced, not mended.
     fn advice(&self) -> &'static str {
         "if the disk or its permissions are at fault, fix them and start again. Otherwise keep the directory for \
-         inspection: a member of a larger cluster rejoins with the line from `holdfast admin nodes invite --replace NAME` \
+         inspection: a member of a larger cluster rejoins with the line from `holdfast admin cluster nodes invite --replace NAME` \
          or with an empty data directory, and a single node is restored with `holdfast restore`"
     }
 }

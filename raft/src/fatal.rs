@@ -38,7 +38,7 @@ pub enum FatalCause {
     Snapshot(String),
     /// The cluster has taken this node out.
     #[error(
-        "this node was removed from the cluster; to rejoin, use `holdfast admin nodes invite`, or empty its data \
+        "this node was removed from the cluster; to rejoin, use `holdfast admin cluster nodes invite`, or empty its data \
          directory and give it a new token"
     )]
     Removed,

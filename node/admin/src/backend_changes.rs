@@ -240,7 +240,7 @@ impl AdminService {
             if lacks_replicas || lacks_shards {
                 return Err(backend.refuse(&format!(
                     "cannot be drained: storage class {} would have too few backends or failure domains; first add a \
-                     backend to the class, or change it with `holdfast admin class set`",
+                     backend to the class, or change it with `holdfast admin classes set`",
                     class.class
                 )));
             }

@@ -174,7 +174,7 @@ fn describe(rotation: &Rotation) -> Option<&'static str> {
         Rotation::AwaitsConfiguration => {
             "waiting until every live node is configured with the same master key"
         }
-        Rotation::AwaitsUpgrade => "waiting for feature level 5; see `holdfast admin upgrade`",
+        Rotation::AwaitsUpgrade => "waiting for feature level 5; see `holdfast admin cluster upgrade`",
         Rotation::Propose => "waiting for the leader to record the new key",
         Rotation::AwaitsHolders => "waiting until every live node holds the new key",
         Rotation::Rewrap => "rewrapping bucket keys",

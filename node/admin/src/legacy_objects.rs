@@ -66,7 +66,7 @@ impl AdminService {
                     node: None,
                     what: format!(
                         "backend {} holds objects under {}/ that Holdfast does not know. It uses no database: objects \
-                         that s3-orchestrator stored must be adopted with `holdfast admin import` or `migrate`",
+                         that s3-orchestrator stored must be adopted with `holdfast admin transfers import` or `migrate`",
                         attached.backend.name(),
                         bucket.name
                     ),

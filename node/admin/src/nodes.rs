@@ -89,7 +89,7 @@ impl AdminService {
                 .is_some()
             {
                 return Err(Error::Refused(format!(
-                    "{name} serves backend {0}; `holdfast admin nodes retire {name}` moves its data first",
+                    "{name} serves backend {0}; `holdfast admin cluster nodes retire {name}` moves its data first",
                     backend.name
                 )));
             }

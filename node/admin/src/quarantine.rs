@@ -55,7 +55,7 @@ fn may_end(tables: &impl ReadTables, incarnation: u32) -> Result<(), Error> {
     }
     Err(Error::Refused(format!(
         "the cluster is at feature level {level}, but ending a quarantine requires level {}: `holdfast admin \
-         upgrade` shows whether it can be raised",
+         cluster upgrade` shows whether it can be raised",
         Feature::WholeLifeSweeps.since()
     )))
 }

@@ -13,8 +13,7 @@ use crate::service::{AdminService, fault, no_outcome};
 const PAGE: usize = 1_000;
 
 /// Reason shown to admins for anything blocked by an unaccepted rebuild.
-pub(crate) const PENDING: &str =
-    "the cluster was rebuilt, and is read-only and deletes nothing until `holdfast admin rebuild accept`";
+pub(crate) const PENDING: &str = "the cluster was rebuilt, and is read-only and deletes nothing until `holdfast admin backups rebuild accept`";
 
 impl AdminService {
     pub(crate) async fn rebuild(&self) -> Result<Rebuild, Error> {

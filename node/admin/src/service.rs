@@ -153,7 +153,7 @@ pub fn require(tables: &impl ReadTables, feature: Feature) -> Result<(), Error> 
 
 fn level_needed(level: raft_types::FeatureLevel) -> Error {
     Error::Refused(format!(
-        "this requires feature level {level}: `holdfast admin upgrade` shows whether the cluster can be raised to it"
+        "this requires feature level {level}: `holdfast admin cluster upgrade` shows whether the cluster can be raised to it"
     ))
 }
 

@@ -47,7 +47,7 @@ impl AdminService {
         if present.revision != request.seen {
             return Err(Error::Changed(format!(
                 "the settings are no longer at revision {}: {taken_by} changed them, and the current revision is \
-                 {}; start again from `holdfast admin settings show`",
+                 {}; start again from `holdfast admin cluster settings show`",
                 request.seen, present.revision
             )));
         }

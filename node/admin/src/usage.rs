@@ -115,7 +115,7 @@ pub(crate) fn problems(tables: &impl ReadTables, policy: &StoragePolicy) -> Resu
         found.extend(backend.budgets.iter().filter(|budget| budget.spent).map(|budget| Problem {
             node: None,
             what: format!(
-                "backend {} has spent its monthly {} budget, which resets within {days} d; see `holdfast admin usage`",
+                "backend {} has spent its monthly {} budget, which resets within {days} d; see `holdfast admin backends usage`",
                 backend.name, budget.name
             ),
         }));

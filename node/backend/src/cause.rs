@@ -6,7 +6,7 @@ use std::time::Duration;
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     /// The budget of this name does not cover it.
-    #[error("the monthly {0} budget is spent; see `holdfast admin usage`")]
+    #[error("the monthly {0} budget is spent; see `holdfast admin backends usage`")]
     Spent(String),
     /// The cluster could not be asked for a grant.
     #[error("cannot get a budget grant: {0}")]

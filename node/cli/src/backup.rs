@@ -1,4 +1,4 @@
-//! `holdfast admin backup`: writes to a temporary file and renames it, so a backup file is always complete.
+//! `holdfast admin backups create`: writes to a temporary file and renames it, so a backup file is always complete.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};

@@ -1,4 +1,4 @@
-//! `holdfast admin class`.
+//! `holdfast admin classes`.
 
 use std::path::PathBuf;
 
@@ -124,7 +124,7 @@ impl ClassCommand {
                 consent::obtain("change the storage class").await?;
             }
             form.write(client.change_class(change).await?.get_ref(), show_preview)?;
-            eprintln!("holdfast: the settings are changed; `holdfast admin class list` shows the progress");
+            eprintln!("holdfast: the settings are changed; `holdfast admin classes list` shows the progress");
         }
         Ok(())
     }

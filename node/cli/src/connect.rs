@@ -213,7 +213,7 @@ impl Transport {
             rustls::pki_types::UnixTime::now(),
         )?;
         Some(format!(
-            "{ending}; renew it with `holdfast admin renew-certificate`"
+            "{ending}; renew it with `holdfast admin cluster renew-certificate`"
         ))
     }
 

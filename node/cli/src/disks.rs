@@ -1,4 +1,4 @@
-//! `holdfast admin disks`.
+//! `holdfast admin backends disks`.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl DisksCommand {
         match request.replaces {
             Some(old) => remove(node, old, true).await?,
             None => eprintln!(
-                "holdfast: the disk takes new writes; `holdfast admin rebalance` moves existing data to it"
+                "holdfast: the disk takes new writes; `holdfast admin backends rebalance` moves existing data to it"
             ),
         }
         Ok(())

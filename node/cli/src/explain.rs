@@ -1,4 +1,4 @@
-//! `holdfast admin explain`.
+//! `holdfast admin access explain`.
 
 use std::net::IpAddr;
 use std::process::ExitCode;

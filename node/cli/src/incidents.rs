@@ -1,4 +1,4 @@
-//! `holdfast admin incidents`.
+//! `holdfast admin cluster incidents`.
 
 use api_admin::AdminClient;
 use api_admin::port::Incident;

@@ -1,4 +1,4 @@
-//! `holdfast admin jobs` and `holdfast admin garbage`.
+//! `holdfast admin jobs` and `holdfast admin backends garbage`.
 
 use std::io::IsTerminal;
 

@@ -1,4 +1,4 @@
-//! `holdfast admin nodes invite` and `retire`, `recovery-kit` and `renew-certificate`.
+//! `holdfast admin cluster nodes invite` and `retire`, `recovery-kit` and `renew-certificate`.
 
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `holdfast admin nodes`.
+//! `holdfast admin cluster nodes`.
 
 use std::time::Duration;
 

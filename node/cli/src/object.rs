@@ -1,4 +1,4 @@
-//! `holdfast admin object stat`.
+//! `holdfast admin buckets object stat`.
 
 use api_admin::port::{ObjectStat, StatObject};
 use api_admin::proto::classes_client::ClassesClient;

@@ -1,4 +1,4 @@
-//! `holdfast admin rebalance`, `backends cordon` and `object verify`.
+//! `holdfast admin backends rebalance`, `backends cordon` and `object verify`.
 
 use std::process::ExitCode;
 

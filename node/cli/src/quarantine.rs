@@ -1,4 +1,4 @@
-//! `holdfast admin quarantine`.
+//! `holdfast admin backups quarantine`.
 
 use api_admin::AdminClient;
 use api_admin::port::Quarantine;

@@ -1,4 +1,4 @@
-//! `holdfast admin rebuild`.
+//! `holdfast admin backups rebuild`.
 
 use api_admin::AdminClient;
 use api_admin::port::{Finding, ListFindings, Rebuild};

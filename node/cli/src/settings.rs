@@ -1,4 +1,4 @@
-//! `holdfast admin settings`.
+//! `holdfast admin cluster settings`.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -216,7 +216,7 @@ pub(crate) async fn edit(
     applying.await.inspect_err(|_| {
         draft.disable_cleanup(true);
         eprintln!(
-            "holdfast: your edit is kept in {}, for `holdfast admin settings apply`",
+            "holdfast: your edit is kept in {}, for `holdfast admin cluster settings apply`",
             draft.path().display()
         );
     })

@@ -142,7 +142,7 @@ fn details(health: &Health) -> String {
         }
     }
     if health.recovery_kit == "missing" {
-        out.push_str("\nno recovery kit yet; write one with `holdfast admin recovery-kit FILE`\n");
+        out.push_str("\nno recovery kit yet; write one with `holdfast admin backups recovery-kit FILE`\n");
     }
     out
 }

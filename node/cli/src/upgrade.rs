@@ -1,4 +1,4 @@
-//! `holdfast admin upgrade`.
+//! `holdfast admin cluster upgrade`.
 
 use api_admin::AdminClient;
 use api_admin::port::{NodeLevels, Upgrade};
@@ -56,7 +56,7 @@ fn show(upgrade: &Upgrade) -> String {
     let verdict = match (newest_level > feature_level, is_held) {
         (false, _) => "no newer level is available".to_owned(),
         (true, true) => format!("level {newest_level} is supported by some nodes but blocked by others"),
-        (true, false) => format!("`holdfast admin upgrade finalize` raises it to {newest_level}"),
+        (true, false) => format!("`holdfast admin cluster upgrade finalize` raises it to {newest_level}"),
     };
     let mut rows = table(&["NODE", "VERSION", "SUPPORTED LEVELS", "BLOCKS UPGRADE"]);
     for node in nodes {

@@ -1,4 +1,4 @@
-//! `holdfast admin usage`.
+//! `holdfast admin backends usage`.
 
 use api_admin::AdminClient;
 use api_admin::proto::usage_client::UsageClient;

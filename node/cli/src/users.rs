@@ -1,4 +1,4 @@
-//! `holdfast admin users` and `access-keys`.
+//! `holdfast admin access users` and `access-keys`.
 
 use std::time::Duration;
 

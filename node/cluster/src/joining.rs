@@ -46,7 +46,7 @@ pub async fn request(
         {
             tracing::error!(
                 "this node belongs to a cluster, but its data directory is empty. It serves its disks and waits. \
-                 Mount the directory and restart; or stop it, and run the line from `holdfast admin nodes invite \
+                 Mount the directory and restart; or stop it, and run the line from `holdfast admin cluster nodes invite \
                  --replace {}`; or, if no node has metadata, run `holdfast restore` on one of them",
                 local.name
             );

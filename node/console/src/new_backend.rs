@@ -1,4 +1,4 @@
-//! Adds a backend to managed settings, through the same call and checks as `holdfast admin settings edit`.
+//! Adds a backend to managed settings, through the same call and checks as `holdfast admin cluster settings edit`.
 
 use api_admin::port::{ApplyMode, ApplySettings};
 use maud::{Markup, html};

@@ -185,7 +185,7 @@ pub(super) async fn introduce(
             if let Outcome::Rejected(rejection) = outcome {
                 why = format!("{why} ({})", rejection.variant_name());
             }
-            let why = format!("{why}: check `node_name` against `holdfast admin nodes list`");
+            let why = format!("{why}: check `node_name` against `holdfast admin cluster nodes list`");
             Err(Failure::ForOperator(why).into())
         }
     }

@@ -267,7 +267,7 @@ match agreed {
                 Ok(Agreed::Own) => Ok(()),
                 Ok(Agreed::Others(_)) => {
                     let why = "the cluster settings differ from this file and stay in effect until an admin runs \
-                     `holdfast admin settings apply`";
+                     `holdfast admin cluster settings apply`";
                     Err(ReconfigureError(why.to_owned()))
                 }
                 Err(error) => Err(ReconfigureError::because(&error)),

@@ -81,7 +81,7 @@ enum Command {
     /// Writes the configuration, keys and certificates. Each node stores objects on its own disk, encrypted and with two
     /// replicas.
     Init(setup::InitArgs),
-    /// Set up another machine, with the line that `init` or `admin nodes invite` printed.
+    /// Set up another machine, with the line that `init` or `admin cluster nodes invite` printed.
     ///
     /// A machine that was in the cluster before keeps its configuration and objects. Its old metadata is moved aside.
     Join(setup::JoinArgs),
@@ -111,7 +111,7 @@ enum Command {
     ///
     /// Requires the master key. Downloads every replica that is not in the backup and never
     /// modifies a backend. An interrupted rebuild resumes when run again. The cluster is read-only until
-    /// `holdfast admin rebuild accept`.
+    /// `holdfast admin backups rebuild accept`.
     Rebuild(RebuildArgs),
     /// List and export the changes that only this node has, or let it rejoin its cluster.
     ///

@@ -26,7 +26,7 @@ pub(super) struct RebuildArgs {
     /// except with --until or of a rebuild that is not accepted. That is moved aside.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Newest backup written by `holdfast admin backup`. Only replicas that are not in it are read. With
+    /// Newest backup written by `holdfast admin backups create`. Only replicas that are not in it are read. With
     /// `backup.enabled`, defaults to the automatic backups on the backends.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
@@ -38,7 +38,7 @@ pub(super) struct RebuildArgs {
     #[arg(long, conflicts_with_all = ["backup", "until"])]
     no_backup: bool,
     /// Recover encrypted buckets that a restore left out, by using the bucket keys of this earlier incarnation instead
-    /// of the newest ones. `holdfast admin quarantine` shows the number. Data encrypted with later keys is left out.
+    /// of the newest ones. `holdfast admin backups quarantine` shows the number. Data encrypted with later keys is left out.
     #[arg(long, value_name = "INCARNATION")]
     keyring_of: Option<u32>,
     /// Set the owner of a bucket that is not in the backup. A bucket without an owner cannot be deleted, and can be
@@ -48,7 +48,7 @@ pub(super) struct RebuildArgs {
     /// Do not read this configured backend, because it is lost or new. Can be repeated.
     #[arg(long, value_name = "BACKEND")]
     without: Vec<BackendName>,
-    /// Leave out the write with this id, as shown by `holdfast admin rebuild list`. Can be repeated.
+    /// Leave out the write with this id, as shown by `holdfast admin backups rebuild list`. Can be repeated.
     #[arg(long, value_name = "WRITE")]
     skip: Vec<BlobId>,
     /// Adopt or skip unencrypted data found in a bucket that should be encrypted. Without this option, such data aborts
@@ -198,8 +198,8 @@ fn state_at(config: &Config, time: jiff::Timestamp) -> Result<Fetched, CommandEr
 
 fn print_next_step() {
     eprintln!(
-        "holdfast: the cluster is read-only and deletes nothing until `holdfast admin rebuild accept`; review the \
-         report with `holdfast admin rebuild` first"
+        "holdfast: the cluster is read-only and deletes nothing until `holdfast admin backups rebuild accept`; review the \
+         report with `holdfast admin backups rebuild` first"
     );
 }
 
@@ -222,7 +222,7 @@ fn found(summary: &Summary) -> String {
     if summary.surplus > 0 {
         lines.push(format!(
             "warning: {} blobs have more replicas than replication.factor {} {settings}; raise it with `holdfast \
-             admin settings apply`, or the surplus is deleted once the job `replicate` is resumed",
+             admin cluster settings apply`, or the surplus is deleted once the job `replicate` is resumed",
             summary.surplus, summary.factor
         ));
     }

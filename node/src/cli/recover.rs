@@ -183,7 +183,7 @@ impl From<RebuildError> for CommandError {
 pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
         "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
-         rejoin: with the line from `holdfast admin nodes invite --replace NAME` or, without cluster.settings_file, \
+         rejoin: with the line from `holdfast admin cluster nodes invite --replace NAME` or, without cluster.settings_file, \
          with their metadata moved aside, using `cluster.discovery`, or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
     );

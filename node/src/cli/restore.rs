@@ -26,7 +26,7 @@ pub(super) struct RestoreArgs {
     /// Configuration file of the node.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Backup file written by `holdfast admin backup`, or the folder of metadata that was moved aside. Without it, the
+    /// Backup file written by `holdfast admin backups create`, or the folder of metadata that was moved aside. Without it, the
     /// automatic backups on the backends are used. $TMPDIR needs three times the size of the metadata.
     #[arg(value_name = "BACKUP")]
     backup: Option<PathBuf>,

@@ -91,7 +91,7 @@ impl Shared {
             if peer.differs && peer.report.stage() == Stage::Damaged {
                 problems.push(format!(
         "{name} is not healed, because its damaged metadata has changes that the cluster lacks. To discard them, stop \
-         it and run `holdfast admin nodes invite --replace {name}`"
+         it and run `holdfast admin cluster nodes invite --replace {name}`"
     ));
             } else if peer.differs {
                 problems.push(format!(

@@ -112,12 +112,12 @@ fn reply(result: Answered) -> wire::JoinReply {
 
 /// What was wrong, and what to do.
 fn words(name: &NodeName, rejection: &Rejection) -> String {
-    const NEW_TOKEN: &str = "create a new one with `holdfast admin nodes token`";
+    const NEW_TOKEN: &str = "create a new one with `holdfast admin cluster nodes token`";
     match rejection {
         Rejection::NodeBound => format!(
             "{name} is registered with another data directory, and this one is empty: the node has lost its \
              disk. Restore the old directory; or join under another name and replace the node with \
-             `holdfast admin nodes replace {name} NEW`; or remove it with `holdfast admin nodes remove \
+             `holdfast admin cluster nodes replace {name} NEW`; or remove it with `holdfast admin cluster nodes remove \
              {name}` and restart this node"
         ),
         Rejection::NodeLeaving(node) => format!(

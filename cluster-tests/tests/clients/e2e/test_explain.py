@@ -9,7 +9,7 @@ from cluster import error_code, unique
 
 
 def explain(cluster, *arguments):
-    """The only decision of `holdfast admin explain`."""
+    """The only decision of `holdfast admin access explain`."""
     done = cluster.try_admin("--json", "explain", *arguments)
     assert done.stdout, done.stderr
     [decision] = json.loads(done.stdout)["decisions"]

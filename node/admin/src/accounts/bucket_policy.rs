@@ -21,7 +21,9 @@ impl PolicyReview {
             .review(|name| self.users.contains(name))
             .map_err(|error| error.message)?;
         if policy.needs_level_6() && !self.has_level_6 {
-            return Err("a condition requires feature level 6; see `holdfast admin upgrade`".to_owned());
+            return Err(
+                "a condition requires feature level 6; see `holdfast admin cluster upgrade`".to_owned(),
+            );
         }
         Ok(())
     }

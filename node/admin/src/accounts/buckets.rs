@@ -179,7 +179,7 @@ impl Target {
     fn read(tables: &impl ReadTables, name: &BucketName, remote: &str) -> Result<Self, Error> {
         if !queries::has_live_transfers(tables).map_err(fault)? {
             return Err(Error::Refused(
-                "this requires feature level 6; see `holdfast admin upgrade`".to_owned(),
+                "this requires feature level 6; see `holdfast admin cluster upgrade`".to_owned(),
             ));
         }
         let Some((id, record)) = queries::bucket_by_name(tables, name).map_err(fault)? else {
@@ -210,7 +210,7 @@ impl Target {
         // The source's rules could expire or publish unrelated objects, and the owner could read the source's.
         if !is_unused && !is_migrated {
             return Err(Error::Refused(format!(
-                "a bucket of this name holds objects or belongs to a user; to merge the two, run `holdfast admin migrate {remote} --bucket {name} --source-bucket {name}` first"
+                "a bucket of this name holds objects or belongs to a user; to merge the two, run `holdfast admin transfers migrate {remote} --bucket {name} --source-bucket {name}` first"
             )));
         }
         let stored = queries::bucket_documents(tables, id).map_err(fault)?;

@@ -57,7 +57,8 @@ impl SourceBucket {
             Document::Encryption => self.is_encrypted = text.contains("<SSEAlgorithm>"),
             Document::Replication if text.contains("<Rule>") => {
                 return Err(
-                    "replication rules are not supported; see `holdfast admin export --follow`".to_owned(),
+                    "replication rules are not supported; see `holdfast admin transfers export --follow`"
+                        .to_owned(),
                 );
             }
             Document::Notification if text.contains("<Event>") => {

@@ -59,7 +59,7 @@ fn changed(old: &ClusterSettings, change: &ClassChange) -> Result<ClusterSetting
     })?;
     if change.remove && !old.classes.defined.contains_key(&class) {
         return Err(Error::NotFound(format!(
-            "storage class {class} is not defined; see `holdfast admin class list`"
+            "storage class {class} is not defined; see `holdfast admin classes list`"
         )));
     }
     let entry = (!change.remove).then(|| entry(change)).transpose()?;

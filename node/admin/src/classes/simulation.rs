@@ -272,7 +272,7 @@ pub(crate) fn warn_of_peak(preview: &mut MovePreview, min_age: Duration) {
     if written > 0 && peak > sum(|backend| backend.bytes_after) {
         preview.warnings.push(format!(
             "the backends hold up to {} at the peak: replaced data stays for garbage.min_age ({}) after its move, \
-             and until the backups allow its collection; see `holdfast admin garbage`",
+             and until the backups allow its collection; see `holdfast admin backends garbage`",
             bytes(peak),
             span(min_age.as_millis() as u64)
         ));

@@ -102,7 +102,7 @@ fn open_scan(
     let usable = policy.usable_classes(&bucket.1.name);
     if let Some(class) = lifecycle.target_classes().find(|class| !usable.contains(class)) {
         return Err(Error::Refused(format!(
-            "storage class {class} is not defined on any backend of this bucket; define it with `holdfast admin class set`"
+            "storage class {class} is not defined on any backend of this bucket; define it with `holdfast admin classes set`"
         )));
     }
     Ok(ExpiryScan::with_rules(

@@ -55,7 +55,7 @@ impl AdminService {
         disks.retain(|backend| backend.node() == Some(name));
         if node.is_none() && disks.is_empty() {
             return Err(Error::NotFound(format!(
-                "there is no node {name} and no disk of it; see `holdfast admin nodes list`"
+                "there is no node {name} and no disk of it; see `holdfast admin cluster nodes list`"
             )));
         }
         Ok((node.map(|(id, _)| id), disks))

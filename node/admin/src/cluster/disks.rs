@@ -128,7 +128,7 @@ impl AdminService {
                         .is_some_and(|(_, row)| row.is_to_be_removed()) =>
             {
                 return Err(failed(format!(
-                    "{name} is already being replaced; follow that with `holdfast admin disks remove {name}`"
+                    "{name} is already being replaced; follow that with `holdfast admin backends disks remove {name}`"
                 )));
             }
             Some((_, node, _)) => node.clone(),
@@ -151,7 +151,7 @@ impl AdminService {
         if directory.label.is_some() {
             return Err(failed(format!(
                 "{} on {node} already holds a backend; name an empty directory. To finish an interrupted replacement, run \
-                 `holdfast admin disks remove` on the old disk",
+                 `holdfast admin backends disks remove` on the old disk",
                 path.display()
             )));
         }

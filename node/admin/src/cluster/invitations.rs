@@ -116,7 +116,7 @@ impl AdminService {
         let level = Feature::ManagedSettings.since();
         if identity.is_none_or(|identity| identity.feature_level < level) {
             return Err(failed(format!(
-                "invitations need feature level {level}; see `holdfast admin upgrade`"
+                "invitations need feature level {level}; see `holdfast admin cluster upgrade`"
             )));
         }
         self.authority()?;
@@ -148,7 +148,7 @@ impl AdminService {
             if self.is_running(node).await? {
                 return Err(failed(format!(
                     "{old} is running, or was a few seconds ago; stop it first, or invite a machine and then run \
-                     `holdfast admin nodes retire {old}`"
+                     `holdfast admin cluster nodes retire {old}`"
                 )));
             }
             self.keeps_majority(node, None).await?;
@@ -190,7 +190,7 @@ impl AdminService {
             .find(|(id, record)| *id == row.id && record.secret == row.digest());
         let Some((_, record)) = found.filter(|(_, record)| record.expires > SystemClock.now()) else {
             return Err(failed(
-                "the invitation has been used, has expired or was revoked; run `holdfast admin nodes invite` again",
+                "the invitation has been used, has expired or was revoked; run `holdfast admin cluster nodes invite` again",
             ));
         };
         let old = record.name.as_ref().map(|old| self.machine(old)).transpose()?;
@@ -280,7 +280,7 @@ impl AdminService {
         if replaces != Some(name) && self.machine(name).is_ok() {
             return Err(failed(format!(
                 "the cluster already has a machine named {name}; pass --name, or use an invitation from `holdfast \
-                 admin nodes invite --replace {name}`"
+                 admin cluster nodes invite --replace {name}`"
             )));
         }
         let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;

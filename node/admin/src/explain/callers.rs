@@ -79,7 +79,7 @@ fn of_person(tables: &View, policy: &dyn AccessPolicy, name: &str) -> Result<Opt
         label: format!("{user} with the roles {source} ({})", roles.join(", ")),
         caller: simulated_session(policy, &user, roles)
             .ok_or_else(|| Explanation::denied("role_unusable", "None of these roles is enabled.")),
-        limits: "`holdfast admin roles list` shows the roles' actions and scopes.".to_owned(),
+        limits: "`holdfast admin access roles list` shows the roles' actions and scopes.".to_owned(),
     }))
 }
 
@@ -88,7 +88,7 @@ fn of_user(policy: &dyn AccessPolicy, users: &[User], name: &str) -> Result<Vec<
     let entries: Vec<_> = users.iter().filter(|user| user.name == name).collect();
     if entries.is_empty() {
         return Err(Error::NotFound(format!(
-            "there is no user {name}; for a person who signs on, see `holdfast admin users people`, or name a role"
+            "there is no user {name}; for a person who signs on, see `holdfast admin access users people`, or name a role"
         )));
     }
     let keys = entries.iter().flat_map(|user| &user.keys);
@@ -129,12 +129,13 @@ fn of_key(policy: &dyn AccessPolicy, key: &UserAccessKey) -> Candidate {
 }
 
 fn of_role(policy: &dyn AccessPolicy, name: &str) -> Candidate {
-    let reason = "The role does not exist, or it or its issuer is disabled. See `holdfast admin roles list`.";
+    let reason =
+        "The role does not exist, or it or its issuer is disabled. See `holdfast admin access roles list`.";
     Candidate {
         label: format!("a session of role {name}"),
         caller: policy
             .role_caller(name)
             .ok_or_else(|| Explanation::denied("role_unusable", reason)),
-        limits: "`holdfast admin roles list` shows the role's actions and scopes.".to_owned(),
+        limits: "`holdfast admin access roles list` shows the role's actions and scopes.".to_owned(),
     }
 }

@@ -275,7 +275,7 @@ impl Facts<'_> {
         if self.incidents > 0 {
             cluster(format!(
                 "{} invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin \
-                 incidents`",
+                 cluster incidents`",
                 self.incidents
             ));
         }

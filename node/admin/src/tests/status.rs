@@ -169,7 +169,7 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
     assert_eq!(
         told,
         [
-            ": 2 invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin incidents`",
+            ": 2 invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin cluster incidents`",
             "n1: its data directory has 5 MiB left",
             "n2: it lacks the master key of 3 buckets",
             "n2: its configuration file differs from the cluster settings: server.region",

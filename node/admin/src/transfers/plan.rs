@@ -130,7 +130,7 @@ impl Plan {
         if self.spec.copies_versions && !old.spec.copies_versions {
             return Some(
                 "ran without --versions, and older versions cannot be put under its copies; repeat it without \
-                 --versions, or create a versioned bucket and run `holdfast admin migrate REMOTE --source-bucket SOURCE \
+                 --versions, or create a versioned bucket and run `holdfast admin transfers migrate REMOTE --source-bucket SOURCE \
                  --bucket NEW --versions`",
             );
         }
@@ -198,7 +198,7 @@ fn parse(
     if spec.needs_level_6() && !queries::has_live_transfers(tables).map_err(fault)? {
         return Err(Error::Refused(format!(
             "--update, --deletes, --follow, --versions and --source-bucket require feature level {}: `holdfast admin \
-             upgrade` shows whether the cluster can be raised to it",
+             cluster upgrade` shows whether the cluster can be raised to it",
             Feature::LiveTransfers.since()
         )));
     }

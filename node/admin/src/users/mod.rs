@@ -134,7 +134,7 @@ impl Users for Administrator {
                 .execute(forget)
                 .await
                 .map_err(|error| no_outcome(&error))?;
-            warnings::add(["this removes the person only from the list; to end their access, remove them at the issuer and run `holdfast admin roles revoke`".to_owned()]);
+            warnings::add(["this removes the person only from the list; to end their access, remove them at the issuer and run `holdfast admin access roles revoke`".to_owned()]);
             UserRecord::default()
         } else {
             service
@@ -433,6 +433,6 @@ fn no_user(name: &str) -> Error {
 
 fn file_managed(kind: &str, name: &str) -> Error {
     Error::Refused(format!(
-        "{kind} {name} is defined in the settings; change it with `holdfast admin settings edit`, or in the configuration file if that has it"
+        "{kind} {name} is defined in the settings; change it with `holdfast admin cluster settings edit`, or in the configuration file if that has it"
     ))
 }

@@ -1,4 +1,4 @@
-//! `holdfast admin users import`.
+//! `holdfast admin access users import`.
 
 mod export;
 

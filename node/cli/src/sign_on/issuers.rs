@@ -1,4 +1,4 @@
-//! `holdfast admin issuers`.
+//! `holdfast admin access issuers`.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! `holdfast admin issuers` and `roles`.
+//! `holdfast admin access issuers` and `roles`.
 
 mod issuers;
 mod roles;

@@ -1,4 +1,4 @@
-//! `holdfast admin roles`.
+//! `holdfast admin access roles`.
 
 use api_admin::AdminClient;
 use api_admin::proto::sign_on_client::SignOnClient;

@@ -1,4 +1,4 @@
-//! `holdfast admin migrate --all-buckets`.
+//! `holdfast admin transfers migrate --all-buckets`.
 
 use std::io::{self, IsTerminal};
 

@@ -1,4 +1,4 @@
-//! `holdfast admin import`, `migrate`, `export` and `transfers`.
+//! `holdfast admin transfers import`, `migrate`, `export` and `transfers`.
 
 mod all_buckets;
 mod hidden_keys;

@@ -16,7 +16,7 @@ use crate::{AdminError, OutputFormat};
 const MOST_LISTED: usize = 10_000;
 const HIDDEN_PER_REQUEST: usize = 100;
 
-const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast admin migrate` with --all-buckets or \
+const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast admin transfers migrate` with --all-buckets or \
     --source-bucket, or verify the transfers one by one";
 
 const HIDDEN_KEYS: &str = "MinIO does not list `a/b` while it has an object `a`; search its drives as in \

@@ -120,7 +120,7 @@ impl AttachParts {
         };
         let command = match backend.node() {
             Some(_) => format!(
-                "mount a new disk there and run `holdfast admin disks replace {}`",
+                "mount a new disk there and run `holdfast admin backends disks replace {}`",
                 backend.name
             ),
             None => format!("see `holdfast admin backends lost --without {}`", backend.name),

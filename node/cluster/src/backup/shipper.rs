@@ -270,7 +270,7 @@ impl Shipper {
     async fn renew(&self, progress: &mut Progress, position: &mut Position) -> Result<(), Error> {
         if !queries::has_feature(&self.backup.metadata.local(), Feature::JobControl)? {
             return Err(format!(
-                "they need feature level {}; see `holdfast admin upgrade`",
+                "they need feature level {}; see `holdfast admin cluster upgrade`",
                 Feature::JobControl.since()
             )
             .into());

@@ -78,7 +78,7 @@ impl FromStr for Token {
         let text = text.trim().trim_start_matches('\u{feff}');
         if text.starts_with("hfjoin-") {
             return Err(
-                "this token is for `cluster.join` in a config file; use `holdfast admin nodes invite`",
+                "this token is for `cluster.join` in a config file; use `holdfast admin cluster nodes invite`",
             );
         }
         let founding = text.strip_prefix(FOUNDING_PREFIX);

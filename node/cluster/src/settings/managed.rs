@@ -47,7 +47,7 @@ impl Agreement {
         if had_buckets && !has_buckets(&own.file.cluster_keys) && !present.declared_buckets.is_empty() {
             tracing::warn!(
                 "`buckets` was removed from this node's file, but the declared policies and rules stay in force in \
-                 the cluster settings; remove them with `holdfast admin settings apply`"
+                 the cluster settings; remove them with `holdfast admin cluster settings apply`"
             );
         }
         if own.file.saved.file_keys.as_ref().is_some_and(agrees) && !agrees(&own.file.cluster_keys) {

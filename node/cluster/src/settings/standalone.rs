@@ -62,6 +62,6 @@ pub fn check_root(own: &ClusterSettings, new: &ClusterSettings) -> Result<(), &'
     });
     is_kept.then_some(()).ok_or(
         "`serve DIR` takes the user `root` from the environment; keep its name and key pair as `holdfast admin \
-         settings show` prints them, and change the pair in the environment",
+         cluster settings show` prints them, and change the pair in the environment",
     )
 }

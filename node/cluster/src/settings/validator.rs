@@ -33,7 +33,7 @@ pub enum InvalidSettings {
     NoMasterKey,
     /// Nodes of the earlier release could not read them.
     #[error(
-        "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin upgrade finalize`"
+        "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin cluster upgrade finalize`"
     )]
     Level(FeatureLevel, &'static str),
     /// The backend is not shared: each node would see different storage.

@@ -137,7 +137,7 @@ fn join(section: &ClusterKeys, findings: &mut Diagnostics) -> Option<JoinConfig>
         (false, false) => {
             findings.problem(
                 join.token.path(),
-                "is required unless token_file is set; create one with `holdfast admin nodes token`",
+                "is required unless token_file is set; create one with `holdfast admin cluster nodes token`",
             );
             None
         }

@@ -75,7 +75,7 @@ fn remote(root: &RootKeys, section: &Entry<RemoteKeys>, findings: &mut Diagnosti
     if root.backends.iter().any(is_same) {
         findings.problem(
             section.bucket.path(),
-            "is the bucket of a backend; use `admin import` for that, and another bucket for exports",
+            "is the bucket of a backend; use `admin transfers import` for that, and another bucket for exports",
         );
     }
     let options = S3Options {

@@ -30,7 +30,7 @@ section! {
         /// its own in `data_dir`.
         pub secret_file: Option<PathBuf> = key(Form::Path).local();
         /// Where this node keeps an encrypted copy of the cluster settings and members, outside `data_dir`. With it,
-        /// the file needs only node keys, and `holdfast admin settings` changes the rest. Its directory must be
+        /// the file needs only node keys, and `holdfast admin cluster settings` changes the rest. Its directory must be
         /// writable. Requires `secret_file`.
         settings_file: Option<PathBuf> = key(Form::Path).local();
         /// How long a request waits for a leader before it fails with 503.
@@ -98,7 +98,7 @@ section! {
 
 section! {
     struct JoinKeys {
-        /// Join token from `holdfast admin nodes token`. Set either this or `token_file`.
+        /// Join token from `holdfast admin cluster nodes token`. Set either this or `token_file`.
         token: Option<Secret> = key(Form::Secret).local();
         /// File containing the join token. Read when the node joins; it can be deleted afterwards.
         token_file: Option<PathBuf> = key(Form::Path).local();

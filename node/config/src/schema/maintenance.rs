@@ -12,7 +12,7 @@ const ALWAYS_VERIFIED: &str = "all data is always verified on write and on read"
 
 section! {
     struct RebalanceKeys {
-        /// Rebalance at every `interval`. `holdfast admin rebalance` works either way.
+        /// Rebalance at every `interval`. `holdfast admin backends rebalance` works either way.
         enabled: bool = key(Form::Flag).default("false").live();
         /// `spread` equalizes utilization. `pack` fills backends in file order. Defaults to `routing_strategy`.
         strategy: Option<RoutingStrategy> = key(Form::Choice(RoutingStrategy::WORDS)).live();

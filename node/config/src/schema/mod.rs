@@ -456,7 +456,7 @@ section! {
         /// objects of that program.
         database: DatabaseKeys = key(Form::Section(DatabaseKeys::KEYS)).no_effect(
             "Holdfast uses no database; objects that s3-orchestrator stored are adopted with \
-             `holdfast admin import` or `migrate`. If `data_dir` is not set, set it before removing this section"
+             `holdfast admin transfers import` or `migrate`. If `data_dir` is not set, set it before removing this section"
         );
         /// The shared counters of s3-orchestrator.
         redis = key(Form::Any).no_effect("Holdfast uses no Redis; nodes share usage counters through the Raft log");

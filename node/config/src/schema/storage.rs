@@ -86,7 +86,7 @@ section! {
         billing_day: Option<u32> = key(Form::Count(1, 31)).aliases(&["usage_reset_day"]).live();
         /// Time zone of that day: a name such as `America/Los_Angeles`, or an offset such as `+05:30`. Defaults to UTC.
         billing_timezone: Option<String> = key(Form::Text).aliases(&["usage_reset_timezone"]).live();
-        /// Prices in any one currency, for `admin usage`. Reads prefer the cheapest healthy replica; a backend without
+        /// Prices in any one currency, for `admin backends usage`. Reads prefer the cheapest healthy replica; a backend without
         /// prices counts as free.
         price: PriceKeys = key(Form::Section(PriceKeys::KEYS)).live();
         /// The transport tuning of s3-orchestrator.

@@ -8,13 +8,13 @@ use crate::Secret;
 
 section! {
     struct RemoteKeys {
-        /// The name by which `admin migrate` and `admin export` refer to it.
+        /// The name by which `admin transfers migrate` and `admin transfers export` refer to it.
         name: Option<String> = key(Form::Text).required().local().live();
         /// A directory, which must exist. In a cluster the leader writes exports; a migration needs it on every node.
         path: Option<PathBuf> = key(Form::Path).local().live();
         /// URL of an S3 endpoint, instead of `path`.
         endpoint: Option<String> = key(Form::Url).local().live();
-        /// The bucket there. Without it, `admin migrate` needs `--source-bucket` or `--all-buckets`.
+        /// The bucket there. Without it, `admin transfers migrate` needs `--source-bucket` or `--all-buckets`.
         bucket: Option<String> = key(Form::Text).local().live();
         /// Signing region.
         region: String = key(Form::Text).default("us-east-1").local().live();
@@ -31,7 +31,7 @@ section! {
 
 section! {
     struct ReconcileKeys {
-        /// Repeat each `admin import`, to adopt the objects that other programs have added or changed since. The
+        /// Repeat each `admin transfers import`, to adopt the objects that other programs have added or changed since. The
         /// leader's value applies.
         enabled: bool = key(Form::Flag).default("false").local();
         /// Interval between runs.

@@ -300,7 +300,7 @@ fn every_broken_section_is_refused_with_the_key_and_what_was_expected() {
             &["advertise_addr: 'one:9100'", "join: {addresses: [nowhere]}"],
             &[
                 "cluster.join.addresses[0]: \"nowhere\" is invalid: expected a port, such as :9000",
-                "cluster.join.token: is required unless token_file is set; create one with `holdfast admin nodes token`",
+                "cluster.join.token: is required unless token_file is set; create one with `holdfast admin cluster nodes token`",
                 "cluster.secret_file: is required in a multi-node cluster; create it with `holdfast pki init`",
             ],
         ),

@@ -250,6 +250,6 @@ fn replicas(stat: &ObjectStat, shards: &[StoredShard]) -> Markup {
                 }
             } }
         }))
-        @if stat.blobs.len() > BLOBS { footer { small { "The first " (BLOBS) " parts. " code { "holdfast admin object stat" } " lists all." } } }
+        @if stat.blobs.len() > BLOBS { footer { small { "The first " (BLOBS) " parts. " code { "holdfast admin buckets object stat" } " lists all." } } }
     }
 }

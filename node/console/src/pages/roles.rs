@@ -21,7 +21,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let issuers = if settings.issuers.is_empty() {
         empty(
             "No issuers yet",
-            prose("Trust an identity provider with `holdfast admin issuers add`."),
+            prose("Trust an identity provider with `holdfast admin access issuers add`."),
         )
     } else {
         let rows = html! { @for issuer in &settings.issuers { (issuer_row(issuer)) } };
@@ -34,13 +34,13 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let roles = if settings.roles.is_empty() {
         empty(
             "No roles yet",
-            prose("Map claims to rights with `holdfast admin roles add`."),
+            prose("Map claims to rights with `holdfast admin access roles add`."),
         )
     } else {
         let rows = html! { @for role in &settings.roles { (role_row(role, &public)) } };
         html! {
             (table("Roles", &["Role", "Status", "Issuer", "Claims", "Buckets", "Admin role", "Longest session"], rows))
-            footer { small { (prose("End a role's sessions with `holdfast admin roles revoke NAME`.")) } }
+            footer { small { (prose("End a role's sessions with `holdfast admin access roles revoke NAME`.")) } }
         }
     };
     let content = html! {

@@ -27,7 +27,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         (card("Drift", html! {
             @if rows.0.is_empty() { (empty("No drift", "Every node's configuration file matches the cluster settings.")) } @else {
                 (table("Drift", &["Node", "Key", "In the cluster", "In its file"], rows))
-                footer { small { (prose("The cluster's value is in effect. Correct the file and reload, or use `holdfast admin settings apply`.")) } }
+                footer { small { (prose("The cluster's value is in effect. Correct the file and reload, or use `holdfast admin cluster settings apply`.")) } }
             }
         }))
         (card("Cluster settings", html! { p { "Values that differ from the defaults. Secrets are left out." } pre tabindex="0" { (printable(&settings.yaml)) } }))

@@ -24,7 +24,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .filter_map(|run| Some(run.transfer.as_ref()?.bucket.clone()))
         .collect();
     let public = PublicBuckets::named(context, names).await;
-    let hint = "Add the source under `remotes` on every node, and run `holdfast admin migrate`. Its progress appears here.";
+    let hint = "Add the source under `remotes` on every node, and run `holdfast admin transfers migrate`. Its progress appears here.";
     let content = html! {
         (heading("Migrations", "The current or last run of each migration, import and export.", html! {}))
         @if runs.is_empty() { section.card { (empty("No migrations yet", prose(hint))) } }

@@ -194,7 +194,7 @@ async fn check_users(metadata: &Metadata, users: FileUsers) -> Result<(), NameEr
         None => Ok(()),
         Some((name, right)) => Err(NameError::Taken(format!(
             "a new user {name} would inherit the rights of an earlier user of that name: {right}. Choose another \
-             name, remove those rights, or hand them over with `holdfast admin users release {name}`. If the node \
+             name, remove those rights, or hand them over with `holdfast admin access users release {name}`. If the node \
              is stopped, start it without this user first"
         ))),
     }

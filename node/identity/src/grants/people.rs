@@ -98,9 +98,10 @@ async fn store(
         Some(known) if known == person => return Ok(()),
         None if is_anonymous => return Ok(()),
         None if queries::people(&view)?.len() >= MAX_PEOPLE => {
-            return Err(
-                format!("{MAX_PEOPLE} are recorded; remove some with `holdfast admin users delete`").into(),
-            );
+            return Err(format!(
+                "{MAX_PEOPLE} are recorded; remove some with `holdfast admin access users delete`"
+            )
+            .into());
         }
         _ => drop(view),
     }

@@ -65,7 +65,7 @@ impl Sts {
         let policy = self.policy().await?;
         let (settings, issuer) = find_issuer(&*policy, &url).ok_or_else(|| {
             StsError::InvalidIdentity(format!(
-                "No enabled issuer has the URL `{url:.200}`; see `holdfast admin issuers list`."
+                "No enabled issuer has the URL `{url:.200}`; see `holdfast admin access issuers list`."
             ))
         })?;
         let identity = self.providers.verify(issuer, token).await.map_err(refused)?;
@@ -80,7 +80,7 @@ impl Sts {
                 "an identity token matches no role"
             );
             let message = format!(
-                "The token's claims match no enabled role, or not the one in RoleArn.{} Compare them with `holdfast admin roles list`.",
+                "The token's claims match no enabled role, or not the one in RoleArn.{} Compare them with `holdfast admin access roles list`.",
                 identity.missing_claims(settings, &issuer.name)
             );
             return Err(StsError::Session(SessionError::Denied(message)));
@@ -125,7 +125,7 @@ fn check_level(level: FeatureLevel) -> Result<(), StsError> {
     let needed = Feature::SingleSignOn.since();
     if level < needed {
         return Err(StsError::NotEnabled(format!(
-            "Temporary credentials require feature level {needed}; see `holdfast admin upgrade`."
+            "Temporary credentials require feature level {needed}; see `holdfast admin cluster upgrade`."
         )));
     }
     Ok(())

@@ -148,11 +148,11 @@ impl fmt::Display for Hold {
             Self::Offsite => "lacks its off-site copy: that backend is down, cordoned, full or over budget",
             Self::Recovery => "held since a recovery; see `holdfast admin jobs held`",
             Self::AwaitsCollection => {
-                "stays replicated until its replaced files are collected; see `holdfast admin garbage`"
+                "stays replicated until its replaced files are collected; see `holdfast admin backends garbage`"
             }
             Self::Headroom => {
                 "encoding or decoding would take the free space that is kept for clients; raise a quota, add storage, \
-                 or see what `holdfast admin garbage` waits for"
+                 or see what `holdfast admin backends garbage` waits for"
             }
             Self::Budget => {
                 "moving to its storage class would exceed a monthly budget or housekeeping.share; raise it or wait \

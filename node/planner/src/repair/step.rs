@@ -76,7 +76,7 @@ impl fmt::Display for Obstacle {
             Self::NotRecorded => "the last change was not recorded and will be retried",
             Self::FeatureLevel => {
                 "marked under-replicated under an earlier replication factor; run `holdfast admin \
-                 upgrade finalize` to clear"
+                 cluster upgrade finalize` to clear"
             }
         })
     }

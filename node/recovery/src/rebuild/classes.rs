@@ -200,7 +200,7 @@ pub(crate) fn add_later_classes(policy: &mut StoragePolicy, file: &StoragePolicy
     policy.classes.defined.append(&mut later);
     (!names.is_empty()).then(|| {
         format!(
-            "the backup's settings do not define the storage classes {}; run `holdfast admin settings apply` \
+            "the backup's settings do not define the storage classes {}; run `holdfast admin cluster settings apply` \
              before you resume the job `replicate`, or it stores their data like the backup's STANDARD",
             names.join(", ")
         )

@@ -89,7 +89,7 @@ pub(super) async fn enter(
     }
     if keeps_settings && !differences.is_empty() {
         (report.warn)(format!(
-            "the backup's settings apply until `holdfast admin settings apply`, and differ in {}",
+            "the backup's settings apply until `holdfast admin cluster settings apply`, and differ in {}",
             differences.join(", ")
         ));
     }

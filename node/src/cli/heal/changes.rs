@@ -67,7 +67,8 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         Command::LogOut(_) => ("access", "ended a console session".to_owned()),
         Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => (
             "access",
-            "settings were proposed, by an admin or a starting node; check `admin settings show`".to_owned(),
+            "settings were proposed, by an admin or a starting node; check `admin cluster settings show`"
+                .to_owned(),
         ),
         Command::RetireNode(_)
         | Command::ReplaceNode(_)

@@ -19,7 +19,7 @@ use super::{Error, Machine};
 const SAMPLE: &str = include_str!("../../../../deploy/package/config.yaml");
 const HEADER: &str = "\
 # The keys of this node. Check a change with `holdfast config check FILE`, and apply it with
-# `systemctl reload holdfast`. For backends, users and the other cluster settings, run `holdfast admin settings edit`.
+# `systemctl reload holdfast`. For backends, users and the other cluster settings, run `holdfast admin cluster settings edit`.
 ";
 const CERTIFICATE: &str = "node.crt";
 const KEY: &str = "node.key";

@@ -75,7 +75,7 @@ pub(super) fn found(arguments: &InitArgs) -> Result<(), Error> {
 
     eprintln!(
         "holdfast: wrote {}. Run `systemctl start holdfast` on every machine, then `holdfast admin status`\n\
-         holdfast: then run `holdfast admin recovery-kit FILE`, and keep that file off these machines\n\
+         holdfast: then run `holdfast admin backups recovery-kit FILE`, and keep that file off these machines\n\
          holdfast: the secret key below is not shown again",
         machine.config_file().display()
     );

@@ -126,7 +126,7 @@ async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Me
     let installed = move_aside(&data_dir).and_then(|()| machine.install(&member, &bundle, earlier));
     installed.map_err(|error| {
         format!(
-            "{error}; fix this, and join with `holdfast admin nodes invite --replace {}`",
+            "{error}; fix this, and join with `holdfast admin cluster nodes invite --replace {}`",
             member.name
         )
     })?;

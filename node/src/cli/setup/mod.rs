@@ -48,10 +48,10 @@ pub(super) struct InitArgs {
 
 #[derive(Args)]
 pub(super) struct JoinArgs {
-    /// The address from `init` or `admin nodes invite`.
+    /// The address from `init` or `admin cluster nodes invite`.
     #[arg(value_name = "HOST:PORT")]
     first: String,
-    /// The token from `init` or `admin nodes invite`.
+    /// The token from `init` or `admin cluster nodes invite`.
     #[arg(env = "HOLDFAST_JOIN_TOKEN", hide_env_values = true)]
     token: String,
     /// Host name or IP address at which the other machines reach this one. Defaults to the one it connects from.

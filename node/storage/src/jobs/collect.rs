@@ -388,7 +388,10 @@ fn show_held(pass: &Pass, held: Held, stuck: usize) {
             held.by_backup,
             "needed by the newest backup, until the next backup or until garbage.backup_hold expires",
         ),
-        (stuck, "their rows violate an invariant: see `admin incidents`"),
+        (
+            stuck,
+            "their rows violate an invariant: see `admin cluster incidents`",
+        ),
     ];
     for (count, reason) in reasons.into_iter().filter(|(count, _)| *count > 0) {
         pass.hold(reason, count as u64);

@@ -69,7 +69,7 @@ impl Job for ReportUsage {
             let problem = refused.map(|budget| {
                 format!(
                     "requests are too large for what is left of the monthly {budget} budget of backend {}; see \
-                     `holdfast admin usage`",
+                     `holdfast admin backends usage`",
                     account.name()
                 )
             });

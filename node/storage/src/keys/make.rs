@@ -69,7 +69,7 @@ pub enum KeysError {
     #[error("{0}")]
     Service(String),
     /// Nodes of an earlier release could not follow.
-    #[error("key rotation and Vault need feature level 5; see `holdfast admin upgrade`")]
+    #[error("key rotation and Vault need feature level 5; see `holdfast admin cluster upgrade`")]
     LevelTooLow,
     /// The keyring is at its limit for rotations.
     #[error(

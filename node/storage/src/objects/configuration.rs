@@ -140,7 +140,7 @@ async fn match_declared_policy(
 fn not_finalized() -> Error {
     Error::refused(
         ErrorCode::NotImplemented,
-        "This feature is available once the operator runs `holdfast admin upgrade finalize`.",
+        "This feature is available once the operator runs `holdfast admin cluster upgrade finalize`.",
     )
 }
 

@@ -27,7 +27,7 @@ const BLOB_LIST: usize = 2048;
 const TOO_MUCH_METADATA: RewriteError =
     RewriteError::Impossible("its metadata and tags exceed 14 KiB; shorten them at the source");
 const NEEDS_LEVEL_6: RewriteError = RewriteError::Impossible(
-    "copying tags, a lock, a default retention or more than 64 GiB needs feature level 6; run `holdfast admin upgrade finalize`",
+    "copying tags, a lock, a default retention or more than 64 GiB needs feature level 6; run `holdfast admin cluster upgrade finalize`",
 );
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -269,7 +269,7 @@ impl Source {
         let skips = details.retention.is_some() || super::copied_lock::is_current(&view, self.bucket)?;
         if skips && !queries::has_feature(&view, Feature::Safeguards)? {
             return Err(RewriteError::Impossible(
-                "the default retention would lock it, which the source does not; run `holdfast admin upgrade finalize`",
+                "the default retention would lock it, which the source does not; run `holdfast admin cluster upgrade finalize`",
             ));
         }
         Ok(skips)

@@ -1,4 +1,4 @@
-//! Verifies one replica, for scrubbing and `admin object verify`.
+//! Verifies one replica, for scrubbing and `admin buckets object verify`.
 
 use std::sync::Arc;
 

@@ -40,7 +40,7 @@ features! {
     NodeAddresses since 2: "nodes register their address with the cluster, each from its next start on",
     /// Ending a quarantine sweeps everything that its incarnation wrote, including epochs that the restored state does
     /// not know.
-    WholeLifeSweeps since 3: "`holdfast admin quarantine end`",
+    WholeLifeSweeps since 3: "`holdfast admin backups quarantine end`",
     /// The settings may configure multiple replicas, failure domains and spreading objects across backends.
     Copies since 4: "multiple replicas, failure domains and `routing_strategy: spread`",
     /// Backends may have quotas, under which epochs hold reservations.
@@ -52,7 +52,7 @@ features! {
     /// Job pauses and cursors are stored in the state.
     JobControl since 4: "`holdfast admin jobs pause` and `run`",
     /// Rebuilding from the backends: its report entries, and the ban on writes and deletes until it is accepted.
-    Rebuild since 4: "`holdfast admin rebuild`; a rebuild raises the level automatically",
+    Rebuild since 4: "`holdfast admin backups rebuild`; a rebuild raises the level automatically",
     /// Usage is recorded, and the settings may name budgets, prices and provider profiles.
     Budgets since 5: "usage counters, monthly budgets, prices and `backends[].provider`",
     /// Backends can be cordoned, and the settings may ask for rebalancing, scrubbing and per-bucket policies.

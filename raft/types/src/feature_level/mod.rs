@@ -2,7 +2,7 @@
 //!
 //! Anything that changes the outcome of a command, or writes a row or command that an earlier release cannot read, is
 //! a [`Feature`] gated by a level. The level is stored in the state ([`Identity`](crate::records::Identity)). It
-//! never decreases and only an operator raises it (`holdfast admin upgrade finalize`). Until then, every node can be
+//! never decreases and only an operator raises it (`holdfast admin cluster upgrade finalize`). Until then, every node can be
 //! downgraded to the previous release.
 //!
 //! [`crate::current::Feature`] lists the features with their levels. The first feature of a new level also raises
@@ -32,7 +32,7 @@ pub enum UnknownLevel {
     /// The level is too old: it was not raised before this release was installed.
     #[error(
         "the cluster is at feature level {0}, but this release requires at least {oldest}: run the previous \
-         release, raise the level with `holdfast admin upgrade finalize`, and install this release again",
+         release, raise the level with `holdfast admin cluster upgrade finalize`, and install this release again",
         oldest = FeatureLevel::OLDEST
     )]
     Below(FeatureLevel),

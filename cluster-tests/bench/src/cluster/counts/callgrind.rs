@@ -28,7 +28,7 @@ const PERIODIC_TASKS: [&str; 4] = [
     "node_storage::jobs::runner::run::{{closure}}",
     "node::assembly::gauges::Gauges::start::{{closure}}",
     "node_cluster::backup::shipper::Shipper::run::{{closure}}",
-    "node_admin::health::monitor::<impl node_admin::gateway::Administrator>::monitor::{{closure}}",
+    "node_admin::status::monitor::<impl node_admin::administrator::Administrator>::monitor::{{closure}}",
 ];
 
 /// Turns off `rep movsb` and `rep stosb`, for which Callgrind counts an instruction per byte.

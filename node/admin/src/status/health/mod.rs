@@ -258,7 +258,7 @@ impl<'a> Findings<'a> {
             Some(changed) => {
                 self.problems.push(format!(
                     "the recovery kit is out of date after a change of {}; write a new one with `holdfast admin \
-                     recovery-kit FILE`",
+                     backups recovery-kit FILE`",
                     changed.join(", ")
                 ));
                 "outdated"

@@ -31,7 +31,7 @@ impl Findings<'_> {
             if self.facts.now_ms.saturating_sub(old.known_until_ms) > NOTICE_MS {
                 self.problems.push(format!(
                     "incarnation {} is still in quarantine, which keeps its leftover data; see \
-                     `holdfast admin quarantine`",
+                     `holdfast admin backups quarantine`",
                     old.incarnation
                 ));
             }
@@ -109,7 +109,7 @@ impl Findings<'_> {
                 && row.is_some_and(|(_, row)| row.state == BackendState::Removed || row.is_to_be_removed())
             {
                 self.problems.push(format!(
-                    "the removal of disk {name} is unfinished; run `holdfast admin nodes retire {owner}` to its end or, \
+                    "the removal of disk {name} is unfinished; run `holdfast admin cluster nodes retire {owner}` to its end or, \
                      to keep the machine, delete the disk from the settings once it is removed"
 ));
             } else if let Some(owner) = backend.node()
@@ -118,7 +118,7 @@ impl Findings<'_> {
             {
                 self.problems.push(format!(
                     "{owner} has disk {name} but is not a member; start it if it has just run `holdfast join`, or else \
-                     run `holdfast admin nodes invite --replace {owner}`"
+                     run `holdfast admin cluster nodes invite --replace {owner}`"
                 ));
             }
         }
@@ -178,7 +178,7 @@ impl Findings<'_> {
                 let left = end.0.saturating_sub(self.facts.now_ms);
                 if left < NOTICE_MS && !has_successor {
                     self.problems.push(format!(
-                        "access key {} of user {name} expires in {}; create another with `holdfast admin access-keys \
+                        "access key {} of user {name} expires in {}; create another with `holdfast admin access access-keys \
                          create`, or delete it",
                         key.id, span(left)
                     ));

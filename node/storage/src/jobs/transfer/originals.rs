@@ -22,7 +22,7 @@ use crate::objects::{RewriteError, Source, superseded};
 const UNATTENDED_QUIET: Duration = Duration::from_secs(3600);
 
 const IN_BACKUP_FILE: &str =
-    "the newest backup file may need its original; run `holdfast admin backup`, then commit again";
+    "the newest backup file may need its original; run `holdfast admin backups create`, then commit again";
 const SHARED: &str = "another transfer needs its original; let that transfer copy it, then commit again";
 const NOT_QUIET: &str =
     "its original was modified recently and may still be in use; commit again after garbage.min_age";

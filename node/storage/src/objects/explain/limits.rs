@@ -27,8 +27,7 @@ impl Gateway {
         let actions = decision.permission.key_actions();
         let is_write = actions.contains(&Action::Write) || actions.contains(&Action::Delete);
         if is_write && queries::rebuild_pending(tables).map_err(state_fault)? {
-            let reason =
-                "The cluster is read-only until its rebuild is accepted. See `holdfast admin rebuild`.";
+            let reason = "The cluster is read-only until its rebuild is accepted. See `holdfast admin backups rebuild`.";
             return Ok(Some(Explanation::denied("read_only", reason)));
         }
         if is_declared(tables, decision)? {
