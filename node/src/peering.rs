@@ -14,7 +14,6 @@ use node_server::peers::{
     Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener,
 };
 use raft::{Admission, PeerStream, Peering};
-use raft_types::NodeName;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 

@@ -23,7 +23,7 @@ pub(crate) struct BackupArgs {
 
 /// Failure to save a backup.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum KeepError {
+pub enum KeepError {
     /// The output file exists.
     #[error("{} already exists; use --force to overwrite it", .0.display())]
     Exists(PathBuf),

@@ -83,7 +83,7 @@ pub(crate) enum Transport {
 
 /// Failure to connect to a node.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectError {
+pub enum ConnectError {
     /// A file cannot be used.
     #[error(transparent)]
     Files(#[from] TlsError),

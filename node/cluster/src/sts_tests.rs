@@ -3,28 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_s3::port::{Caller, Error, Session, SessionError, SessionParent};
-use api_s3::s3::sts::{AssumeRequest, Issued, StsError, TokenService};
+use api_s3::port::Caller;
 use api_s3::s3::{
     Limits, RequestObserver, RequestRecord, S3Config, S3Service, ServerSideEncryption, TokenKey,
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use cluster_tests_kit::sigv4::{Signer, headers, sha256_hex};
-use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
-use node_common::audit;
-use node_config::{IssuerSettings, OidcSettings};
 use node_crypto::ClusterSecret;
-use node_identity::grants::{Grants, oidc_settings, people};
+use node_identity::grants::Grants;
 use node_identity::oidc::test_issuer::TestIssuer;
-use node_identity::oidc::{Identity, OidcError, Providers, claimed_issuer};
 use node_identity::sts::Sts;
-use node_storage::objects::{Access, AccessPolicy, Gateway, Granted, SessionRequest, WebIdentity};
+use node_storage::objects::{Access, Gateway, Granted, SessionRequest};
 use node_storage::testing::{World, bodies, bytes};
-use raft_machine::queries;
-use raft_types::FeatureLevel;
-use raft_types::current::Feature;
 use serde_json::json;
 
 use crate::settings::agreement::Agreement;
@@ -329,11 +321,4 @@ async fn expired_session_gets_expired_token() {
         assert_eq!(element(&response, "Code"), "ExpiredToken");
     }
     node.finish().await;
-}
-
-#[test]
-fn sessions_need_level_6() {
-    let refused = check_level(FeatureLevel(5));
-    assert!(matches!(refused, Err(StsError::NotEnabled(why)) if why.contains("admin upgrade")));
-    check_level(FeatureLevel(6)).unwrap();
 }

@@ -27,7 +27,7 @@ pub(super) const FILE_BYTES: usize = 16 << 20;
 const LARGEST_FILE: u64 = 256 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name {
+pub(crate) struct Name {
     pub(super) incarnation: u32,
     /// The log index of the snapshot, or of the segment's first entry.
     pub(super) index: u64,

@@ -51,6 +51,7 @@ pub struct Backup {
 }
 
 impl Backup {
+    #[doc(hidden)]
     pub fn new(metadata: Metadata, secret: Arc<ClusterSecret>) -> Self {
         Self { metadata, secret }
     }

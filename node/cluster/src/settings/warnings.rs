@@ -4,7 +4,7 @@ use node_config::{ClusterSettings, OPERATOR};
 use node_identity::grants::namespace;
 use raft_machine::{Fault, ReadTables, queries};
 
-pub fn about(
+pub(crate) fn about(
     tables: &impl ReadTables,
     old: &ClusterSettings,
     new: &ClusterSettings,

@@ -26,7 +26,7 @@ impl Sts {
     }
 
     /// The permissions after a read barrier. Fails while the cluster may have nodes that reject session tokens.
-    async fn policy(&self) -> Result<Arc<dyn AccessPolicy>, StsError> {
+    pub async fn policy(&self) -> Result<Arc<dyn AccessPolicy>, StsError> {
         let parts = &self.gateway.parts;
         let view = parts
             .metadata
@@ -188,4 +188,16 @@ fn log_issued(session: &Session) {
         expires_ms = session.expires.0,
         "issued temporary credentials"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_need_level_6() {
+        let refused = check_level(FeatureLevel(5));
+        assert!(matches!(refused, Err(StsError::NotEnabled(why)) if why.contains("admin upgrade")));
+        check_level(FeatureLevel(6)).unwrap();
+    }
 }

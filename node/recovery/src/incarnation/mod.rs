@@ -173,6 +173,7 @@ impl Recovery {
     }
 
     /// Checks that a new incarnation may start. Returns the one that an interrupted recovery has started.
+    #[doc(hidden)]
     pub fn completed(&self) -> Result<Option<NewLife>, NewLifeError> {
         self.check_others()?;
         if let Some((backend, later)) = self.later.clone() {
@@ -182,6 +183,7 @@ impl Recovery {
     }
 
     /// Prepares the new incarnation, after [`completed`](Self::completed) has found none.
+    #[doc(hidden)]
     pub fn stage(self) -> Result<raft::Rebuilding, NewLifeError> {
         Ok(self.store.stage_recovery(&self.beginning)?)
     }
@@ -191,6 +193,7 @@ impl Recovery {
 #[derive(Debug)]
 pub struct Restore {
     file: PathBuf,
+    #[doc(hidden)]
     pub secret: ClusterSecret,
     /// The cluster and point in time that the backup covers.
     pub about: CopyAbout,
@@ -209,11 +212,13 @@ impl Restore {
     }
 
     /// Its incarnation and last log index.
+    #[doc(hidden)]
     pub fn position(&self) -> (raft_types::IncarnationCounter, u64) {
         (self.about.incarnation.counter, self.about.index)
     }
 
     /// Reads the backup's contents from the start.
+    #[doc(hidden)]
     pub fn copy(&self) -> Result<impl Read, NewLifeError> {
         unseal(&self.file, &self.secret)
     }

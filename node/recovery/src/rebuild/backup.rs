@@ -19,15 +19,15 @@ use super::write::Slot;
 use super::{RebuildError, Remains, shards};
 
 /// The state that a rebuild starts from. Empty if there is no backup.
-pub struct Backup {
-    pub view: View,
+pub(crate) struct Backup {
+    pub(crate) view: View,
     /// Incarnation of the backup; 0 without a backup.
-    pub incarnation: IncarnationCounter,
+    pub(crate) incarnation: IncarnationCounter,
 }
 
 /// The status of an attempt in the backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AttemptInBackup {
+pub(crate) enum AttemptInBackup {
     /// A replica of one of its blobs.
     Replica,
     /// Queued for deletion.
@@ -46,7 +46,7 @@ pub(super) struct Rival {
 }
 
 impl Backup {
-    pub fn new(view: View) -> Result<Self, Fault> {
+    pub(crate) fn new(view: View) -> Result<Self, Fault> {
         let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
         Ok(Self {
             view,
@@ -63,7 +63,7 @@ impl Backup {
     }
 
     /// The incarnation and log index at which the backup was taken.
-    pub fn position(&self) -> (u64, u64) {
+    pub(crate) fn position(&self) -> (u64, u64) {
         (u64::from(self.incarnation.0), self.view.applied_index())
     }
 

@@ -47,14 +47,14 @@ struct ShardRow {
 
 /// An attempt as a backend lists it.
 #[derive(Debug, Clone, Copy)]
-pub struct Listed {
-    pub backend: BackendId,
-    pub key: PhysicalKey,
-    pub size: u64,
+pub(crate) struct Listed {
+    pub(crate) backend: BackendId,
+    pub(crate) key: PhysicalKey,
+    pub(crate) size: u64,
 }
 
 impl Listed {
-    pub fn address(&self) -> AttemptAddress {
+    pub(crate) fn address(&self) -> AttemptAddress {
         AttemptAddress {
             backend: self.backend,
             incarnation: self.key.incarnation.counter,
@@ -79,11 +79,11 @@ impl Listed {
 
 /// The on-disk catalog. The module documentation lists its tables.
 #[derive(Debug)]
-pub struct Catalog(Scratch);
+pub(crate) struct Catalog(Scratch);
 
 impl Catalog {
     /// Keeps from an earlier run only the results that do not depend on its backup or options.
-    pub fn open(scratch: Scratch) -> Result<Self, RebuildError> {
+    pub(crate) fn open(scratch: Scratch) -> Result<Self, RebuildError> {
         for table in [
             LISTED, COPIES, FOOTERS, GARBAGE, ORIGINALS, SHARDS, UNDECODED, CORRUPT,
         ] {
@@ -159,7 +159,7 @@ impl Catalog {
         Ok(self.0.get(LISTED, &replica_key(blob, address))?.is_some())
     }
 
-    pub fn listed(&self, blob: BlobId) -> Result<Vec<AttemptAddress>, RebuildError> {
+    pub(crate) fn listed(&self, blob: BlobId) -> Result<Vec<AttemptAddress>, RebuildError> {
         let mut addresses = Vec::new();
         for row in self.0.rows(LISTED, &blob.0) {
             let address = <AttemptAddress as Record>::decode(Bytes::from(row?.0).slice(blob.0.len()..));
@@ -199,7 +199,11 @@ impl Catalog {
     }
 
     /// The tag under which an original was listed; empty if its store lists none.
-    pub fn original(&self, transfer: &TransferKey, key: &str) -> Result<Option<Vec<u8>>, RebuildError> {
+    pub(crate) fn original(
+        &self,
+        transfer: &TransferKey,
+        key: &str,
+    ) -> Result<Option<Vec<u8>>, RebuildError> {
         Ok(self
             .0
             .get(ORIGINALS, &[&transfer.to_bytes(), key.as_bytes()].concat())?)
@@ -229,7 +233,7 @@ impl Catalog {
     }
 
     /// The shards that no backup knows, each with its description of the blob.
-    pub fn shards(&self, blob: BlobId) -> Result<Vec<(NewBlob, NewShard)>, RebuildError> {
+    pub(crate) fn shards(&self, blob: BlobId) -> Result<Vec<(NewBlob, NewShard)>, RebuildError> {
         let decode = |bytes: Bytes| {
             let row = <ShardRow as Message>::decode(bytes).ok()?;
             let described = <NewBlob as Record>::decode(row.blob).ok()?;
@@ -243,7 +247,7 @@ impl Catalog {
     }
 
     /// A blob with the intact, matching replicas that `fits` accepts, one per backend.
-    pub fn blob(
+    pub(crate) fn blob(
         &self,
         blob: BlobId,
         fits: impl Fn(&NewBlob) -> bool,

@@ -117,7 +117,7 @@ pub(super) fn recorded(record: &BlobRecord) -> Vec<NewShard> {
 }
 
 /// Adds shards to a live blob, as far as its row can hold them. Returns how many it has added.
-pub fn add(draft: &mut Draft, blob: BlobId, found: Vec<NewShard>) -> Result<u64, RebuildError> {
+pub(crate) fn add(draft: &mut Draft, blob: BlobId, found: Vec<NewShard>) -> Result<u64, RebuildError> {
     if found.is_empty() {
         return Ok(0);
     }

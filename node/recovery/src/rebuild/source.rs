@@ -91,7 +91,7 @@ impl Source {
     }
 
     /// Parses an entry's key strictly as an attempt of this cluster.
-    pub fn attempt(&self, entry: &Entry) -> Option<Listed> {
+    pub(crate) fn attempt(&self, entry: &Entry) -> Option<Listed> {
         let key: PhysicalKey = entry.key.strip_prefix(self.prefix.as_str())?.parse().ok()?;
         let listed = Listed {
             backend: self.identity.backend,
