@@ -13,12 +13,12 @@ use tonic::{Response, Status};
 
 use crate::backup::BackupPieces;
 use crate::port::{
-    ApplySettings, Backend, ChangeBackend, ClusterStatus, ControlJob, Drain, Error, Finding, Garbage,
-    Incident, IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage, ObjectStat, Probe,
-    Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token,
-    TransferLeadership, Upgrade,
+    ApplySettings, Backend, ChangeBackend, ClusterStatus, ControlJob, Drain, Finding, Garbage, Incident,
+    IssueToken, IssuedToken, Job, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Quarantine, Rebuild,
+    RemoveNode, ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership,
+    Upgrade,
 };
-use crate::status::CallError;
+use crate::status::{CallError, with_causes};
 use crate::translate::WireFormat;
 use crate::wire;
 use crate::wire::admin_client::AdminClient as Calls;

@@ -30,7 +30,7 @@ impl From<Status> for CallError {
     }
 }
 
-fn with_causes(status: &Status) -> String {
+pub(crate) fn with_causes(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {

@@ -17,7 +17,7 @@ use crate::{AdminError, OutputFormat};
 pub(crate) enum RolesCommand {
     /// List roles with their conditions and rights.
     List,
-    /// Add a role. Requires --issuer and --claim.
+    /// Add a role for people or workloads that sign on. Requires --issuer and --claim.
     Add(Box<RoleArgs>),
     /// Change a role. Options that are omitted keep their value, and a list is replaced as a whole.
     Set(Box<RoleArgs>),

@@ -113,7 +113,7 @@ impl BackendsGroup {
             Self::Storage(StorageCommand::Usage(arguments)) => arguments.at(node, form).await?,
             Self::Storage(StorageCommand::Rebalance(arguments)) => arguments.at(node, form).await?,
             Self::Storage(StorageCommand::Garbage) => {
-                form.write(&node.garbage().await?, jobs::show_garbage)?
+                form.write(&node.garbage().await?, jobs::show_garbage)?;
             }
         }
         Ok(())

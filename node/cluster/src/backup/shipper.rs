@@ -63,6 +63,8 @@ pub struct Progress {
     pub(super) rescued: BTreeSet<Name>,
     /// Whether the newest snapshot has no intact copy.
     needs_snapshot: bool,
+    /// Whether this leader has tried to add missing copies.
+    has_retried: bool,
 }
 
 impl Shipper {
@@ -164,7 +166,12 @@ impl Shipper {
         let age = Duration::from_millis(now_ms().saturating_sub(position.snapshot_ms));
         let is_outgrown =
             age >= self.config.interval || position.log_bytes > position.snapshot_bytes.max(LONG_LOG);
+        if !progress.has_retried {
+            // An earlier leader's attempts may have failed because of its own links or disks.
+            position.retries = 0;
+        }
         let can_improve = self.can_add_copies(&position, age)?;
+        progress.has_retried |= can_improve;
         let runs = queries::job(&metadata.local(), JOB)?.runs_requested;
         let is_requested = std::mem::replace(&mut position.runs, runs) < runs;
         if is_requested {

@@ -18,7 +18,7 @@ pub fn record(tables: &impl ReadTables, bucket: BucketId, lock: BucketLock) -> R
     let job = row(bucket);
     let change = JobChange::MoveCursor(MoveCursor {
         from: queries::job(tables, &job)?.cursor,
-        to: lock.encode().into(),
+        to: lock.encode(),
     });
     Ok(Command::ControlJob(ControlJob { job, change }))
 }

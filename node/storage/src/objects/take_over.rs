@@ -1,6 +1,6 @@
 //! Repeats the writes and deletions of a store in a bucket, except on keys that a client has written or deleted.
 
-use node_backend::plain::{BucketDocument, Details, Head, Opened, PlainStore};
+use node_backend::plain::{Details, Head, Opened};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{

@@ -28,11 +28,11 @@ const DETAILED_CASES: usize = 24;
 
 /// The files that dispatch on the name of a console page or action.
 const CONSOLE_ROUTERS: [&str; 5] = [
-    include_str!("../../../src/admin/console/mod.rs"),
-    include_str!("../../../src/admin/console/pages/mod.rs"),
-    include_str!("../../../src/admin/console/actions.rs"),
-    include_str!("../../../src/admin/console/objects.rs"),
-    include_str!("../../../src/admin/console/bucket_settings/mod.rs"),
+    include_str!("../../../console/src/router.rs"),
+    include_str!("../../../console/src/pages/mod.rs"),
+    include_str!("../../../console/src/actions.rs"),
+    include_str!("../../../console/src/actions/objects.rs"),
+    include_str!("../../../console/src/bucket_settings/mod.rs"),
 ];
 
 /// The strings that those files match on, or compare a name with.

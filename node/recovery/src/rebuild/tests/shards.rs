@@ -11,16 +11,16 @@ use raft_types::{Attempt, PhysicalKey};
 use super::*;
 
 /// The 2+1 shards of an object.
-pub struct Encoded {
+pub(crate) struct Encoded {
     key: PhysicalKey,
     whole: Bytes,
     layout: ShardLayout,
-    pub shards: Vec<Bytes>,
+    pub(crate) shards: Vec<Bytes>,
 }
 
 impl Encoded {
     /// Encodes an object of one blob, and deletes its replicas from the backends.
-    pub fn take(world: &World, object: &str) -> Self {
+    pub(crate) fn take(world: &World, object: &str) -> Self {
         let blob = world.blobs_of(object)[0];
         let record = world.blob(blob);
         let content = record.content.as_ref().unwrap();
@@ -53,7 +53,7 @@ impl Encoded {
     }
 
     /// Stores shards, given as backend and index, oldest first.
-    pub fn store(&mut self, world: &World, places: &[(usize, usize)]) {
+    pub(crate) fn store(&mut self, world: &World, places: &[(usize, usize)]) {
         for (backend, index) in places {
             self.store_file(world, *backend, self.shards[*index].clone());
         }
@@ -98,9 +98,9 @@ fn encode(layout: ShardLayout, whole: &Bytes) -> Vec<Bytes> {
     shards.into_iter().map(Bytes::from).collect()
 }
 
-pub const ALL: &[(usize, usize)] = &[(0, 0), (1, 1), (2, 2)];
+pub(crate) const ALL: &[(usize, usize)] = &[(0, 0), (1, 1), (2, 2)];
 
-pub fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options {
         backends: 3,
         ..Options::two_copies()

@@ -40,6 +40,20 @@ fn restorable_since(world: &mut World) -> u64 {
 }
 
 #[test]
+fn backoff_of_an_earlier_leader_is_ignored() {
+    let mut world = with_log();
+    let mut position = Position::read(&world.node().view()).unwrap();
+    position.is_short = true;
+    position.retries = 20;
+
+    world.node().set_backup_position(&position);
+    super::accidents::restart(&mut world).unwrap();
+    world.node().back_up();
+    let later = Position::read(&world.node().view()).unwrap();
+    assert_eq!((later.is_short, later.retries), (false, 1));
+}
+
+#[test]
 fn backoff_ends_with_the_outage() {
     let mut world = with_log();
     let mut position = Position::read(&world.node().view()).unwrap();
