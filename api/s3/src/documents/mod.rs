@@ -152,6 +152,26 @@ pub(crate) fn require_no_notifications(text: &str) -> Result<(), Invalid> {
     })
 }
 
+/// Accepts only a plain restore request. Its duration and tier do not matter, because every object can be read at once.
+pub(crate) fn check_restore_request(text: &str) -> Result<(), Invalid> {
+    if text.trim().is_empty() {
+        return Ok(());
+    }
+    let elements: std::collections::BTreeMap<String, serde::de::IgnoredAny> =
+        xml::parse(text, "RestoreRequest")?;
+    let known = ["Days", "Description", "GlacierJobParameters", "Tier"];
+    match elements
+        .keys()
+        .find(|name| !name.starts_with('@') && !known.contains(&name.as_str()))
+    {
+        Some(name) => invalid(
+            ErrorCode::NotImplemented,
+            format!("The element {name:.40} of a restore request is not implemented."),
+        ),
+        None => Ok(()),
+    }
+}
+
 /// Parses an RFC 3339 time into milliseconds since 1970.
 pub(crate) fn parse_time(text: &str) -> Option<u64> {
     text.trim()

@@ -329,3 +329,17 @@ proptest! {
         prop_assert_eq!(BucketDocuments::parse("b", stored).unwrap().tags, tags);
     }
 }
+
+#[test]
+fn only_plain_restores_are_accepted() {
+    let check = |inner: &str| {
+        super::check_restore_request(&format!(
+            "<RestoreRequest xmlns=\"{}\">{inner}</RestoreRequest>",
+            super::NAMESPACE
+        ))
+    };
+    check("").unwrap();
+    check("<Days>1</Days><GlacierJobParameters><Tier>Bulk</Tier></GlacierJobParameters>").unwrap();
+    assert!(check("<Type>SELECT</Type>").unwrap_err().message.contains("Type"));
+    assert!(super::check_restore_request("junk").is_err());
+}

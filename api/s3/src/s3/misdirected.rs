@@ -52,7 +52,7 @@ fn first_label(parts: &Parts) -> Option<BucketName> {
     BucketName::new(label).ok()
 }
 
-/// Whether the request would succeed by path, but looks like a listing of objects or the upload of an empty one.
+/// Whether the request would succeed by path, but looks like a listing of objects, an empty upload or a deletion of one.
 pub(super) fn looks_host_style(operation: Operation, parts: &Parts, query: &Query<'_>) -> bool {
     match operation {
         Operation::ListBuckets => ["delimiter", "encoding-type", "marker", "max-keys"]
@@ -65,8 +65,14 @@ pub(super) fn looks_host_style(operation: Operation, parts: &Parts, query: &Quer
                 .and_then(|value| value.to_str().ok());
             parts.uri.path().contains('.')
                 || query.get("x-id") == Some("PutObject")
+                || parts.headers.keys().any(|name| {
+                    name.as_str().starts_with("x-amz-checksum-")
+                        || name.as_str().starts_with("x-amz-meta-")
+                        || name == "x-amz-trailer"
+                })
                 || content_type.is_some_and(|kind| kind.contains("directory"))
         }
+        Operation::DeleteBucket => query.get("x-id") == Some("DeleteObject"),
         _ => false,
     }
 }
@@ -88,9 +94,11 @@ impl<G: ObjectGateway> Inner<G> {
             .await?;
         let resource = Resource::bucket(bucket, Permission::GetBucketLocation);
         match self.gateway.bucket_settings(view, caller.clone(), resource).await {
-            // With a policy for everyone, a tenant could have the requests of all others refused.
+            // With a policy for everyone, a tenant could have the bucket creations of all others refused.
             Ok(settings)
-                if settings.owner.display_name == *caller.user() || settings.documents.policy.is_none() =>
+                if parts.method != http::Method::PUT
+                    || settings.owner.display_name == *caller.user()
+                    || settings.documents.policy.is_none() =>
             {
                 Err(S3Error::with_message(ErrorCode::InvalidRequest, BY_HOST_NAME))
             }

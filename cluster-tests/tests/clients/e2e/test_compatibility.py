@@ -16,7 +16,8 @@ from processes import LIMIT_SECONDS, free_port
 
 def send(cluster, method, path, signed_for=None, headers=None, key=None):
     """Sends a request to the cluster, signed as if its endpoint were `signed_for`. Returns status and text."""
-    request = AWSRequest(method, (signed_for or cluster.endpoint()) + path)
+    signed = {name: value for name, value in (headers or {}).items() if name.startswith("x-amz-")}
+    request = AWSRequest(method, (signed_for or cluster.endpoint()) + path, headers=signed)
     # MinIO's clients sign with an empty region.
     S3SigV4Auth(Credentials(*(key or cluster.root)), "s3", "").add_auth(request)
     with contextlib.closing(HTTPConnection("127.0.0.1", cluster.port, timeout=LIMIT_SECONDS)) as connection:
@@ -105,6 +106,14 @@ def test_host_style_needs_a_domain(cluster, bucket, method, path):
     host = f"{bucket}.s3.example"
     status, text = send(cluster, method, path, f"http://{host}", {"Host": host})
     assert status in (400, 501)
+    assert "server.domain" in text
+
+
+def test_empty_host_style_upload_creates_no_bucket(cluster, bucket):
+    host = f"{bucket}.s3.example"
+    headers = {"Host": host, "x-amz-checksum-crc32": "AAAAAA=="}
+    status, text = send(cluster, "PUT", "/marker", f"http://{host}", headers)
+    assert status == 400
     assert "server.domain" in text
 
 

@@ -101,6 +101,7 @@ def test_admin_block_binds_the_owner(cluster, visit, bucket, user, anyone):
         assert outcome(owner.put_public_access_block, Bucket=bucket, PublicAccessBlockConfiguration=block) == expected
     assert error_code(owner.delete_public_access_block, Bucket=bucket) == "AccessDenied"
     assert error_code(owner.delete_bucket, Bucket=bucket) == "AccessDenied"
+    assert cluster.try_admin("access", "explain", "--user", user, "DeleteBucket", bucket).returncode == 1
     assert "An admin has blocked" in visit(key).post("bucket-block", bucket=bucket).text()
     assert error_code(anyone.list_objects_v2, Bucket=bucket) == "AccessDenied"
     cluster.admin("buckets", "block-public-access", bucket, "--lift")

@@ -21,11 +21,11 @@ for users with rights by bucket policy, these requests differ from MinIO:
   narrower: an upload or copy with tags also needs s3:PutObjectTagging
   narrower: a Deny of s3:ListBucket or s3:ListBucketVersions refuses version listings
   narrower: a Deny of an action on versions, such as s3:GetObjectVersionTagging, takes effect
-  narrower: ACLs cannot be changed, even with s3:*
+  narrower: ACLs cannot be set, even with s3:*, so an upload with public-read is refused
   wider: GetObjectAttributes needs only s3:GetObject
   wider: HeadBucket and GetBucketLocation need either s3:ListBucket or s3:GetBucketLocation
-  other: a missing key is 404 or 403 depending on s3:ListBucket
-  other: ListBuckets is always allowed, and shows only the buckets shared with the user";
+  other: with s3:ListBucket but not s3:GetObject, a missing key is 404 instead of 403
+  other: ListBuckets is always allowed, and shows only buckets that the user may list";
 
 #[derive(Args)]
 pub(crate) struct ImportUsersArgs {
@@ -74,6 +74,11 @@ impl ImportUsersArgs {
         );
         if users.iter().any(|user| !user.policy_buckets.is_empty()) {
             eprintln!("holdfast: {DIFFERENCES}");
+        }
+        if users.iter().any(|user| !user.buckets.is_empty()) {
+            eprintln!(
+                "holdfast: warning: MinIO ignores the ACL public-read on an upload, but here a user who is granted the bucket publishes the object with it; to prevent that, run `holdfast admin buckets block-public-access BUCKET`"
+            );
         }
         left_out::check(&omissions, self.dry_run)
     }

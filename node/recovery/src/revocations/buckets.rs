@@ -1,4 +1,4 @@
-//! The documents that decide who can reach a bucket are those of the later state. Objects keep the grants that both have.
+//! The owner of a bucket and its access documents are those of the later state. Objects keep the grants that both have.
 
 use node_storage::rows;
 use raft_machine::apply::Revocation;
@@ -23,7 +23,7 @@ fn decides_access(document: &BucketDocument) -> bool {
 impl Comparison<'_> {
     pub(super) fn bucket_access(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
-        for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
+        for (bucket, mut record) in queries::buckets_after(&view, None, usize::MAX)? {
             let name = &record.name;
             // Two branches of history can give one id to different buckets.
             let later = queries::bucket(&self.later, bucket)?
@@ -42,10 +42,13 @@ impl Comparison<'_> {
             };
             self.object_access(bucket, name)?;
             if later.owner != record.owner {
-                self.report.warnings.insert(format!(
-                    "bucket {name} goes back from its owner {} to {}; `holdfast admin buckets set-owner` changes that",
-                    later.owner, record.owner
+                self.report.revoked.insert(format!(
+                    "the ownership of bucket {name} by {}; its owner stays {}",
+                    record.owner, later.owner
                 ));
+                record.owner = later.owner;
+                let documents = queries::bucket_documents(&view, bucket)?;
+                self.revoke(Revocation::Documents(bucket, record.clone(), documents))?;
             }
             // The revision is 0 while a bucket has no documents.
             let is_newer = match (record.documents_revision, later.documents_revision) {

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{FusedFuture, FutureExt, join_all};
-use node_backend::{BackendKey, Body, ErrorKind, GetOptions, PutMode, PutOptions, Target};
+use node_backend::{
+    Backend, BackendKey, Body, ErrorKind, GetOptions, KeyPrefix, ListRequest, Listing, PutMode, PutOptions,
+    Target,
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::per_backend::PerBackend;
@@ -104,7 +107,37 @@ async fn watch(shared: Shared, disk: Arc<AttachedBackend>) {
     }
     disk.condition.set_fault(None);
     shared.local_status.set_problem(&subject, None);
+    let mut disks = shared.backends.all();
+    disks.retain(|other| listed_disk(&shared, other).is_some());
+    let deletions = disks
+        .iter()
+        .map(async |other| clear(&*other.backend, folder(&shared, &disk, other)?).await);
+    // What remains is deleted after the next comparison.
+    drop(timeout(SLOW_AFTER, join_all(deletions)).await);
     sleep(rest).await;
+}
+
+/// Where this node's trials of `suspect` write on `disk`.
+fn folder(shared: &Shared, suspect: &AttachedBackend, disk: &AttachedBackend) -> Result<KeyPrefix, JobError> {
+    let node = shared.metadata.handle().identity().node;
+    let key = BackendKey::system(&disk.prefix, &format!("probe/trial-{node}-{}", suspect.id))?;
+    Ok(KeyPrefix::parse(&format!("{key}/"))?)
+}
+
+/// Deletes the files of trials that were abandoned, or interrupted by a crash.
+async fn clear(backend: &dyn Backend, folder: KeyPrefix) -> Result<(), JobError> {
+    for listing in [Listing::Objects, Listing::Incomplete] {
+        let page = backend.list(&ListRequest::first(listing, folder.clone())).await?;
+        let targets: Vec<_> = page
+            .entries
+            .iter()
+            .filter_map(|entry| entry.target().ok())
+            .collect();
+        if !targets.is_empty() {
+            backend.delete(&targets).await?;
+        }
+    }
+    Ok(())
 }
 
 struct Trial<'a> {
@@ -132,7 +165,7 @@ impl Trial<'_> {
         };
         if let Some(result) = finished {
             if !others.is_terminated() {
-                // Lets them delete their files. The next trial overwrites what a slow one leaves.
+                // Lets them delete their files. `watch` deletes what a slow one leaves.
                 drop(timeout(SLOW_AFTER, others).await);
             }
             return fault_of(&result.err()?);
@@ -175,12 +208,7 @@ impl Trial<'_> {
     }
 
     async fn exercise(&self, disk: &AttachedBackend, pieces: usize) -> Result<(), JobError> {
-        let name = format!(
-            "trial-{}-{}",
-            self.shared.metadata.handle().identity().node,
-            self.disk.id
-        );
-        let key = BackendKey::system(&disk.prefix, &name)?;
+        let key = BackendKey::parse(&format!("{}file", folder(self.shared, self.disk, disk)?))?;
         let content = std::iter::repeat_n(Bytes::from_static(&PIECE), pieces).map(Ok);
         let body = Body::from_stream((pieces * PIECE.len()) as u64, futures_util::stream::iter(content));
         let options = PutOptions {
@@ -227,4 +255,32 @@ fn describe(disk: &ListedBackend, fault: &DiskFault) -> Option<String> {
     Some(format!(
         "the disk of backend {name} {what}, and is avoided; check the kernel log, then repair or replace the disk"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn interrupted_trials_are_cleared() {
+        let root = tempfile::tempdir().unwrap();
+        let options = FsOptions {
+            path: root.path().to_owned(),
+            root: RootPolicy::MustExist,
+        };
+        let backend = FsBackend::open("disk".parse().unwrap(), options).await.unwrap();
+        let partial = format!("trial-1-1/.file.{}.tmp", "0".repeat(32));
+        let files = ["trial-1-1/file", &partial, "trial-1-10/file"]
+            .map(|name| root.path().join(".holdfast/probe").join(name));
+        for file in &files {
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "left").unwrap();
+        }
+        clear(&backend, KeyPrefix::parse(".holdfast/probe/trial-1-1/").unwrap())
+            .await
+            .unwrap();
+        assert_eq!(files.map(|file| file.exists()), [false, false, true]);
+    }
 }

@@ -13,8 +13,8 @@ use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::BucketRecord;
 
 use super::access::{AccessPolicy, UsableBucket, may_create, may_use, owned_bucket};
-use super::configuration::{blocked_by_admin, has_admin_block};
-use super::decision::is_admin;
+use super::configuration::check_deletable;
+
 use super::decision::session_allows;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
@@ -187,10 +187,7 @@ impl Gateway {
         let guarded = self
             .authorized(&view, &caller, &bucket, Permission::DeleteBucket, "")
             .await?;
-        // Creating the bucket again would remove the block.
-        if has_admin_block(&guarded.documents) && !is_admin(&*self.policy(), &caller) {
-            return Err(blocked_by_admin());
-        }
+        check_deletable(&*self.policy(), &caller, &guarded.documents)?;
         let usable = guarded.bucket;
         if self.policy().is_configured(bucket.as_str()) {
             return Err(Error::refused(

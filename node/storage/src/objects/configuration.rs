@@ -151,13 +151,25 @@ fn blocked() -> Error {
     )
 }
 
-pub(super) fn has_admin_block(documents: &BucketDocuments) -> bool {
+/// A tenant could remove an admin's block by deleting the bucket and creating it again.
+pub(super) fn check_deletable(
+    users: &dyn super::AccessPolicy,
+    caller: &Caller,
+    documents: &BucketDocuments,
+) -> Result<(), Error> {
+    if has_admin_block(documents) && !is_admin(users, caller) {
+        return Err(blocked_by_admin());
+    }
+    Ok(())
+}
+
+fn has_admin_block(documents: &BucketDocuments) -> bool {
     documents
         .text(DocumentKind::PublicAccessBlock)
         .is_some_and(|text| text.ends_with(PublicAccessBlock::BY_ADMIN))
 }
 
-pub(super) fn blocked_by_admin() -> Error {
+fn blocked_by_admin() -> Error {
     Error::refused(
         ErrorCode::AccessDenied,
         "An admin has blocked public access to this bucket, and can lift that with `holdfast admin buckets block-public-access --lift`.",

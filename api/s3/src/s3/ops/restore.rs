@@ -22,12 +22,7 @@ pub(super) async fn restore_object<G: ObjectGateway>(
     call: Call<'_, G>,
     text: &str,
 ) -> Result<Reply<G::ReadBody>, S3Error> {
-    if text.contains("SelectParameters") || text.contains("OutputLocation") {
-        return Err(S3Error::with_message(
-            ErrorCode::NotImplemented,
-            "SelectParameters and OutputLocation are not implemented.",
-        ));
-    }
+    crate::documents::check_restore_request(text)?;
     let resource = call.resource(Permission::RestoreObject)?;
     let object = call
         .service

@@ -145,7 +145,10 @@ impl Grants {
     fn issue(&self, mut claims: Claims, request: &SessionRequest<'_>) -> Result<Arc<Session>, SessionError> {
         let parent = self.active_parent(&claims)?;
         let lifetime_ms = request.lifetime.min(parent.max_lifetime).as_millis() as u64;
-        claims.expires_ms = claims.expires_ms.min(SystemClock.now().0 + lifetime_ms);
+        claims.expires_ms = claims
+            .expires_ms
+            .min(SystemClock.now().0 + lifetime_ms)
+            .min(parent.expires_ms);
         claims.binding = parent.binding;
         claims.name = shortened(request.name);
         claims.policy = request.policy.map(str::to_owned);

@@ -66,6 +66,26 @@ fn revoked_access_stays_revoked() {
 }
 
 #[test]
+fn a_former_owner_stays_out() {
+    let mut world = World::new(0);
+    world.send("PUT /team", &[], b"").ok();
+    let keys = ["ann", "bob"].map(|name| {
+        world.admin(&format!("users create {name}"));
+        new_key(&mut world, name)
+    });
+    world.admin("buckets set-owner team ann");
+    back_up_to_file(&mut world);
+    world.admin("buckets set-owner team bob");
+    world.lose_metadata();
+    let report = world
+        .offline(&format!("restore {}", world.path("backup").display()))
+        .unwrap();
+    world.start();
+    let statuses = keys.map(|(id, secret)| world.node().send((&id, &secret), "GET /team", &[], b"").status);
+    assert_eq!(statuses, [403, 200], "{report}");
+}
+
+#[test]
 fn an_unknown_revocation_lists_the_key() {
     let mut world = World::new(0);
     let key = new_user(&mut world, "app");

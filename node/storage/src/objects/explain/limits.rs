@@ -12,6 +12,7 @@ use raft_types::{BucketId, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
 use crate::objects::access::owned_bucket;
+use crate::objects::configuration::check_deletable;
 use crate::objects::decision::Decision;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
@@ -46,7 +47,13 @@ impl Gateway {
             (Permission::DeleteBucket, _) => {
                 let owned = owned_bucket(decision.users, decision.caller, bucket.clone());
                 let reason = format!("Only its owner, {}, can delete the bucket.", bucket.record.owner);
-                Ok(owned.is_err().then(|| Explanation::denied("not_owner", reason)))
+                if owned.is_err() {
+                    return Ok(Some(Explanation::denied("not_owner", reason)));
+                }
+                denial(
+                    "public_access_block",
+                    check_deletable(decision.users, decision.caller, &decision.guarded.documents),
+                )
             }
             (Permission::DeleteObjectVersion, Some(object)) => self.explain_lock(tables, decision, object),
             (permission, None) if needs_object(permission) => Ok(Self::explain_absence(decision)),
