@@ -5,6 +5,8 @@
 //! directory. Each ancestor directory is synced into its parent before the first put that depends on it succeeds. A
 //! delete is synced before it is acknowledged.
 //!
+//! With [`Packing`] enabled, small attempts share files instead (see the module `pack`). Packs are always readable.
+//!
 //! All paths are resolved relative to an open root directory without following symbolic links, so no entry can lead
 //! outside the root. Directories and files are accessible to their owner only. Entries that map to no key (links,
 //! sockets, non-UTF-8 names) are never listed or modified.
@@ -19,6 +21,7 @@
 mod durable;
 mod failure;
 mod headroom;
+mod pack;
 mod place;
 mod read;
 mod remove;
@@ -29,9 +32,13 @@ mod walk;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::StreamExt;
+use bytes::Bytes;
+use crc_fast::CrcAlgorithm;
+use futures_util::{StreamExt, TryStreamExt};
 use raft_types::BackendName;
+use raft_types::checksum::Crc64;
 
 use crate::body::Body;
 use crate::budget::BodyMemory;
@@ -40,12 +47,13 @@ use crate::download::{ByteRange, Download, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::{BackendKey, KeyKind, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
-use crate::port::{Backend, GetOptions, Head, PutMode, PutOptions, Reply, Stored};
+use crate::port::{Backend, Evidence, GetOptions, Head, PutMode, PutOptions, Reply, Stored};
 use crate::space::Reserve;
 use failure::Failure;
 use headroom::Headroom;
+use pack::{Address, Appender, Lister};
 use place::Place;
-use read::Content;
+use read::{Content, Found};
 use threads::Threads;
 pub use tree::RootPolicy;
 use tree::Tree;
@@ -71,6 +79,22 @@ pub struct FsOptions {
     pub root: RootPolicy,
 }
 
+/// Whether new small attempts are packed. Off by default, because releases before feature level 7 cannot read packs.
+/// Clones share the setting.
+#[derive(Clone, Debug, Default)]
+pub struct Packing(Arc<AtomicBool>);
+
+impl Packing {
+    /// Packs small attempts from now on.
+    pub fn enable(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn is_enabled(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// A directory as a [`Backend`].
 #[derive(Debug)]
 pub struct FsBackend {
@@ -78,6 +102,9 @@ pub struct FsBackend {
     tree: Arc<Tree>,
     memory: BodyMemory,
     reserve: Reserve,
+    packing: Packing,
+    appender: Appender,
+    lister: Arc<Lister>,
 }
 
 impl FsBackend {
@@ -97,6 +124,9 @@ impl FsBackend {
                 tree: Arc::new(tree),
                 memory: BodyMemory::unbounded(),
                 reserve: Reserve::default(),
+                packing: Packing::default(),
+                appender: Appender::default(),
+                lister: Arc::default(),
             }),
             Err(failure) => Err(failure.into_error(Operation::Open, &name, None)),
         }
@@ -114,21 +144,21 @@ impl FsBackend {
         Self { reserve, ..self }
     }
 
+    /// Packs small attempts once `packing` is enabled. Only for a directory that a single machine uses.
+    #[must_use]
+    pub fn with_packing(self, packing: Packing) -> Self {
+        Self { packing, ..self }
+    }
+
     /// Resolves paths segment by segment, as on an old kernel or in a sandbox.
     #[cfg(test)]
     pub(crate) fn without_openat2(self) -> Self {
-        let Self {
-            name,
-            tree,
-            memory,
-            reserve,
-        } = self;
-        let tree = Arc::into_inner(tree).map(Tree::without_openat2).map(Arc::new);
+        let tree = Arc::into_inner(self.tree)
+            .map(Tree::without_openat2)
+            .map(Arc::new);
         Self {
-            name,
-            memory,
-            reserve,
             tree: tree.unwrap_or_else(|| unreachable!("a new backend is not shared")),
+            ..self
         }
     }
 
@@ -136,28 +166,89 @@ impl FsBackend {
         failure.into_error(operation, &self.name, Some(key))
     }
 
-    async fn store(&self, key: &BackendKey, body: Body, options: PutOptions) -> Result<Stored, Failure> {
+    async fn store(&self, key: &BackendKey, mut body: Body, options: PutOptions) -> Result<Stored, Failure> {
         if options.mode == PutMode::Replace && key.kind() == KeyKind::Attempt {
             return Err(Failure::of(ErrorKind::invalid(
                 "an attempt cannot be overwritten",
             )));
         }
+        let place = place_of(key)?;
+        let headroom = Headroom {
+            reserve: self.reserve.clone(),
+            kind: key.kind(),
+        };
+        let may_pack = self.packing.is_enabled() && headroom.kind == KeyKind::Attempt;
+        match Address::of(key).filter(|_| may_pack) {
+            Some(address) if body.length() <= pack::MAX_BODY => {
+                let (bytes, stored) = collect(body, options).await?;
+                let appending = self.appender.append(
+                    &self.tree,
+                    address,
+                    place.clone(),
+                    bytes.clone(),
+                    headroom.clone(),
+                );
+                if appending.await? {
+                    return Ok(stored);
+                }
+                body = Body::from_bytes(bytes);
+            }
+            Some(address) => {
+                let tree = Arc::clone(&self.tree);
+                let packed = self
+                    .tree
+                    .threads()
+                    .step(move || Ok(pack::read_indexed(&tree, &address)));
+                if packed.await?.is_some() {
+                    return Err(Failure::of(ErrorKind::AlreadyExists));
+                }
+            }
+            None => {}
+        }
         store::store(
             Arc::clone(&self.tree),
-            Place::of(key)?,
+            place,
             body,
             options,
             &self.memory,
-            Headroom {
-                reserve: self.reserve.clone(),
-                kind: key.kind(),
-            },
+            headroom,
         )
         .await
     }
 
+    /// Looks for a key in the cached part of its pack, then as a file, then in all of its pack.
+    async fn find<T>(
+        &self,
+        key: &BackendKey,
+        as_file: impl Future<Output = Result<T, Failure>>,
+        from_packed: impl FnOnce(Bytes) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let Some(address) = Address::of(key) else {
+            return as_file.await;
+        };
+        if self.packing.is_enabled()
+            && let Some(body) = pack::read_cached(&self.tree, &address)
+        {
+            return from_packed(body);
+        }
+        match as_file.await {
+            Err(failure) if matches!(failure.kind(), ErrorKind::NotFound) => {}
+            outcome => return outcome,
+        }
+        let tree = Arc::clone(&self.tree);
+        from_packed(
+            self.tree
+                .threads()
+                .step(move || pack::read(&tree, &address))
+                .await?,
+        )
+    }
+
     async fn read(&self, key: &BackendKey, range: Option<ByteRange>) -> Result<Download, Failure> {
-        let found = read::read(&self.tree, place_of_stored(key)?, range).await?;
+        let as_file = async { read::read(&self.tree, place_of_stored(key)?, range).await };
+        let found = self
+            .find(key, as_file, |body| Found::within(&body, range))
+            .await?;
         let body = match found.content {
             Content::Whole(bytes) => ReadBody::from_bytes(bytes),
             Content::Pieces(pieces) => {
@@ -176,13 +267,45 @@ impl FsBackend {
     }
 
     async fn head_of(&self, key: &BackendKey) -> Result<Head, Failure> {
-        read::head(&self.tree, place_of_stored(key)?).await
+        let as_file = read::head(&self.tree, place_of_stored(key)?);
+        self.find(key, as_file, |body| Ok(read::head_of(body.len() as u64)))
+            .await
     }
+}
+
+/// Reads a small body and verifies it. Also returns the result that its put will have.
+async fn collect(body: Body, options: PutOptions) -> Result<(Bytes, Stored), Failure> {
+    let pieces: Vec<Bytes> = body
+        .try_collect()
+        .await
+        .map_err(|cause| Failure::of(ErrorKind::Body(cause)))?;
+    let bytes = match pieces.as_slice() {
+        [only] => only.clone(),
+        several => several.concat().into(),
+    };
+    let checksum = Crc64(crc_fast::checksum(CrcAlgorithm::Crc64Nvme, &bytes));
+    store::verify(checksum, options)?;
+    let stored = Stored {
+        size: bytes.len() as u64,
+        evidence: Evidence::Crc64(checksum),
+        version: None,
+    };
+    Ok((bytes, stored))
+}
+
+/// The path of a key's own file. No key leads to a pack.
+fn place_of(key: &BackendKey) -> Result<Place, Failure> {
+    if pack::pack_number(key.folder(), key.name()).is_some() {
+        return Err(Failure::of(ErrorKind::invalid(
+            "the key matches the name pattern of packs",
+        )));
+    }
+    Ok(Place::of(key)?)
 }
 
 /// The path of a key to read. A key that maps to no path is reported as not found.
 fn place_of_stored(key: &BackendKey) -> Result<Place, Failure> {
-    Place::of(key).map_err(|_| Failure::of(ErrorKind::NotFound))
+    place_of(key).map_err(|_| Failure::of(ErrorKind::NotFound))
 }
 
 impl Backend for FsBackend {
@@ -241,9 +364,10 @@ impl Backend for FsBackend {
         Box::pin(async move {
             let tree = Arc::clone(&self.tree);
             let request = request.clone();
+            let lister = Arc::clone(&self.lister);
             self.tree
                 .threads()
-                .step(move || walk::list(&tree, &request))
+                .step(move || walk::list(&tree, &lister, &request))
                 .await
                 .map_err(|failure| failure.into_error(Operation::List, &self.name, None))
         })

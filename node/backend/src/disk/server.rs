@@ -22,7 +22,7 @@ use super::DiskIo;
 use super::wire::{self, BoxError, Call, Failure, Listed, Stat, WireBody};
 use crate::body::Body;
 use crate::download::{ByteRange, Download};
-use crate::fs::{FsBackend, FsOptions, RootPolicy};
+use crate::fs::{FsBackend, FsOptions, Packing, RootPolicy};
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{IncompleteId, ListRequest, Listing, Position, Target, TargetKind};
 use crate::port::{Backend, GetOptions, PutMode, PutOptions};
@@ -33,6 +33,7 @@ use crate::space::Reserve;
 pub struct DiskServer {
     disks: Mutex<BTreeMap<BackendName, Disk>>,
     reserve: Reserve,
+    packing: Packing,
 }
 
 #[derive(Clone, Debug)]
@@ -49,6 +50,11 @@ impl DiskServer {
     /// The reserve that puts leave free on these disks.
     pub fn reserve(&self) -> &Reserve {
         &self.reserve
+    }
+
+    /// Whether these disks pack small replicas.
+    pub fn packing(&self) -> &Packing {
+        &self.packing
     }
 
     /// Serves a directory from now on. It is opened, or opened again, at the next request.
@@ -91,7 +97,11 @@ impl DiskServer {
                     root: RootPolicy::MustExist,
                 };
                 let opened = FsBackend::open(name.clone(), options).await;
-                opened.map(|backend| backend.with_reserve(self.reserve.clone()))
+                opened.map(|backend| {
+                    backend
+                        .with_reserve(self.reserve.clone())
+                        .with_packing(self.packing.clone())
+                })
             })
             .await?;
         let is_put = request.headers().contains_key(wire::HEADER);

@@ -92,6 +92,18 @@ impl Failure {
         }
     }
 
+    pub(super) fn kind(&self) -> &ErrorKind {
+        &self.kind
+    }
+
+    /// The same failure for another member of a batch of changes.
+    pub(super) fn duplicate(&self) -> Self {
+        match &self.cause {
+            Some(cause) => Self::changing(cause.step)(cause.errno),
+            None => Self::of(ErrorKind::Unavailable),
+        }
+    }
+
     /// The errno, if the failure came from the operating system.
     pub(super) fn errno(&self) -> Option<Errno> {
         self.cause.as_ref().map(|cause| cause.errno)

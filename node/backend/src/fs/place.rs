@@ -130,7 +130,7 @@ pub(super) fn is_tag(text: &str) -> bool {
     text.len() == TAG_DIGITS && is_hex(text)
 }
 
-fn is_hex(text: &str) -> bool {
+pub(super) fn is_hex(text: &str) -> bool {
     text.bytes()
         .all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
 }

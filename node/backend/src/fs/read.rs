@@ -132,6 +132,18 @@ fn try_inline(tree: &Tree, place: &Place, range: Option<ByteRange>) -> Result<In
     })
 }
 
+impl Found {
+    /// The requested range of a body in memory.
+    pub(super) fn within(body: &Bytes, range: Option<ByteRange>) -> Result<Self, Failure> {
+        let size = body.len() as u64;
+        let part = ByteRange::resolve(range, size).map_err(Failure::of)?;
+        Ok(Self {
+            head: head_of(size),
+            content: Content::Whole(body.slice(part.start as usize..part.end as usize)),
+        })
+    }
+}
+
 impl Opened {
     fn new(file: OwnedFd, range: Option<ByteRange>) -> Result<Self, Failure> {
         let size = size_of_file(&file)?;
@@ -213,7 +225,7 @@ impl Stream for FilePieces {
     }
 }
 
-fn head_of(size: u64) -> Head {
+pub(super) fn head_of(size: u64) -> Head {
     Head {
         size,
         evidence: Evidence::None,
@@ -233,7 +245,7 @@ fn size_of_file(file: &OwnedFd) -> Result<u64, Failure> {
 }
 
 /// Reads a file range, blocking on the disk.
-fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
+pub(super) fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
     let length = length_of(&part)?;
     let mut buffer = Vec::with_capacity(length);
     while buffer.len() < length {
@@ -254,7 +266,7 @@ fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
 }
 
 /// Reads a file range if all of it is in the page cache.
-fn read_cached_part(file: &OwnedFd, part: Range<u64>) -> Option<Bytes> {
+pub(super) fn read_cached_part(file: &OwnedFd, part: Range<u64>) -> Option<Bytes> {
     let mut buffer = vec![0; length_of(&part).ok()?];
     if buffer.is_empty() {
         return Some(Bytes::new());

@@ -12,6 +12,7 @@ use rustix::fs::{AtFlags, Dir, FileType};
 use rustix::io::Errno;
 
 use super::failure::Failure;
+use super::pack;
 use super::place::{Place, TempName, is_tag};
 use super::tree::{Tree, sync_folder};
 use crate::error::ErrorKind;
@@ -27,7 +28,12 @@ type InFolder = Vec<(usize, String)>;
 pub(super) fn delete(tree: &Tree, targets: &[Target]) -> Outcomes {
     let mut outcomes: Outcomes = Vec::with_capacity(targets.len());
     let mut folders: BTreeMap<String, InFolder> = BTreeMap::new();
+    let mut packed = pack::delete(tree, targets);
     for (number, target) in targets.iter().enumerate() {
+        if let Some(outcome) = packed.remove(&number) {
+            outcomes.push(outcome);
+            continue;
+        }
         match file_of(target) {
             Ok((folder, name)) => {
                 folders.entry(folder).or_default().push((number, name));
@@ -44,7 +50,7 @@ pub(super) fn delete(tree: &Tree, targets: &[Target]) -> Outcomes {
 
 /// The directory and file name of a target.
 fn file_of(target: &Target) -> Result<(String, String), Failure> {
-    let place = Place::of(&target.key)?;
+    let place = super::place_of(&target.key)?;
     let name = match &target.kind {
         TargetKind::Current => place.name().to_owned(),
         TargetKind::Version(_) => {
@@ -121,7 +127,13 @@ pub(super) fn tidy(tree: &Tree, path: &str) -> Result<(), Failure> {
         let Ok(name) = entry.file_name().to_str() else {
             continue;
         };
-        if name != "." && name != ".." && matches!(entry.file_type(), FileType::Directory | FileType::Unknown)
+        if entry.file_type() == FileType::RegularFile
+            && pack::pack_number(&format!("{path}/"), name).is_some()
+        {
+            pack::remove_if_empty(tree, &format!("{path}/{name}"))?;
+        } else if name != "."
+            && name != ".."
+            && matches!(entry.file_type(), FileType::Directory | FileType::Unknown)
         {
             tidy(tree, &format!("{path}/{name}"))?;
         }

@@ -142,6 +142,16 @@ impl Sync {
     }
 }
 
+/// Fails if the put declared another checksum.
+pub(super) fn verify(checksum: Crc64, options: PutOptions) -> Result<(), Failure> {
+    if options.checksum.is_some_and(|expected| expected != checksum) {
+        return Err(Failure::of(ErrorKind::corrupt(
+            "the body does not match its declared checksum",
+        )));
+    }
+    Ok(())
+}
+
 fn sync_file(file: &OwnedFd) -> Result<(), Failure> {
     rustix::fs::fdatasync(file).map_err(Failure::changing("sync the file"))
 }
@@ -323,11 +333,7 @@ impl Pending {
     /// have discarded the unwritten pages.
     fn publish(mut self, options: PutOptions) -> Result<Stored, Failure> {
         let checksum = Crc64(self.digest.finalize());
-        if options.checksum.is_some_and(|expected| expected != checksum) {
-            return Err(Failure::of(ErrorKind::corrupt(
-                "the body does not match its declared checksum",
-            )));
-        }
+        verify(checksum, options)?;
         let Some(file) = &self.file else {
             return Err(Failure::of(ErrorKind::Unavailable));
         };

@@ -138,6 +138,15 @@ impl Threads {
         Step(queued.then_some(job as Arc<dyn Awaited<T>>))
     }
 
+    /// Submits work that cannot be cancelled. It is dropped if all threads are hung.
+    pub(super) fn spawn(&self, work: impl FnOnce() + Send + 'static) {
+        let mut step = self.step(move || {
+            work();
+            Ok(())
+        });
+        step.0 = None;
+    }
+
     /// Drops `value` on a pool thread. Queued even if the pool is stalled.
     fn drop_off(&self, value: impl Send + 'static) {
         if MAY_WAIT.get() {

@@ -126,6 +126,11 @@ impl Tree {
         self.open_at(path, read_flags(), ResolveFlags::empty())
     }
 
+    /// Like `open_file`, with additional flags.
+    pub(super) fn open_file_with(&self, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
+        self.open_at(path, read_flags() | flags, ResolveFlags::empty())
+    }
+
     /// Like `open_file`, but fails with [`Errno::AGAIN`] unless the whole path is in the kernel's cache. Must not be
     /// called with [`InlineReads::Never`].
     pub(super) fn open_cached_file(&self, path: &str) -> Result<OwnedFd, Errno> {
@@ -247,11 +252,11 @@ pub(super) fn sync_folder(folder: &OwnedFd) -> Result<(), Failure> {
 }
 
 /// The parent directory's path; empty for entries in the root.
-fn parent_of(path: &str) -> &str {
+pub(super) fn parent_of(path: &str) -> &str {
     path.rfind('/').map_or("", |slash| &path[..slash])
 }
 
-fn name_of(path: &str) -> &str {
+pub(super) fn name_of(path: &str) -> &str {
     path.rfind('/').map_or(path, |slash| &path[slash + 1..])
 }
 

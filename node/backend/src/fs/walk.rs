@@ -7,6 +7,7 @@ use rustix::fs::{AtFlags, Dir, FileType};
 use rustix::io::Errno;
 
 use super::failure::Failure;
+use super::pack::{Lister, pack_number};
 use super::place::{TempName, fan_of, is_fan};
 use super::tree::Tree;
 use crate::listing::{Entry, EntryKind, IncompleteId, ListRequest, Listing, Page, Position};
@@ -15,12 +16,13 @@ use crate::listing::{Entry, EntryKind, IncompleteId, ListRequest, Listing, Page,
 ///
 /// Reads only the directories that can contain entries after the position, and only one shard directory of an epoch at
 /// a time. A page costs about one system call per entry, plus memory for the names in the directories visited.
-pub(super) fn list(tree: &Tree, request: &ListRequest) -> Result<Page, Failure> {
+pub(super) fn list(tree: &Tree, lister: &Lister, request: &ListRequest) -> Result<Page, Failure> {
     let prefix = request.prefix.as_str();
     let limit = request.bounded_limit();
     // One more than is wanted shows whether anything follows.
     let mut walk = Walk {
         tree,
+        lister,
         request,
         entries: Vec::new(),
         enough: limit + 1,
@@ -35,6 +37,7 @@ pub(super) fn list(tree: &Tree, request: &ListRequest) -> Result<Page, Failure> 
 
 struct Walk<'a> {
     tree: &'a Tree,
+    lister: &'a Lister,
     request: &'a ListRequest,
     entries: Vec<Entry>,
     enough: usize,
@@ -71,13 +74,35 @@ impl Walk<'_> {
         let Some(folder) = self.open(prefix)? else {
             return Ok(());
         };
-        let mut children = self.children(prefix, &folder)?.into_iter().peekable();
+        let first = self.entries.len();
+        let (children, packs) = self.children(prefix, &folder)?;
+        self.visit(prefix, &folder, children)?;
+        if packs.is_empty() || self.request.listing == Listing::Incomplete {
+            return Ok(());
+        }
+        let position = self.request.after.as_ref().map_or("", |after| after.key.as_str());
+        let after = match position.strip_prefix(prefix) {
+            Some(name) => name,
+            None if position < prefix => "",
+            None => return Ok(()),
+        };
+        let packed = self
+            .lister
+            .list(self.tree, prefix, &packs, after, self.enough - first)?;
+        self.entries.extend(packed);
+        self.entries[first..].sort_by(|left, right| left.key.cmp(&right.key));
+        self.entries.truncate(self.enough);
+        Ok(())
+    }
+
+    fn visit(&mut self, prefix: &str, folder: &OwnedFd, children: Vec<Child>) -> Result<(), Failure> {
+        let mut children = children.into_iter().peekable();
         while let Some(child) = children.next() {
             if self.is_done() {
                 return Ok(());
             }
             if child.kind != ChildKind::Fan {
-                self.child(prefix, &folder, child)?;
+                self.child(prefix, folder, child)?;
                 continue;
             }
             // What lies in the fan folder and what lies beside it can interleave.
@@ -89,7 +114,7 @@ impl Walk<'_> {
             let fan = self.open(&format!("{prefix}{}/", child.rest))?;
             for (place, member) in group {
                 match (place, &fan) {
-                    (None, _) => self.child(prefix, &folder, member)?,
+                    (None, _) => self.child(prefix, folder, member)?,
                     (Some(InFan), Some(fan)) => self.child(prefix, fan, member)?,
                     (Some(InFan), None) => {}
                 }
@@ -130,10 +155,15 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The children of a directory that match the listing and are not before its position, in key order.
-    fn children(&self, prefix: &str, folder: &OwnedFd) -> Result<Vec<Child>, Failure> {
+    /// The children of a directory that match the listing and are not before its position, in key order, and the
+    /// numbers of its packs.
+    fn children(&self, prefix: &str, folder: &OwnedFd) -> Result<(Vec<Child>, Vec<u32>), Failure> {
         let mut children = Vec::new();
+        let mut packs = Vec::new();
         self.each_name(folder, |name, kind| {
+            if let (FileType::RegularFile, Some(number)) = (kind, pack_number(prefix, name)) {
+                return packs.push(number);
+            }
             let child = match kind {
                 FileType::Directory => {
                     if is_fan(name) {
@@ -150,7 +180,7 @@ impl Walk<'_> {
             children.extend(child);
         })?;
         children.sort();
-        Ok(children)
+        Ok((children, packs))
     }
 
     /// The attempts in a shard directory, as children of its parent.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_backend::backoff::Backoff;
-use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+use node_backend::fs::{FsBackend, FsOptions, Packing, RootPolicy};
 use node_backend::identity::{Found, read_identity};
 use node_backend::limit::{Limit, LimitOptions};
 use node_backend::memory::MemoryBackend;
@@ -169,7 +169,9 @@ pub async fn open(
             limit,
         )),
         BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
+            let mut packing = Packing::default();
             if settings.node().is_some() {
+                packing = access.disks.packing().clone();
                 access.disks.offer(&settings.name, path);
             }
             let opening = timeout(limit, open_folder(&settings.name, path)).await;
@@ -185,6 +187,7 @@ pub async fn open(
                 Metered::new(
                     opened?
                         .with_memory(memory.clone())
+                        .with_packing(packing)
                         .with_reserve(access.disks.reserve().clone()),
                     meter,
                 ),
