@@ -52,6 +52,15 @@ impl Pace {
         self.are_clients_active.store(are_active, Ordering::Relaxed);
     }
 
+    /// The share of time that background work may use now.
+    pub(crate) fn current_share(&self) -> f64 {
+        if self.are_clients_active.load(Ordering::Relaxed) {
+            self.settings().share
+        } else {
+            1.0
+        }
+    }
+
     pub(crate) fn worker(self: &Arc<Self>) -> Worker {
         Worker {
             pace: Arc::clone(self),

@@ -17,6 +17,7 @@ mod rebalance;
 mod remote;
 mod safety_stop;
 mod scan;
+mod slots;
 mod stripes;
 mod task;
 mod tiers;

@@ -17,9 +17,10 @@ use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica, RetireRepli
 use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendState, BlobRecord, Replica};
 use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, limits};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::pacer::Pacer;
+use super::slots::{self, SLOT, Slots};
 use super::transfer::{CopyError, Transfer, file_of};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::Context;
@@ -51,7 +52,9 @@ fn subject<'a>(action: &'a Action, record: &'a BlobRecord) -> Option<&'a Replica
 pub(super) struct RepairTask {
     pub(super) context: Arc<Context>,
     pub(super) pass: Arc<Pass>,
-    pub(super) transfers: Arc<Semaphore>,
+    pub(super) transfers: Slots,
+    /// Limits the number of tasks. Shrinks to the weight of the task's transfers.
+    pub(super) task_slot: Option<OwnedSemaphorePermit>,
     pub(super) lane: Lane,
     pub(super) blob: BlobId,
     /// The move to carry out, for rebalancing.
@@ -61,7 +64,7 @@ pub(super) struct RepairTask {
     pub(super) permit: Option<OwnedSemaphorePermit>,
     /// Held while the blob is at risk.
     pub(super) urgent: Option<UrgentWorkGuard>,
-    /// Cleared once a copy on another node has not succeeded.
+    /// Cleared once work on another node has not succeeded.
     pub(super) may_delegate: bool,
     /// Whether a target was passed over to leave its free capacity to clients.
     pub(super) lacks_headroom: bool,
@@ -116,15 +119,13 @@ impl RepairTask {
         if uses_codec && (moving.is_some() || (is_optional && self.lane != Lane::Walk)) {
             return Ok(Flow::Break(None));
         }
-        if self.permit.is_none() && !action.reads(&record).is_empty() {
-            // The semaphore is never closed. The task plans its step again after the wait.
-            self.permit = Arc::clone(&self.transfers).acquire_owned().await.ok();
-            return Ok(Flow::Continue(()));
-        }
         if let Action::Step(Step::Copy { sources, .. }) | Action::Encode { sources, .. } = &mut action {
             // A move has been checked against the budgets of its own two backends only.
             sources.retain(|source| self.moving.is_none_or(|step| step.from == source.backend));
             context.shared.backends.read_order(sources, content.stored);
+        }
+        if !action.reads(&record).is_empty() && self.acquire_permit(&action, &record).await {
+            return Ok(Flow::Continue(()));
         }
         let requests = coded::open_requests(&action, &record);
         let connections = context.shared.backends.reserve_connections(requests).await;
@@ -148,7 +149,46 @@ impl RepairTask {
             shard: subject.and_then(|replica| replica.shard),
             pacer: Pacer::local(&context.shared, Some(&context.urgent)),
         };
+        if uses_codec
+            && self.may_delegate
+            && Box::pin(self.code_on_worker(&action, &record, &transfer)).await?
+        {
+            return Ok(Flow::Continue(()));
+        }
         self.act(action, &record, &transfer).await
+    }
+
+    /// Returns whether the task had to acquire a permit. Then its plan may be outdated.
+    async fn acquire_permit(&mut self, action: &Action, record: &BlobRecord) -> bool {
+        let backends = &self.context.shared.backends;
+        let weight = if self.moving.is_none() && slots::is_small(backends, action, record) {
+            let share = backends.pace().current_share();
+            slots::small_weight(self.context.settings().concurrency, share, self.urgent.is_some())
+        } else {
+            SLOT
+        };
+        if self
+            .permit
+            .as_ref()
+            .is_some_and(|permit| permit.num_permits() >= weight as usize)
+        {
+            return false;
+        }
+        if let Some(slot) = &mut self.task_slot {
+            let surplus = slot.num_permits().saturating_sub(weight as usize);
+            drop(slot.split(surplus));
+        }
+        // Waiting while holding a smaller permit could deadlock.
+        self.permit = None;
+        self.permit = self.transfers.acquire(weight).await;
+        true
+    }
+
+    /// A transfer that shares its slot runs on the leader: a worker would add round trips and a connection per task.
+    fn shares_slot(&self) -> bool {
+        self.permit
+            .as_ref()
+            .is_some_and(|permit| permit.num_permits() < SLOT as usize)
     }
 
     async fn act(
@@ -208,7 +248,7 @@ impl RepairTask {
     }
 
     async fn verify(&mut self, transfer: &Transfer<'_>, address: AttemptAddress) -> Result<Flow, JobError> {
-        if !transfer.verify_on_owner(address).await
+        if (self.shares_slot() || !transfer.verify_on_owner(address).await)
             && let Err(error) = transfer.verify(address).await
         {
             return self.unread(address, &error).await;
@@ -227,6 +267,7 @@ impl RepairTask {
             return Ok(held(Obstacle::NoSource));
         };
         if self.may_delegate
+            && !self.shares_slot()
             && let Some((node, source)) = self.select_worker(sources, target)
         {
             return self.copy_on(&node, transfer, source, target).await;

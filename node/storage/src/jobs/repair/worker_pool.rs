@@ -15,13 +15,14 @@ use raft_machine::RecoveryHold;
 use raft_trace::Instrument;
 use raft_types::records::BackendRecord;
 use raft_types::{BackendId, BlobId};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
 use super::backoff::Backoff;
 use super::claims::Claims;
 use super::goals::goals_for;
 use super::safety_stop;
+use super::slots::{SLOT, Slots};
 use super::task::RepairTask;
 use super::urgent::UrgentWork;
 use crate::jobs::holds_drain;
@@ -111,7 +112,8 @@ pub(super) struct WorkerPool {
     pub(super) context: Arc<Context>,
     claims: Claims,
     tasks: JoinSet<()>,
-    transfers: Arc<Semaphore>,
+    task_slots: Slots,
+    transfers: Slots,
     concurrency: usize,
     /// The policy at the last look.
     policy: Option<Goals>,
@@ -133,7 +135,8 @@ impl WorkerPool {
             context: Arc::new(context),
             claims: claims.clone(),
             tasks: JoinSet::new(),
-            transfers: Arc::new(Semaphore::new(0)),
+            task_slots: Slots::new(0),
+            transfers: Slots::new(0),
             concurrency: 0,
             policy: None,
         }
@@ -198,24 +201,13 @@ impl WorkerPool {
             obstacle.is_none()
         });
         for blob in &page.due {
-            self.wait_for_slot().await;
-            self.begin(lane, *blob, None, pass);
+            self.begin(lane, *blob, None, pass).await;
         }
     }
 
     /// Starts a task that moves one replica, waiting for a free slot.
     pub(super) async fn start_move(&mut self, blob: BlobId, step: Move, pass: &Arc<Pass>) {
-        self.wait_for_slot().await;
-        self.begin(Lane::Walk, blob, Some(step), pass);
-    }
-
-    async fn wait_for_slot(&mut self) {
-        self.follow_settings();
-        while self.tasks.len() >= self.concurrency * TASKS_PER_TRANSFER
-            && let Some(ended) = self.tasks.join_next().await
-        {
-            note_end(ended);
-        }
+        self.begin(Lane::Walk, blob, Some(step), pass).await;
     }
 
     /// Ends a pass and returns the job's minimum pause. If more blobs fail than per-blob backoff can track, the
@@ -239,18 +231,20 @@ impl WorkerPool {
 
     /// Visits that are under way end under the bound with which they began.
     fn follow_settings(&mut self) {
-        let concurrency = self
-            .context
-            .settings()
-            .concurrency
-            .clamp(1, Semaphore::MAX_PERMITS);
+        let concurrency = self.context.settings().concurrency.max(1);
         if concurrency != self.concurrency {
             self.concurrency = concurrency;
-            self.transfers = Arc::new(Semaphore::new(concurrency));
+            self.task_slots = Slots::new(concurrency.saturating_mul(TASKS_PER_TRANSFER));
+            self.transfers = Slots::new(concurrency);
         }
     }
 
-    fn begin(&mut self, lane: Lane, blob: BlobId, moving: Option<Move>, pass: &Arc<Pass>) {
+    async fn begin(&mut self, lane: Lane, blob: BlobId, moving: Option<Move>, pass: &Arc<Pass>) {
+        self.follow_settings();
+        let task_slot = self.task_slots.acquire(SLOT).await;
+        while let Some(ended) = self.tasks.try_join_next() {
+            note_end(ended);
+        }
         let Some(claim) = self.claims.claim(blob) else {
             return;
         };
@@ -258,7 +252,8 @@ impl WorkerPool {
         let visit = RepairTask {
             context: Arc::clone(&context),
             pass: Arc::clone(pass),
-            transfers: Arc::clone(&self.transfers),
+            transfers: self.transfers.clone(),
+            task_slot,
             lane,
             blob,
             moving,

@@ -1,22 +1,25 @@
 //! The leader's side: selects a worker, sends it a request and paces it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
 use node_common::names;
+use node_crypto::Crc64Nvme;
 use parking_lot::Mutex;
 use raft::PeerStream;
+use raft_machine::{Fault, queries};
 use raft_types::records::BlobContent;
 use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, Record};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::coding::{CodingWork, decode_all};
 use super::wire::{Connection, Report, Request, Status};
 use crate::jobs::Shared;
 use crate::jobs::repair::pacer::Pacer;
 use crate::jobs::repair::transfer::Transfer;
-use crate::replicas::Backends;
+use crate::replicas::{Backends, ListedBackend, StoragePolicy};
 
 /// How long the leader waits for a worker's next report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,11 +27,13 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF: Duration = Duration::from_secs(60);
 /// How long an idle connection stays reusable; shorter than the worker's timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A node counts as running for this long after its last node report.
+const RUNNING_WITHIN: Duration = Duration::from_secs(5);
 
 /// Opens a stream to a node's [work queue](crate::jobs::Jobs::work_queue), or times out.
 pub type DialWorker = Box<dyn Fn(NodeName) -> BoxFuture<'static, io::Result<PeerStream>> + Send + Sync>;
 
-/// Connection pool and backoff for the nodes that copy and verify replicas for this one.
+/// Connection pool and backoff for the nodes that copy, verify and encode replicas for this one.
 pub struct RemoteWorkers {
     dial: DialWorker,
     pub(in crate::jobs) timeout: Duration,
@@ -40,6 +45,8 @@ struct WorkerState {
     /// Each connection with the time of its last use. The jobs' concurrency limits their number.
     idle: Vec<(Connection, Instant)>,
     failed_at: Option<Instant>,
+    /// Separate, because an older node fails erasure coding but still copies.
+    coding_failed_at: Option<Instant>,
 }
 
 impl RemoteWorkers {
@@ -56,17 +63,7 @@ impl RemoteWorkers {
         let policy = backends.policy();
         let mut owner = None;
         for backend in involved {
-            let attached = backends.get(*backend)?;
-            let name = &**attached.backend.name();
-            let listed = policy.backends.iter().find(|listed| listed.name == *name)?;
-            // The leader enforces `housekeeping.share`, and would see a worker's usage only after its next flush.
-            let has_budget = policy
-                .budgets
-                .get(name)
-                .is_some_and(|own| !own.budgets.is_empty());
-            if listed.is_local || has_budget {
-                return None;
-            }
+            let listed = without_budget(backends, &policy, *backend).filter(|listed| !listed.is_local)?;
             owner = owner.or(listed.node.as_ref());
         }
         let owner = owner?;
@@ -74,6 +71,14 @@ impl RemoteWorkers {
         failed_at
             .is_none_or(|at| at.elapsed() >= BACKOFF)
             .then(|| owner.clone())
+    }
+
+    fn takes_coding(&self, node: &NodeName) -> bool {
+        let nodes = self.nodes.lock();
+        let failed_at = nodes
+            .get(node)
+            .and_then(|state| state.failed_at.max(state.coding_failed_at));
+        failed_at.is_none_or(|at| at.elapsed() >= BACKOFF)
     }
 
     async fn connect(&self, node: &NodeName) -> io::Result<Connection> {
@@ -99,13 +104,38 @@ impl RemoteWorkers {
         state.idle.push((connection, Instant::now()));
     }
 
-    fn back_off(&self, node: &NodeName) {
-        let state = WorkerState {
-            idle: Vec::new(),
-            failed_at: Some(Instant::now()),
-        };
-        self.nodes.lock().insert(node.clone(), state);
+    fn back_off(&self, node: &NodeName, request: &Request) {
+        let mut nodes = self.nodes.lock();
+        let state = nodes.entry(node.clone()).or_default();
+        state.idle.clear();
+        if request.coding.is_some() {
+            state.coding_failed_at = Some(Instant::now());
+        } else {
+            state.failed_at = Some(Instant::now());
+        }
     }
+}
+
+/// The backend's entry, unless it has a budget. The leader enforces `housekeeping.share`, and would see a worker's
+/// usage only after its next flush.
+fn without_budget<'a>(
+    backends: &Backends,
+    policy: &'a StoragePolicy,
+    backend: BackendId,
+) -> Option<&'a ListedBackend> {
+    let attached = backends.get(backend)?;
+    let name = &**attached.backend.name();
+    let listed = policy.backends.iter().find(|listed| listed.name == *name)?;
+    let is_free = policy.budgets.get(name).is_none_or(|own| own.budgets.is_empty());
+    is_free.then_some(listed)
+}
+
+fn running_nodes(shared: &Shared) -> Result<BTreeSet<NodeName>, Fault> {
+    let sessions = shared.metadata.reported_within(RUNNING_WITHIN);
+    let mut nodes = queries::nodes(&shared.metadata.local())?;
+    nodes
+        .retain(|(_, node)| !node.leaving && node.session.is_some_and(|session| sessions.contains(&session)));
+    Ok(nodes.into_iter().map(|(_, node)| node.name).collect())
 }
 
 impl fmt::Debug for RemoteWorkers {
@@ -160,16 +190,66 @@ impl Transfer<'_> {
             source: source.encode(),
             target: target.map(|target| target.0),
             shard: self.shard.map(|shard| shard.encode()),
+            coding: None,
         };
-        let result = Box::pin(self.exchange(node, &request, permit)).await;
-        let replica = result.unwrap_or_else(|error| {
-            tracing::info!(%node, %error, "cannot copy or verify on the disk's node; using the leader for {BACKOFF:?}");
-            self.shared.workers.back_off(node);
-            None
-        });
-        let outcome = if replica.is_some() { "done" } else { "fallback" };
+        let report = self.send(node, &request, permit).await?;
+        AttemptAddress::decode(report.replica).ok()
+    }
+
+    /// Spreads blobs over the owners of the disks involved, or over all running nodes if there is no such disk.
+    /// `None` if this node should do the work.
+    pub(in crate::jobs::repair) fn select_coder(&self, work: &CodingWork) -> Result<Option<NodeName>, Fault> {
+        let shared = self.shared;
+        let policy = shared.backends.policy();
+        let mut nodes = BTreeSet::new();
+        for backend in work.backends() {
+            let Some(listed) = without_budget(&shared.backends, &policy, backend) else {
+                return Ok(None);
+            };
+            nodes.extend(listed.node.clone());
+        }
+        if nodes.is_empty() {
+            nodes = running_nodes(shared)?;
+        }
+        nodes.retain(|node| shared.workers.takes_coding(node));
+        let position = Crc64Nvme::of(&self.blob.0) as usize % nodes.len().max(1);
+        let own = &shared.metadata.handle().identity().name;
+        Ok(nodes.into_iter().nth(position).filter(|node| node != own))
+    }
+
+    /// Like [`delegate`](Self::delegate), for erasure coding. Returns the added shards.
+    pub(in crate::jobs::repair) async fn delegate_coding(
+        &self,
+        node: &NodeName,
+        work: &CodingWork,
+        permit: &mut Option<OwnedSemaphorePermit>,
+    ) -> Option<Vec<AttemptAddress>> {
+        let request = Request {
+            incarnation: self.shared.incarnation.counter.0,
+            content: self.content.encode(),
+            coding: Some(work.to_request(self.blob)),
+            ..Request::default()
+        };
+        let report = self.send(node, &request, permit).await?;
+        decode_all(report.shards).ok()
+    }
+
+    /// Returns the final report if it is `Done`.
+    async fn send(
+        &self,
+        node: &NodeName,
+        request: &Request,
+        permit: &mut Option<OwnedSemaphorePermit>,
+    ) -> Option<Report> {
+        let result = Box::pin(self.exchange(node, request, permit)).await;
+        let done = result.unwrap_or_else(|error| {
+            tracing::info!(%node, %error, "cannot copy, verify or encode on the node; avoiding it for {BACKOFF:?}");
+self.shared.workers.back_off(node, request);
+None
+});
+        let outcome = if done.is_some() { "done" } else { "fallback" };
         metrics::counter!(names::DELEGATED_WORK, "outcome" => outcome).increment(1);
-        replica
+        done
     }
 
     async fn exchange(
@@ -177,10 +257,10 @@ impl Transfer<'_> {
         node: &NodeName,
         request: &Request,
         permit: &mut Option<OwnedSemaphorePermit>,
-    ) -> io::Result<Option<AttemptAddress>> {
+    ) -> io::Result<Option<Report>> {
         let mut connection = self.shared.workers.connect(node).await?;
         connection.send(request).await?;
-        let replica = loop {
+        let done = loop {
             let report: Report = connection.receive().await?;
             self.pacer.admit(report.bytes).await?;
             match Status::try_from(report.status).unwrap_or(Status::Failed) {
@@ -189,15 +269,13 @@ impl Transfer<'_> {
                     self.pacer.finish().await;
                     *permit = None;
                 }
-                Status::Done => {
-                    break Some(AttemptAddress::decode(report.replica).map_err(io::Error::other)?);
-                }
+                Status::Done => break Some(report),
                 Status::Declined => break None,
                 Status::Failed => return Err(io::Error::other(report.cause)),
             }
             connection.send(&()).await?;
         };
         self.shared.workers.keep_idle(node, connection);
-        Ok(replica)
+        Ok(done)
     }
 }

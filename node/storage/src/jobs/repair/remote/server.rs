@@ -1,4 +1,4 @@
-//! The worker's side: copies and verifies replicas in this node's own epoch and session. It removes nothing.
+//! The worker's side: copies, verifies and encodes replicas in this node's own epoch and session. It removes nothing.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +13,7 @@ use raft_types::{AttemptAddress, BackendId, BlobId, Record};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::coding::execute_coding;
 use super::wire::{Connection, Report, Request, Status};
 use crate::jobs::repair::pacer::Pacer;
 use crate::jobs::repair::transfer::{CopyError, Transfer};
@@ -53,11 +54,7 @@ async fn serve_connection(shared: Shared, stream: PeerStream) {
     while let Ok(request) = leader.next_request().await {
         let result = housekeeping(Box::pin(execute(&shared, &leader, request))).await;
         let report = match &result {
-            Ok(Some(replica)) => Report {
-                replica: replica.encode(),
-                ..Report::new(Status::Done)
-            },
-            Ok(None) => Report::new(Status::Declined),
+            Ok(report) => report.clone(),
             Err(error) => Report {
                 cause: chain(error),
                 ..Report::new(Status::Failed)
@@ -69,22 +66,39 @@ async fn serve_connection(shared: Shared, stream: PeerStream) {
     }
 }
 
-/// Returns the verified or added replica, or `None` for [`Status::Declined`].
-async fn execute(
-    shared: &Shared,
-    leader: &LeaderLink,
-    request: Request,
-) -> Result<Option<AttemptAddress>, JobError> {
+/// Returns the final report.
+async fn execute(shared: &Shared, leader: &LeaderLink, request: Request) -> Result<Report, JobError> {
     if request.incarnation != shared.incarnation.counter.0 {
         return Err(io::Error::other("the nodes are in different incarnations of the cluster").into());
     }
-    let content = BlobContent::decode(request.content).map_err(io::Error::other)?;
+    let content = BlobContent::decode(request.content.clone()).map_err(io::Error::other)?;
+    if let Some(coding) = request.coding {
+        return Box::pin(execute_coding(shared, leader, &content, coding)).await;
+    }
+    Ok(
+        match Box::pin(copy_or_verify(shared, leader, &content, request)).await? {
+            Some(replica) => Report {
+                replica: replica.encode(),
+                ..Report::new(Status::Done)
+            },
+            None => Report::new(Status::Declined),
+        },
+    )
+}
+
+/// Returns the verified or added replica, or `None` for [`Status::Declined`].
+async fn copy_or_verify(
+    shared: &Shared,
+    leader: &LeaderLink,
+    content: &BlobContent,
+    request: Request,
+) -> Result<Option<AttemptAddress>, JobError> {
     let source = AttemptAddress::decode(request.source).map_err(io::Error::other)?;
     let shard = request.shard.map(Shard::decode).transpose();
     let transfer = Transfer {
         shared,
         blob: request.blob.parse::<BlobId>().map_err(io::Error::other)?,
-        content: &content,
+        content,
         shard: shard.map_err(io::Error::other)?,
         pacer: Pacer::Remote(leader),
     };
@@ -134,7 +148,7 @@ impl LeaderLink {
     }
 
     /// Sends a report and waits for permission to continue.
-    async fn ask(&self, status: Status) -> io::Result<()> {
+    pub(super) async fn ask(&self, status: Status) -> io::Result<()> {
         self.send(Report::new(status)).await?;
         self.connection.lock().await.receive::<()>().await
     }

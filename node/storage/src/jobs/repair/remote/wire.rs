@@ -32,6 +32,32 @@ pub(super) struct Request {
     /// at a feature level at which every node reads this field.
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub(super) shard: Option<Bytes>,
+    /// Replaces all fields but `incarnation` and `content`. An older worker fails the request for its empty `blob`.
+    #[prost(message, optional, tag = "7")]
+    pub(super) coding: Option<CodingRequest>,
+}
+
+/// The wire form of [`CodingWork`](super::CodingWork). Byte fields hold encoded records.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct CodingRequest {
+    #[prost(string, tag = "1")]
+    pub(super) blob: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) coding: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(super) sources: Vec<Bytes>,
+    #[prost(message, repeated, tag = "4")]
+    pub(super) targets: Vec<ShardTarget>,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub(super) siblings: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct ShardTarget {
+    #[prost(uint32, tag = "1")]
+    pub(super) index: u32,
+    #[prost(uint32, tag = "2")]
+    pub(super) backend: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -47,6 +73,9 @@ pub(super) struct Report {
     /// With `Failed`, the cause.
     #[prost(string, tag = "4")]
     pub(super) cause: String,
+    /// With `Done` for a [`CodingRequest`], the encoded `AttemptAddress` of each added shard.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub(super) shards: Vec<Bytes>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]

@@ -12,6 +12,7 @@ use raft_types::records::{BackendState, BlobRecord, Coding, Counts, Replica, Rep
 use super::{Flow, RepairTask, held};
 use crate::jobs::JobError;
 use crate::jobs::repair::coding::{CodingError, WrittenShard};
+use crate::jobs::repair::remote::CodingWork;
 use crate::jobs::repair::stripes::Stripes;
 use crate::jobs::repair::transfer::Transfer;
 
@@ -62,6 +63,42 @@ impl RepairTask {
         })?;
         self.findings.note(spent.address(), Finding::Unreadable);
         Some(Flow::Continue(()))
+    }
+
+    /// Returns whether the action went to another node. If it failed there, it is planned again and runs on this one.
+    pub(super) async fn code_on_worker(
+        &mut self,
+        action: &Action,
+        record: &BlobRecord,
+        transfer: &Transfer<'_>,
+    ) -> Result<bool, JobError> {
+        let Some(work) = CodingWork::of(action, |shards| siblings(record, shards)) else {
+            return Ok(false);
+        };
+        let Some(node) = transfer.select_coder(&work)? else {
+            return Ok(false);
+        };
+        let added = transfer.delegate_coding(&node, &work, &mut self.permit).await;
+        match (added, action) {
+            (None, _) => self.may_delegate = false,
+            (Some(_), Action::TrialDecode(shards)) => {
+                transfer.pacer.finish().await;
+                self.findings.note_decoded(shards);
+                count("trial_decode");
+                return Ok(true);
+            }
+            (Some(added), _) => {
+                for shard in added {
+                    self.note_stored(shard);
+                }
+                let bytes = action.writes(record).iter().map(|(_, bytes)| *bytes).sum();
+                let encodes = matches!(action, Action::Encode { .. });
+                self.count_shards(bytes, if encodes { "encode" } else { "reconstruct" });
+            }
+        }
+        // The next plan must see the worker's commit.
+        transfer.shared.metadata.handle().read().await?;
+        Ok(true)
     }
 
     pub(super) async fn encode(
@@ -154,11 +191,15 @@ impl RepairTask {
         let outcome = transfer.add_shards(written).await?;
         let flow = self.answered("AddShards", outcome)?;
         if flow.is_continue() {
-            self.pass.advance(1, bytes);
-            metrics::counter!(names::COPIED_BYTES).increment(bytes);
-            count(operation);
+            self.count_shards(bytes, operation);
         }
         Ok(flow)
+    }
+
+    fn count_shards(&self, bytes: u64, operation: &'static str) {
+        self.pass.advance(1, bytes);
+        metrics::counter!(names::COPIED_BYTES).increment(bytes);
+        count(operation);
     }
 
     async fn coding_failed(&mut self, error: CodingError) -> Result<Flow, JobError> {

@@ -39,7 +39,7 @@ async fn put_all_replicas(world: &World, key: &str, length: usize) -> BlobId {
 }
 
 /// A blob of a coded class, as a client has written it.
-async fn written(backends: u32) -> (World, BlobId) {
+pub(super) async fn written(backends: u32) -> (World, BlobId) {
     let world = world(backends, 1).await;
     set_coding(&world, CODING);
     let blob = put_all_replicas(&world, "k", LENGTH).await;

@@ -1,4 +1,4 @@
-//! Tests of copies and verifications on the node that owns the disk.
+//! Tests of copies, verifications and erasure coding on other nodes.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use raft_types::records::BackendState::{Active, Draining};
 use raft_types::records::{Limit, Resource};
 use tokio::sync::{mpsc, watch};
 
-use super::coding::{CODING, assert_coded, encoded};
+use super::coding::{CODING, assert_coded, encoded, written};
 use super::maintenance::run;
 use super::walking::set_state;
 use super::*;
@@ -56,7 +56,7 @@ impl Worker {
     }
 }
 
-fn assign_owners(world: &World) {
+pub(super) fn assign_owners(world: &World) {
     world.change_policy(|policy| {
         for (index, listed) in policy.backends.iter_mut().enumerate() {
             listed.node = Some(NodeName::new(format!("owner-{index}")).unwrap());
@@ -321,5 +321,69 @@ async fn a_shard_drains_on_the_worker() {
     assert_eq!(present(&world, blob), [0, 1, 2, 3, 5]);
     assert_coded(&world, blob, CODING);
     assert_eq!(world.backends[4].script.fired(reads), 0);
+    world.finish().await;
+}
+
+/// Runs `replicate`, and returns how many reads and writes the leader tried. All of them fail.
+async fn replicate_on_workers(world: &World) -> u64 {
+    let mut rules = Vec::new();
+    for backend in &world.backends {
+        for operation in [Operation::Get, Operation::Put] {
+            rules.push((
+                &backend.script,
+                backend.script.on(operation, When::Always, UNREACHABLE),
+            ));
+        }
+    }
+    world.jobs.replicate().await;
+    let mut requests = 0;
+    for (script, rule) in rules {
+        requests += script.fired(rule);
+        script.end(rule);
+    }
+    requests
+}
+
+#[tokio::test]
+async fn encoding_bypasses_the_leader() {
+    let (mut world, blob) = written(5).await;
+    let _worker = Worker::start(&mut world).await;
+    assert_eq!(replicate_on_workers(&world).await, 0);
+    assert_coded(&world, blob, CODING);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn reconstruction_bypasses_the_leader() {
+    let (mut world, blob) = encoded(6).await;
+    let _worker = Worker::start(&mut world).await;
+    lose(&world, blob, 4);
+    let reads = on_reads(&world, blob, 0, UNREACHABLE);
+    set_state(&world, 4, Active, Draining).await;
+    world.jobs.replicate().await;
+    world.jobs.repair().await;
+    assert_eq!(present(&world, blob), [0, 1, 2, 3, 5]);
+    assert_coded(&world, blob, CODING);
+    assert_eq!(world.backends[0].script.fired(reads), 0);
+    world.backends[0].script.end(reads);
+    world.finish().await;
+}
+
+/// A node of an earlier release fails every coding request.
+#[tokio::test]
+async fn a_worker_that_cannot_encode_still_gets_copies() {
+    let (mut world, blob) = written(5).await;
+    let worker = Worker::start(&mut world).await;
+    world.change_policy(|policy| {
+        for listed in &mut policy.backends {
+            listed.node = Some(NodeName::new("owner".to_owned()).unwrap());
+        }
+    });
+    let link = &worker.links[4].script;
+    let puts = link.on(Operation::Put, When::Always, UNREACHABLE);
+    world.jobs.replicate().await;
+    assert_eq!(link.fired(puts), 1);
+    assert_coded(&world, blob, CODING);
+    assert_eq!(selected(&world).unwrap(), "owner");
     world.finish().await;
 }

@@ -1,0 +1,48 @@
+//! Tests of how many small replicas are copied at once.
+
+use super::remote::assign_owners;
+use super::*;
+
+/// Stalls the puts of second replicas, and expects this many at once.
+async fn assert_concurrent_puts(world: World, expected: u64) {
+    let blobs = put_many(&world, 50).await;
+    let script = &world.backends[1].script;
+    let stall = script.on(Operation::Put, When::Always, Fault::Stall);
+    set_factor(&world, 2);
+    let count = async {
+        script.until_fired(stall, expected).await;
+        // A commit gives further tasks the chance to start.
+        resume(&world, JobId::Scrub).await;
+        assert_eq!(script.fired(stall), expected);
+        script.end(stall);
+        script.release().await;
+    };
+    tokio::join!(world.jobs.replicate(), count);
+    until_present(&world, &blobs, &[0, 1]).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn small_replicas_on_node_disks_share_slots() {
+    let world = world(2, 1).await;
+    assign_owners(&world);
+    Box::pin(assert_concurrent_puts(world, 40)).await;
+}
+
+#[tokio::test]
+async fn a_changed_concurrency_is_exact() {
+    let world = world(2, 1).await;
+    assign_owners(&world);
+    world.change_policy(|policy| policy.replication.concurrency = 2);
+    Box::pin(assert_concurrent_puts(world, 2)).await;
+}
+
+#[tokio::test]
+async fn requests_to_providers_take_whole_slots() {
+    for provider in 0..2 {
+        let world = world(2, 1).await;
+        assign_owners(&world);
+        world.change_policy(|policy| policy.backends[provider].node = None);
+        Box::pin(assert_concurrent_puts(world, 5)).await;
+    }
+}
