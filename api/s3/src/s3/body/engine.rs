@@ -3,14 +3,13 @@
 use std::fmt;
 
 use aws_lc_rs::digest;
-use md5::{Digest as _, Md5};
 use xxhash_rust::xxh3::Xxh3;
 use xxhash_rust::xxh64::Xxh64;
 
+use super::md5_stream::Md5;
 use crate::port::ChecksumAlgorithm;
 
-/// A hash being computed. MD5 comes from the only implementation at hand that needs no `unsafe` here;
-/// it is bound by the latency of its own steps, so no implementation for one message is much faster.
+/// A hash being computed.
 #[derive(Clone)]
 pub(super) enum Engine {
     Md5(Md5),
@@ -62,7 +61,7 @@ impl Engine {
 
     pub(super) fn finish(self) -> Hash {
         match self {
-            Self::Md5(hasher) => Hash::new(&hasher.finalize()),
+            Self::Md5(hasher) => Hash::new(hasher.finish().as_flattened()),
             Self::Sha(context) => Hash::new(context.finish().as_ref()),
             Self::Xxh64(hasher) => Hash::new(&hasher.digest().to_be_bytes()),
             Self::Xxh3(hasher) => Hash::new(&hasher.digest().to_be_bytes()),

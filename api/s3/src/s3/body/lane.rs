@@ -1,9 +1,10 @@
 //! Computes one hash of one body on the hash pool, concurrently with reading.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use parking_lot::Mutex;
 
 use super::engine::{Engine, Hash};
@@ -18,7 +19,10 @@ pub(super) struct Lane(Arc<Work>);
 
 /// What a body and a thread of the pool share.
 #[derive(Debug)]
-pub(super) struct Work(Mutex<State>);
+pub(super) struct Work {
+    state: Mutex<State>,
+    pub(super) is_md5: bool,
+}
 
 #[derive(Debug)]
 struct State {
@@ -26,7 +30,9 @@ struct State {
     engine: Option<Engine>,
     /// Whether work was submitted to the pool and has not finished.
     is_at_work: bool,
-    waiting: Vec<Bytes>,
+    /// The rest of a batch whose partner was shorter. It is hashed before `waiting`.
+    leftover: VecDeque<Bytes>,
+    waiting: VecDeque<Bytes>,
     waiting_bytes: usize,
     /// Wakes the body when it is waiting for queue capacity or for the result.
     waker: Option<Waker>,
@@ -47,20 +53,24 @@ const MAX_WAITING_PIECES: usize = 128;
 
 impl Lane {
     pub(super) fn new(engine: Engine) -> Self {
-        Self(Arc::new(Work(Mutex::new(State {
-            engine: Some(engine),
-            is_at_work: false,
-            waiting: Vec::new(),
-            waiting_bytes: 0,
-            waker: None,
-        }))))
+        Self(Arc::new(Work {
+            is_md5: matches!(engine, Engine::Md5(_)),
+            state: Mutex::new(State {
+                engine: Some(engine),
+                is_at_work: false,
+                leftover: VecDeque::new(),
+                waiting: VecDeque::new(),
+                waiting_bytes: 0,
+                waker: None,
+            }),
+        }))
     }
 
     /// Adds a piece without copying it. Call only after [`poll_ready`](Self::poll_ready) is ready.
     pub(super) fn add(&mut self, piece: &Bytes, pool: &HashPool) {
-        let mut state = self.0.0.lock();
+        let mut state = self.0.state.lock();
         state.waiting_bytes += piece.len();
-        state.waiting.push(piece.clone());
+        state.waiting.push_back(piece.clone());
         if state.waiting_bytes >= BATCH || state.waiting.len() >= BATCH_PIECES {
             self.ask(state, pool);
         }
@@ -68,7 +78,7 @@ impl Lane {
 
     /// Waits until another piece may be added.
     pub(super) fn poll_ready(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
-        let mut state = self.0.0.lock();
+        let mut state = self.0.state.lock();
         if state.waiting_bytes < MAX_WAITING && state.waiting.len() < MAX_WAITING_PIECES {
             return Poll::Ready(Ok(()));
         }
@@ -82,7 +92,7 @@ impl Lane {
 
     /// Hashes what is left and ends.
     pub(super) fn poll_finish(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<Hash, Lost>> {
-        let mut state = self.0.0.lock();
+        let mut state = self.0.state.lock();
         if state.is_lost() {
             return Poll::Ready(Err(Lost));
         }
@@ -111,7 +121,8 @@ impl Lane {
 impl Drop for Lane {
     fn drop(&mut self) {
         // The result is no longer needed, so discard the queued pieces.
-        let mut state = self.0.0.lock();
+        let mut state = self.0.state.lock();
+        state.leftover.clear();
         state.waiting.clear();
         state.waiting_bytes = 0;
         state.waker = None;
@@ -119,14 +130,40 @@ impl Drop for Lane {
 }
 
 impl Work {
-    /// Hashes the queued pieces. Returns whether more have arrived; if so, the thread resumes after serving other
-    /// waiting lanes.
+    /// Hashes a batch. Returns whether pieces are left; if so, the lane must be queued again.
     pub(super) fn go_on(&self) -> bool {
-        let mut state = self.0.lock();
-        let Some(mut engine) = state.engine.take() else {
-            return false;
+        self.take_batch().is_some_and(Batch::hash)
+    }
+
+    /// Like [`go_on`](Self::go_on) for two MD5 lanes, until the shorter batch ends.
+    pub(super) fn go_on_with(&self, other: &Self) -> [bool; 2] {
+        let mut batches = [self.take_batch(), other.take_batch()];
+        if let [Some(first), Some(second)] = &mut batches
+            && let (Engine::Md5(ours), Engine::Md5(theirs)) = (&mut first.engine, &mut second.engine)
+        {
+            while let (Some(left), Some(right)) = (first.pieces.front_mut(), second.pieces.front_mut()) {
+                let common = left.len().min(right.len());
+                ours.update_pair(&left[..common], theirs, &right[..common]);
+                left.advance(common);
+                right.advance(common);
+                first.pieces.pop_front_if(|piece| piece.is_empty());
+                second.pieces.pop_front_if(|piece| piece.is_empty());
+            }
+        }
+        batches.map(|batch| batch.is_some_and(Batch::put_back))
+    }
+
+    fn take_batch(&self) -> Option<Batch<'_>> {
+        let mut state = self.state.lock();
+        let mut batch = Batch {
+            engine: state.engine.take()?,
+            pieces: std::mem::take(&mut state.leftover),
+            guard: Unfinished(self),
         };
-        let mut pieces = std::mem::take(&mut state.waiting);
+        if !batch.pieces.is_empty() {
+            return Some(batch);
+        }
+        std::mem::swap(&mut batch.pieces, &mut state.waiting);
         state.waiting_bytes = 0;
         // Wake the body now, so that it refills the queue while this batch is hashed.
         let waker = state.waker.take();
@@ -134,18 +171,35 @@ impl Work {
         if let Some(waker) = waker {
             waker.wake();
         }
-        let unfinished = Unfinished(self);
-        for piece in pieces.drain(..) {
-            engine.update(&piece);
+        Some(batch)
+    }
+}
+
+/// The hasher and the pieces that a thread has taken from a lane.
+struct Batch<'a> {
+    engine: Engine,
+    pieces: VecDeque<Bytes>,
+    guard: Unfinished<'a>,
+}
+
+impl Batch<'_> {
+    fn hash(mut self) -> bool {
+        for piece in self.pieces.drain(..) {
+            self.engine.update(&piece);
         }
-        std::mem::forget(unfinished);
-        let mut state = self.0.lock();
-        state.engine = Some(engine);
-        if !state.waiting.is_empty() {
+        self.put_back()
+    }
+
+    /// Returns whether the lane has pieces left.
+    fn put_back(self) -> bool {
+        let work = self.guard.0;
+        std::mem::forget(self.guard);
+        let mut state = work.state.lock();
+        state.engine = Some(self.engine);
+        state.leftover = self.pieces;
+        if !state.leftover.is_empty() || !state.waiting.is_empty() {
             return true;
         }
-        // The allocation is used again.
-        state.waiting = pieces;
         state.is_at_work = false;
         let waker = state.waker.take();
         drop(state);
@@ -161,7 +215,7 @@ struct Unfinished<'a>(&'a Work);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.0.lock();
+        let mut state = self.0.state.lock();
         state.is_at_work = false;
         let waker = state.waker.take();
         drop(state);

@@ -30,6 +30,8 @@ mod error;
 mod headers;
 mod held;
 mod lane;
+mod md5_blocks;
+mod md5_stream;
 mod multipart;
 mod pool;
 mod reader;

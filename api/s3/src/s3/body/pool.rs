@@ -15,6 +15,8 @@ use super::lane::Work;
 /// A thread hashes one body's queued pieces and moves on, so a slow client ties up no thread, and any number of bodies
 /// share one thread per core, round-robin. The runtime's blocking pool is meant for waiting: hundreds of CPU-bound
 /// threads there would starve every other task in the process.
+///
+/// A thread takes two queued MD5 lanes at once, and interleaves them. It never waits for a second lane.
 #[derive(Debug)]
 pub(super) struct HashPool {
     shared: Arc<Shared>,
@@ -64,35 +66,101 @@ impl Drop for HashPool {
 
 impl Shared {
     fn run(&self) {
-        while let Some(mut work) = self.next() {
-            while work.go_on() {
-                work = self.take_turns(work);
-            }
+        let mut unfinished = [None, None];
+        while let Some(turn) = self.next(unfinished) {
+            unfinished = turn.hash();
         }
     }
 
-    /// Moves `work` to the back of the queue and returns the work at the front.
-    fn take_turns(&self, work: Arc<Work>) -> Arc<Work> {
+    /// Moves `unfinished` to the back of the queue and waits for the work at the front.
+    fn next(&self, unfinished: [Option<Arc<Work>>; 2]) -> Option<Turn> {
         let mut queue = self.queue.lock();
-        match queue.jobs.pop_front() {
-            Some(next) => {
-                queue.jobs.push_back(work);
-                next
-            }
-            None => work,
-        }
-    }
-
-    fn next(&self) -> Option<Arc<Work>> {
-        let mut queue = self.queue.lock();
+        queue.jobs.extend(unfinished.into_iter().flatten());
         loop {
-            if let Some(job) = queue.jobs.pop_front() {
-                return Some(job);
+            if let Some(turn) = queue.pop() {
+                if !queue.jobs.is_empty() {
+                    self.filled.notify_one();
+                }
+                return Some(turn);
             }
             if queue.closed {
                 return None;
             }
             self.filled.wait(&mut queue);
+        }
+    }
+}
+
+impl Queue {
+    fn pop(&mut self) -> Option<Turn> {
+        let work = self.jobs.pop_front()?;
+        let partner = if work.is_md5 {
+            let position = self.jobs.iter().position(|other| other.is_md5);
+            position.and_then(|position| self.jobs.remove(position))
+        } else {
+            None
+        };
+        Some(Turn { work, partner })
+    }
+}
+
+/// The lanes that a thread hashes at once.
+struct Turn {
+    work: Arc<Work>,
+    partner: Option<Arc<Work>>,
+}
+
+impl Turn {
+    /// Returns the lanes that have pieces left.
+    fn hash(self) -> [Option<Arc<Work>>; 2] {
+        let Some(partner) = self.partner else {
+            return [self.work.go_on().then_some(self.work), None];
+        };
+        let [has_more, partner_has_more] = self.work.go_on_with(&partner);
+        [has_more.then_some(self.work), partner_has_more.then_some(partner)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use bytes::Bytes;
+
+    use super::super::engine::Engine;
+    use super::super::lane::Lane;
+    use super::*;
+
+    #[test]
+    fn md5_lanes_share_a_turn() {
+        let pool = HashPool {
+            shared: Arc::default(),
+        };
+        let bytes: Bytes = (0..251).cycle().take(200_001).collect();
+        let inputs = [(Engine::md5(), 0), (Engine::sha256(), 0), (Engine::md5(), 999)];
+        let mut lanes = inputs.map(|(mut expected, start)| {
+            let mut lane = Lane::new(expected.clone());
+            lane.add(&bytes.slice(start..), &pool);
+            expected.update(&bytes[start..]);
+            (lane, expected)
+        });
+        let unfinished = pool.shared.next([None, None]).unwrap().hash();
+        assert_eq!(unfinished.each_ref().map(Option::is_some), [true, false]);
+        assert_eq!(pool.shared.queue.lock().jobs.len(), 1);
+
+        // These pieces must follow the leftover of the longer batch.
+        for (lane, expected) in &mut lanes {
+            lane.add(&bytes, &pool);
+            expected.update(&bytes);
+        }
+        let mut queue = pool.shared.queue.lock();
+        queue.jobs.extend(unfinished.into_iter().flatten());
+        queue.closed = true;
+        drop(queue);
+        pool.shared.run();
+        for (mut lane, expected) in lanes {
+            let hash = lane.poll_finish(&pool, &mut Context::from_waker(Waker::noop()));
+            assert_eq!(hash, Poll::Ready(Ok(expected.finish())));
         }
     }
 }
