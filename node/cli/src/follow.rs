@@ -12,6 +12,8 @@ use crate::table::{bytes, span};
 
 /// Poll interval: half the leader's report interval.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The shortest poll interval of [`Follower::eager`].
+const EAGER_INTERVAL: Duration = Duration::from_millis(25);
 /// Interval between progress lines when there is no terminal for a progress bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 /// How long to keep polling without a leader; covers many elections.
@@ -41,6 +43,8 @@ pub(crate) async fn attachment(node: &mut AdminClient, name: &str, limit: Durati
 pub(crate) struct Follower {
     bar: ProgressBar,
     next_line: Instant,
+    began: Instant,
+    shortest_interval: Duration,
 }
 
 impl Follower {
@@ -53,7 +57,21 @@ impl Follower {
         Self {
             bar,
             next_line: Instant::now(),
+            began: Instant::now(),
+            shortest_interval: LOOK_EVERY,
         }
+    }
+
+    /// Polls more often at first, for an operation whose end is visible without the leader's next report.
+    pub(crate) fn eager() -> Self {
+        Self {
+            shortest_interval: EAGER_INTERVAL,
+            ..Self::new()
+        }
+    }
+
+    fn interval(&self, elapsed: Duration) -> Duration {
+        (elapsed / 100).clamp(self.shortest_interval, LOOK_EVERY)
     }
 
     /// Calls `get` after the poll interval, and again while there is no leader.
@@ -63,7 +81,7 @@ impl Follower {
     ) -> Result<T, CallError> {
         let began = Instant::now();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(self.interval(self.began.elapsed())).await;
             match get().await {
                 Err(CallError::Said(Error::Unavailable(_))) if began.elapsed() < WITHOUT_LEADER => {}
                 result => return result,
@@ -159,4 +177,18 @@ pub(crate) fn progress_line(
     );
     parts.extend_from_slice(waits_for);
     parts.join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eager_polling_backs_off() {
+        let intervals = |follower: Follower| {
+            [0, 10, 3600].map(|seconds| follower.interval(Duration::from_secs(seconds)).as_millis())
+        };
+        assert_eq!(intervals(Follower::eager()), [25, 100, 250]);
+        assert_eq!(intervals(Follower::new()), [250; 3]);
+    }
 }

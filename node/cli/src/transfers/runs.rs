@@ -163,7 +163,7 @@ pub(super) async fn list(node: &AdminClient) -> Result<Vec<Report>, CallError> {
 
 /// Shows the progress of a transfer until a run has ended.
 pub(super) async fn wait(node: &AdminClient, mut report: Report) -> Result<Report, CallError> {
-    let mut follower = Follower::new();
+    let mut follower = Follower::eager();
     let name = report.name();
     while report.is_running() {
         let all = follower.poll(async || list(node).await).await?;
