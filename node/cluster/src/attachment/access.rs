@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
+use raft_types::current::Feature;
 use node_backend::disk::{DiskServer, RemoteDisk};
 use node_backend::s3::ProviderClass;
 use node_config::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
@@ -75,8 +76,9 @@ impl BackendAccess {
         })
     }
 
-    /// Loads the cluster's nodes and their addresses.
-    pub fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
+    /// Loads the cluster's nodes, their addresses, and whether every node can read packs.
+pub fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
+if queries::has_feature(tables, Feature::Packs)? { self.disks.packing().enable(); }
         let nodes: Vec<_> = queries::nodes(tables)?
             .into_iter()
             .map(|(_, node)| (node.name, node.address))

@@ -64,12 +64,7 @@ impl Backends {
         if replicas.len() > 1 && (has_prices || policy.backends.iter().any(|listed| listed.is_local)) {
             let is_remote = |replica: &Replica| {
                 let attached = self.get(replica.backend);
-                !attached.is_some_and(|attached| {
-                    policy
-                        .backends
-                        .iter()
-                        .any(|listed| listed.is_local && listed.name == **attached.backend.name())
-                })
+                !attached.is_some_and(|attached| policy.is_local(attached.backend.name()))
             };
             let is_offsite = |replica: &Replica| {
                 self.get(replica.backend)

@@ -58,7 +58,11 @@ impl StoragePolicy {
             .any(|listed| listed.domain.as_deref() == Some(ListedBackend::OFFSITE) && listed.name == *name)
     }
 
-    pub(super) fn providers(&self) -> impl Iterator<Item = &BackendName> {
+    pub(super) fn is_local(&self, name: &BackendName) -> bool {
+self.backends.iter().any(|listed| listed.is_local && listed.name == *name)
+}
+
+pub(super) fn providers(&self) -> impl Iterator<Item = &BackendName> {
         self.backends
             .iter()
             .filter(|listed| listed.is_provider)

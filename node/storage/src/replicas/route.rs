@@ -95,6 +95,14 @@ fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> Rep
     replication
 }
 
+/// Makes `spread` choose a disk of this node while it is at most 3 % fuller than the others, which saves sending a
+/// replica over the network. Its free capacity stays the same.
+fn favour(local: &mut Candidate) {
+let lead = local.used / 32;
+local.used -= lead;
+local.quota = local.quota.map(|quota| quota.saturating_sub(lead));
+}
+
 impl Route {
     /// The route of a body of `bytes` bytes.
     ///
@@ -125,7 +133,7 @@ impl Route {
         let mut candidates = Vec::new();
         let mut over_budget = 0;
         let mut has_offsite_copy = false;
-        for (candidate, row) in backends.survey(tables)? {
+        for (mut candidate, row) in backends.survey(tables)? {
             if row.cordoned || own.is_some_and(|own| !own.allows(&row.name)) {
                 continue;
             }
@@ -138,7 +146,8 @@ impl Route {
                 None if policy.classes.is_cold(&row.name) => cold.push(candidate.backend),
                 _ => {}
             }
-            if backends.affords_put(candidate.backend, bytes) {
+            if policy.is_local(&row.name) { favour(&mut candidate); }
+if backends.affords_put(candidate.backend, bytes) {
                 candidates.push(candidate);
             } else {
                 over_budget += usize::from(candidate.state == BackendState::Active);

@@ -94,4 +94,6 @@ features! {
     /// A change can name the value that it replaces, people who sign on are recorded, a copy can skip the default
     /// retention, and the settings have the keys of the summary.
     Safeguards since 7: "atomic console saves, the list of people, `buckets[].limits_only`, `internal_url` and `provider_class`",
+    /// Node disks store small replicas in packs.
+    Packs since 7: "packed small replicas",
 }
