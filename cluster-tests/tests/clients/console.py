@@ -214,7 +214,7 @@ def users(ui, browser):
 
     viewer = Console(browser, ui.url).log_in(*create_key(ui, "watcher", {"role": "viewer"}, {}))
     viewer.follow("Backends", "nav")
-    expect(viewer.page.locator("main button")).to_have_count(0)
+    expect(viewer.page.locator("main button:not(.sort)")).to_have_count(0)
     token = {"X-CSRF-Token": viewer.page.locator("meta[name=csrf-token]").get_attribute("content")}
     refusal = viewer.context.request.post(ui.url + "cordon?name=first&on=1", headers=token)
     assert refusal.status == 403 and "role operator" in refusal.text()

@@ -166,7 +166,8 @@ async fn arrives_late(cluster: &Cluster, path: &str) -> bool {
     let sent = mesh.traffic(asked, leader);
     mesh.until(|mesh| mesh.traffic(asked, leader).delayed > sent.delayed)
         .await;
-    mesh.set(asked, leader, Flow::Cut);
+    // With only its link to the leader cut, the node would go through the third one.
+    mesh.set_sent_by(asked, Flow::Cut);
     let answer = request.await.expect("an answer");
     let given_up = answer.status.is_server_error() && mesh.traffic(asked, leader).held > sent.held;
     mesh.heal();

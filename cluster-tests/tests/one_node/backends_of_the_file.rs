@@ -315,4 +315,5 @@ async fn gauges_end_with_their_budget_and_backend() {
     two.node.reread().await;
     two.until_series("s3o_backend_usable", 1).await;
     two.until_series("s3o_usage_budget_ratio", 0).await;
+    two.node.assert_no_orphans().await;
 }

@@ -189,6 +189,7 @@ async fn a_kit_rebuilds_a_cluster_from_its_disks_alone() {
     second.serve();
     first.join(&second.invite("--replace node-1").await);
     first.until_admin("rebuild accept --yes").await;
+    first.until_admin("jobs held --resume --yes").await;
     first.until_healthy().await;
     read_all(&first.client(&key)).await;
 }

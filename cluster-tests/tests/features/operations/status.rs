@@ -108,6 +108,6 @@ async fn a_disk_that_is_emptied_under_an_idle_node_is_reported() {
     let ([first, second], key) = grown().await;
     fill(&first.client(&key)).await;
     fs::rename(second.path("var/objects/.holdfast"), second.path("gone")).unwrap();
-    first.until_status("invite --replace node-2").await;
+    first.until_status("disks replace node-2").await;
     first.until_status("0 backend failures").await;
 }

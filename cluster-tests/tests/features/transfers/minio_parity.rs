@@ -50,7 +50,7 @@ async fn statuses(root: &Client, address: SocketAddr, name: &str) -> Vec<(&'stat
     root.put("/store/sec/a", "text").await.expect(200);
     let written = root.put("/store/pub/a", "text").await.expect(200);
     let version = [("versionId", written.header("x-amz-version-id").unwrap())];
-    let user = Client::new(address, name, SECRET);
+
     let mut statuses = Vec::new();
     for (request, method, path, has_version) in [
         ("get", Method::GET, "/store/pub/a", false),
@@ -63,6 +63,8 @@ async fn statuses(root: &Client, address: SocketAddr, name: &str) -> Vec<(&'stat
         ("delete a version", Method::DELETE, "/store/pub/a", true),
     ] {
         let query: &[(&str, &str)] = if has_version { &version } else { &[] };
+        // MinIO may close the connection after a refusal, so each request gets a new one.
+        let user = Client::new(address, name, SECRET);
         let response = user.send(method, path, query, &[], "").await;
         statuses.push((request, response.status.as_u16()));
     }

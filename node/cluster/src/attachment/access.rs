@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use raft_types::current::Feature;
 use node_backend::disk::{DiskServer, RemoteDisk};
 use node_backend::s3::ProviderClass;
 use node_config::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
@@ -14,6 +13,7 @@ use node_storage::jobs::RemoteWorkers;
 use parking_lot::Mutex;
 use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::current::Feature;
 use raft_types::{BackendName, NodeName};
 use tokio::sync::mpsc;
 
@@ -77,8 +77,10 @@ impl BackendAccess {
     }
 
     /// Loads the cluster's nodes, their addresses, and whether every node can read packs.
-pub fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
-if queries::has_feature(tables, Feature::Packs)? { self.disks.packing().enable(); }
+    pub fn follow(&self, tables: &impl ReadTables) -> Result<(), Fault> {
+        if queries::has_feature(tables, Feature::Packs)? {
+            self.disks.packing().enable();
+        }
         let nodes: Vec<_> = queries::nodes(tables)?
             .into_iter()
             .map(|(_, node)| (node.name, node.address))

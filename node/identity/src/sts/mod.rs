@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn sessions_need_level_6() {
         let refused = check_level(FeatureLevel(5));
-        assert!(matches!(refused, Err(StsError::NotEnabled(why)) if why.contains("admin upgrade")));
+        assert!(matches!(refused, Err(StsError::NotEnabled(why)) if why.contains("admin cluster upgrade")));
         check_level(FeatureLevel(6)).unwrap();
     }
 }

@@ -45,6 +45,7 @@ struct Inner {
 }
 
 struct ConsoleRoute {
+    shares_s3_port: bool,
     path: String,
     is_enabled: AtomicBool,
     has_tls: bool,
@@ -136,6 +137,7 @@ impl Routes {
         Self(Arc::new(Inner {
             console: (place == console_place).then(|| ConsoleRoute {
                 path: console.path.clone(),
+                shares_s3_port: place == ListenerKind::Shared,
                 is_enabled: console.enabled.into(),
                 has_tls: config.node.server.tls.is_some(),
             }),
@@ -230,7 +232,10 @@ impl Routes {
         let rest = request.uri().path().strip_prefix(&console.path)?;
         // An S3 client needs an S3 error for the reserved name.
         let authorization = request.headers().get(http::header::AUTHORIZATION);
-        if rest.len() <= 1 && authorization.is_some_and(|value| value.as_bytes().starts_with(b"AWS")) {
+        if console.shares_s3_port
+            && rest.len() <= 1
+            && authorization.is_some_and(|value| value.as_bytes().starts_with(b"AWS"))
+        {
             return None;
         }
         ((rest.is_empty() || rest.starts_with('/')) && !self.0.names_a_bucket(request)).then(|| {

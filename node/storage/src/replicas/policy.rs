@@ -59,10 +59,12 @@ impl StoragePolicy {
     }
 
     pub(super) fn is_local(&self, name: &BackendName) -> bool {
-self.backends.iter().any(|listed| listed.is_local && listed.name == *name)
-}
+        self.backends
+            .iter()
+            .any(|listed| listed.is_local && listed.name == *name)
+    }
 
-pub(super) fn providers(&self) -> impl Iterator<Item = &BackendName> {
+    pub(super) fn providers(&self) -> impl Iterator<Item = &BackendName> {
         self.backends
             .iter()
             .filter(|listed| listed.is_provider)

@@ -98,9 +98,9 @@ fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> Rep
 /// Makes `spread` choose a disk of this node while it is at most 3 % fuller than the others, which saves sending a
 /// replica over the network. Its free capacity stays the same.
 fn favour(local: &mut Candidate) {
-let lead = local.used / 32;
-local.used -= lead;
-local.quota = local.quota.map(|quota| quota.saturating_sub(lead));
+    let lead = local.used / 32;
+    local.used -= lead;
+    local.quota = local.quota.map(|quota| quota.saturating_sub(lead));
 }
 
 impl Route {
@@ -146,8 +146,10 @@ impl Route {
                 None if policy.classes.is_cold(&row.name) => cold.push(candidate.backend),
                 _ => {}
             }
-            if policy.is_local(&row.name) { favour(&mut candidate); }
-if backends.affords_put(candidate.backend, bytes) {
+            if policy.is_local(&row.name) {
+                favour(&mut candidate);
+            }
+            if backends.affords_put(candidate.backend, bytes) {
                 candidates.push(candidate);
             } else {
                 over_budget += usize::from(candidate.state == BackendState::Active);
