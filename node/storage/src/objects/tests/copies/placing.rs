@@ -88,3 +88,16 @@ async fn c7_a_body_under_way_leaves_a_draining_backend_with_its_next_blob() {
     assert_eq!(places, [[0], [1]]);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn spread_prefers_a_local_disk_until_it_is_fuller() {
+    let world = world(2, 1, 1).await;
+    world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
+    assert_eq!(store(&world, "first", MEDIUM).await, [1]);
+    assert_eq!(store(&world, "second", MEDIUM).await, [0]);
+    world.change_policy(|policy| policy.backends[0].is_local = true);
+    assert_eq!(store(&world, "a", SMALL).await, [0]);
+    assert_eq!(store(&world, "b", MEDIUM).await, [0]);
+    assert_eq!(store(&world, "c", SMALL).await, [1]);
+    world.finish().await;
+}
