@@ -217,8 +217,14 @@ campaign-gray bench-stalls: test-deps optimized
 		HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/$(REPORTS)" \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test gray_failures -- --nocapture --ignored campaign
 
-# Benchmarks Holdfast beside nginx and MinIO, and writes the reports to target/bench.
+# Benchmarks Holdfast beside nginx, MinIO and SeaweedFS, and writes the reports to target/bench.
 bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls)
 	$(PREBUILT) deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --package raft --bin holdfast --bin raft-state-size
 	$(CARGO) build --release --locked --package cluster-tests-bench --package cluster-tests-powercut
-	$(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(CARGO_TARGET_DIR)/release/holdfast" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)
+	@$(MAKE) --no-print-directory bench-run
+
+# The same with the binaries that are already built.
+.PHONY: bench-run
+BENCH_BINARY ?= $(CARGO_TARGET_DIR)/release/holdfast
+bench-run:
+	$(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(BENCH_BINARY)" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)

@@ -73,6 +73,12 @@ pub(crate) fn memory(pid: u32) -> Option<Memory> {
     })
 }
 
+/// The highest peak memory among these processes.
+pub(crate) fn peak_mebibytes(pids: &[u32]) -> f64 {
+    let peaks = pids.iter().filter_map(|pid| Some(memory(*pid)?.peak));
+    peaks.max().unwrap_or(0) as f64 / (1024.0 * 1024.0)
+}
+
 /// Sets the high-water mark of a process back to what is resident now.
 pub(crate) fn reset_peak(pid: u32) -> std::io::Result<()> {
     // See proc(5), clear_refs: 5 resets the peak resident set size.

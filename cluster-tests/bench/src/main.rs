@@ -21,6 +21,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::cluster::{Row, Server};
 use crate::suite::{Part, Plan};
 
 /// Benchmark Holdfast against its baselines.
@@ -35,9 +36,14 @@ struct Arguments {
 enum Command {
     /// Run the single-node and three-node benchmarks, measuring nginx in the same run.
     Suite(Box<SuiteArguments>),
-    /// One round of distributed MinIO, which the suite runs in a network namespace.
+    /// One sample of MinIO or SeaweedFS, which the suite runs in a network namespace.
     #[command(hide = true)]
-    MinioRound { folder: PathBuf, seconds: u64 },
+    PeerSample {
+        server: Server,
+        row: Row,
+        folder: PathBuf,
+        seconds: u64,
+    },
 }
 
 #[derive(Args)]
@@ -45,7 +51,7 @@ struct SuiteArguments {
     /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
     #[arg(long)]
     holdfast: PathBuf,
-    /// An earlier holdfast binary, which minio, minio-cluster and counts measure too.
+    /// An earlier holdfast binary, which minio, peers and counts measure too.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The binary that measures metadata size, from the same build.
@@ -60,7 +66,7 @@ struct SuiteArguments {
     /// Directory on a tmpfs for object data. A subdirectory is created and removed afterwards.
     #[arg(long, default_value = "/dev/shm")]
     memory: PathBuf,
-    /// Duration of each round, in seconds.
+    /// Duration of each round, in seconds. Rounds of peers take at least 10.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
     /// Number of rounds for each side of a comparison.
@@ -69,6 +75,15 @@ struct SuiteArguments {
     /// Number of objects in the large bucket.
     #[arg(long, default_value_t = 1_000_000)]
     objects: usize,
+    /// Number of buckets that the buckets benchmark creates.
+    #[arg(long, default_value_t = 50_000)]
+    buckets: usize,
+    /// Run only these rows of the peers benchmark (comma-separated).
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Row::value_variants().to_vec())]
+    rows: Vec<Row>,
+    /// Run only these servers in the peers benchmark (comma-separated).
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Server::value_variants().to_vec())]
+    servers: Vec<Server>,
     /// Size in MiB of a large body sent to a provider or erasure-coded, and of the total data moved by repair, drain
     /// and migration.
     #[arg(long, default_value_t = 1_024)]
@@ -81,7 +96,12 @@ struct SuiteArguments {
 fn main() -> ExitCode {
     match Arguments::parse().command {
         Command::Suite(arguments) => run_suite(*arguments),
-        Command::MinioRound { folder, seconds } => match cluster::minio_round(&folder, seconds) {
+        Command::PeerSample {
+            server,
+            row,
+            folder,
+            seconds,
+        } => match cluster::peer_sample(server, row, &folder, seconds) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
                 eprintln!("{error}");
@@ -102,6 +122,9 @@ fn run_suite(arguments: SuiteArguments) -> ExitCode {
         seconds,
         rounds,
         objects,
+        buckets,
+        rows,
+        servers,
         mebibytes,
         only,
     } = arguments;
@@ -116,6 +139,9 @@ fn run_suite(arguments: SuiteArguments) -> ExitCode {
         seconds,
         rounds,
         objects,
+        buckets,
+        rows,
+        servers,
         mebibytes,
     };
     let mut report = report::Report::default();

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use md5::{Digest, Md5};
 
+use crate::cluster::{Row, Server};
 use crate::load::Outcome;
 use crate::report::Report;
 use crate::servers::ServerError;
@@ -49,12 +50,19 @@ pub(crate) enum Part {
     Console,
     /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
     Minio,
-    /// The cluster that `holdfast init` sets up, compared with three MinIO nodes. Needs user namespaces.
-    MinioCluster,
+    /// The cluster that `holdfast init` sets up, compared with MinIO and SeaweedFS. Needs user namespaces.
+    #[value(alias = "minio-cluster")]
+    Peers,
+    /// The same cluster with --objects of 1 KiB: write rate, disk space, memory, and the repair of a lost disk.
+    SmallObjects,
+    /// The same cluster: latency of creating the first 500 and the last 500 of --buckets.
+    Buckets,
     /// The same cluster: instructions, allocations, system calls and other counts per request.
     Counts,
     /// Migrations from MinIO compared with rclone, an unchanged repeat, and a folder with a fifth of --objects.
     Migration,
+    /// Only the migration of 8 MiB objects, compared with rclone.
+    MigrationLarge,
     /// CPU of idle nodes with every job enabled.
     Idle,
     /// Latency and memory with a tenth of --objects and with all of them.
@@ -118,6 +126,12 @@ pub(crate) struct Plan {
     pub(crate) rounds: usize,
     /// Objects of the large bucket.
     pub(crate) objects: usize,
+    /// Buckets that [`Part::Buckets`] creates.
+    pub(crate) buckets: usize,
+    /// The rows of [`Part::Peers`].
+    pub(crate) rows: Vec<Row>,
+    /// The columns of [`Part::Peers`].
+    pub(crate) servers: Vec<Server>,
     /// MiB of a long body that goes to a provider, and of all that repair and drain move.
     pub(crate) mebibytes: usize,
 }
@@ -152,6 +166,12 @@ pub(crate) enum SuiteError {
     /// Distributed MinIO did not become healthy.
     #[error("the MinIO cluster did not start: {0}")]
     MinioCluster(String),
+    /// SeaweedFS is not installed.
+    #[error("weed is not on PATH; `make bench` installs SeaweedFS if micromamba is available")]
+    NoSeaweed,
+    /// SeaweedFS did not become healthy.
+    #[error("the SeaweedFS cluster did not start: {0}")]
+    SeaweedCluster(String),
     /// A cluster could not be set up.
     #[error("`holdfast init` or `holdfast join` failed: {0}")]
     Init(String),

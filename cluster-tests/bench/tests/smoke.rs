@@ -37,3 +37,24 @@ fn restore_drill_uses_listings() {
     assert!(report.contains("ListObjectsV2"), "{report}");
     assert!(!report.contains("MISSED"), "{report}");
 }
+
+#[test]
+#[ignore = "takes a minute, after `cargo build --workspace --bins`"]
+fn init_cluster_parts_give_their_figures() {
+    let test = std::env::current_exe().unwrap();
+    let build = test.ancestors().nth(2).unwrap();
+    let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-init --rounds 1 --objects 300 \
+                     --buckets 20 --servers holdfast --rows put-4k --only peers,small-objects,buckets";
+    let mut bench = Command::new(build.join("holdfast-bench"));
+    bench.current_dir(build).args(arguments.split(' '));
+    assert!(bench.status().unwrap().success());
+    let report = std::fs::read_to_string(build.join("bench-smoke-init/report.txt")).unwrap();
+    for expected in [
+        "| PUT 4 KiB, 32 clients |",
+        "repair of a lost disk",
+        "last 10 of 20",
+    ] {
+        assert!(report.contains(expected), "{report}");
+    }
+    assert!(!report.contains("NaN"), "{report}");
+}

@@ -12,7 +12,9 @@ use cluster_tests_provider::BUCKET;
 
 use super::nodes::{free_addresses, name};
 use super::{HOST, head, send_all};
+use crate::cpu;
 use crate::presign::Presigner;
+use crate::report::{Figure, Goal};
 use crate::servers::Holdfast;
 use crate::suite::SuiteError;
 
@@ -32,7 +34,7 @@ pub(super) struct InitCluster {
 pub(super) struct Machine {
     pub(super) folder: PathBuf,
     pub(super) peer: SocketAddr,
-    name: String,
+    pub(super) name: String,
     s3: SocketAddr,
     admin: SocketAddr,
 }
@@ -70,9 +72,7 @@ impl InitCluster {
         let signer = set_up(binary, &machines)?;
         let mut nodes = Vec::new();
         for machine in &machines {
-            let command = launcher(&machine.folder);
-            let config = machine.folder.join("config/config.yaml");
-            nodes.push(Holdfast::serve(command, &config, &machine.folder, machine.s3)?);
+            nodes.push(machine.serve(launcher(&machine.folder))?);
         }
         for node in &mut nodes {
             node.wait_until_ready()?;
@@ -96,6 +96,39 @@ impl InitCluster {
         self.nodes.iter().map(Holdfast::pid).collect()
     }
 
+    /// The highest peak of a running node since its start.
+    pub(super) fn peak_memory(&self, title: &str, goal: Goal) -> Figure {
+        let pids = self.pids();
+        Figure {
+            name: format!("peak memory of a node, {title}"),
+            value: cpu::peak_mebibytes(&pids),
+            unit: "MiB",
+            goal,
+            detail: pids
+                .iter()
+                .map(|pid| serde_json::json!(cpu::memory(*pid)))
+                .collect(),
+        }
+    }
+
+    /// Kills the node first, because it could still read deleted files that it has open.
+    pub(super) fn restart_with_empty_disk(&mut self, binary: &Path, number: usize) -> Result<(), SuiteError> {
+        let machine = &self.machines[number];
+        self.nodes.remove(number).kill();
+        fs::remove_dir_all(machine.disk())?;
+        fs::create_dir(machine.disk())?;
+        self.nodes.insert(number, machine.serve(Command::new(binary))?);
+        Ok(self.nodes[number].wait_until_ready()?)
+    }
+
+    /// Kills the nodes and deletes their directories.
+    pub(super) fn remove(self) -> std::io::Result<()> {
+        drop(self.nodes);
+        self.machines
+            .iter()
+            .try_for_each(|machine| fs::remove_dir_all(&machine.folder))
+    }
+
     /// Waits for a leader. Reads the logs, because `/metrics` crashes a node under Valgrind 3.19: rustix reads the
     /// vDSO, which Valgrind unmaps.
     pub(super) fn leader(&self) -> Result<Leader, SuiteError> {
@@ -114,6 +147,26 @@ impl InitCluster {
 }
 
 impl Machine {
+    /// The directory of the node's replicas.
+    pub(super) fn disk(&self) -> PathBuf {
+        self.folder.join("state/objects")
+    }
+
+    /// `holdfast admin --json` for this node.
+    pub(super) fn admin_command(&self, binary: &Path) -> Command {
+        let mut command = Command::new(binary);
+        command.args(["admin", "--json", "--config"]).arg(self.config());
+        command
+    }
+
+    fn config(&self) -> PathBuf {
+        self.folder.join("config/config.yaml")
+    }
+
+    fn serve(&self, command: Command) -> Result<Holdfast, SuiteError> {
+        Ok(Holdfast::serve(command, &self.config(), &self.folder, self.s3)?)
+    }
+
     /// Starts `holdfast init` or `holdfast join`.
     fn spawn_setup(&self, binary: &Path, arguments: &[&str]) -> Result<Process, SuiteError> {
         fs::create_dir_all(&self.folder)?;

@@ -26,17 +26,20 @@ const TIMEOUT: &str = "200s";
 const NODE: &str = "migration";
 
 pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
-    fs::create_dir_all(&plan.memory)?;
     report.add(beside_rclone(
         plan,
         "4 KiB",
         KIB_4,
         SMALL_OBJECTS.min(plan.objects),
     )?);
-    report.add(beside_rclone(plan, "8 MiB", 8 * MIB, plan.mebibytes.div_ceil(8))?);
+    report.add(large_objects(plan)?);
     report.add(unchanged_repeat(plan)?);
     report.add(large_folder(plan)?);
     Ok(())
+}
+
+pub(super) fn large_objects(plan: &Plan) -> Result<Figure, SuiteError> {
+    beside_rclone(plan, "8 MiB", 8 * MIB, plan.mebibytes.div_ceil(8))
 }
 
 /// Both sides copy from one MinIO to another, which is the node's backend.
@@ -126,6 +129,7 @@ fn rclone_seconds(source: &RealServer, target: &RealServer) -> Result<f64, Suite
 }
 
 fn minio(plan: &Plan) -> Result<RealServer, SuiteError> {
+    fs::create_dir_all(&plan.memory)?;
     RealServer::minio_in(&plan.memory).ok_or(SuiteError::NoMinio)
 }
 

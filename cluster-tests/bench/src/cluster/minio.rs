@@ -6,7 +6,7 @@ use std::path::Path;
 use cluster_tests_provider::{BUCKET, REGION, RealServer};
 
 use super::nodes::{Nodes, data_in};
-use super::workloads::{self, Column, Sample};
+use super::workloads::{self, Column, Sample, WORKLOADS};
 use super::{HOST, signer};
 use crate::presign::Presigner;
 use crate::report::Report;
@@ -41,7 +41,10 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
             side("Baseline, 3 nodes", baseline, 3, ""),
         ]);
     }
-    let mut columns: Vec<_> = sides.iter().map(|side| Column::new(side.title)).collect();
+    let mut columns: Vec<_> = sides
+        .iter()
+        .map(|side| Column::new(side.title, &WORKLOADS))
+        .collect();
     for _ in 0..plan.rounds {
         for (side, column) in sides.iter().zip(&mut columns) {
             column.rounds.push(side.run(plan)?);
@@ -50,7 +53,7 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     if let [_, _, _, three_nodes, _, baseline] = columns.as_slice() {
         three_nodes.compare_with_baseline(baseline, report);
     }
-    report.tables.push(workloads::table(&columns));
+    report.tables.push(workloads::table(&WORKLOADS, &columns));
     Ok(())
 }
 

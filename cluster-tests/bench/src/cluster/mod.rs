@@ -1,6 +1,7 @@
 //! Benchmarks of three nodes on one machine: requests to the leader, to a follower and spread over all nodes, and
 //! recovery from a node failure.
 
+mod buckets;
 mod counts;
 mod faults;
 mod init_cluster;
@@ -8,11 +9,14 @@ mod migration;
 mod minio;
 mod minio_cluster;
 mod nodes;
+mod peers;
 mod providers;
 mod restore_drill;
 mod savings;
 mod scale;
+mod seaweed_cluster;
 mod slow_disk;
+mod small_objects;
 mod workloads;
 
 use std::net::SocketAddr;
@@ -28,8 +32,8 @@ use crate::suite::{
     ACCESS_KEY, BUCKET, CLIENTS, KIB_4, MIB, Part, Plan, SECRET_KEY, SMALL_OBJECTS, SuiteError, checked,
     noise, object, write_files,
 };
-pub(crate) use minio_cluster::minio_round;
 use nodes::Nodes;
+pub(crate) use peers::{Row, Server, peer_sample};
 
 /// The name that clients call every node by: a signature holds it, and so one request fits all of them.
 const HOST: &str = "holdfast.test";
@@ -44,8 +48,14 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if wanted(Part::Minio) {
         minio::measure(plan, report)?;
     }
-    if wanted(Part::MinioCluster) {
-        minio_cluster::measure(plan, report)?;
+    if wanted(Part::Peers) {
+        peers::measure(plan, report)?;
+    }
+    if wanted(Part::SmallObjects) {
+        small_objects::measure(plan, report)?;
+    }
+    if wanted(Part::Buckets) {
+        buckets::measure(plan, report)?;
     }
     if wanted(Part::Counts) {
         counts::measure(plan, report)?;
@@ -55,6 +65,8 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::Migration) {
         migration::measure(plan, report)?;
+    } else if wanted(Part::MigrationLarge) {
+        report.add(migration::large_objects(plan)?);
     }
     if wanted(Part::Idle) {
         scale::idle(plan, report)?;

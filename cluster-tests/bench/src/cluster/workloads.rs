@@ -1,4 +1,4 @@
-//! The workloads and the table of the comparisons with MinIO.
+//! The workloads and the table of the comparisons with MinIO and SeaweedFS.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -8,8 +8,8 @@ use cluster_tests_provider::BUCKET;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{head, load, send_all};
-use crate::cpu::CpuClock;
+use super::{head, load};
+use crate::cpu::{self, CpuClock};
 use crate::load::{Outcome, Until};
 use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, Table, median};
@@ -17,12 +17,17 @@ use crate::suite::{KIB_4, MIB, SuiteError, checked, noise};
 
 /// Longer rounds would fill the tmpfs with 1 MiB objects.
 const MAX_SECONDS: u64 = 2;
-/// Bytes of the objects that a GET workload reads, and their maximum number.
-const READ_SET: (usize, usize) = (64 * MIB, 1_000);
+/// Bytes of the objects that a GET workload reads, unless their number would be out of bounds.
+const READ_BYTES: usize = 64 * MIB;
+/// One per node, so that not every object has a replica on the node that serves it.
+const MIN_READ_OBJECTS: usize = 3;
+const MAX_READ_OBJECTS: usize = 1_000;
+/// More than a server can write, so that every PUT creates an object.
+const KEYS_PER_SECOND: usize = 20_000;
 
 pub(super) const CONCURRENT_PUTS: Workload = Workload::new("PUT", KIB_4, 32);
 
-/// The rows of the table.
+/// The rows of the table of nodes in front of MinIO.
 pub(super) const WORKLOADS: [Workload; 5] = [
     Workload::new("GET", KIB_4, 32),
     CONCURRENT_PUTS,
@@ -46,11 +51,61 @@ impl Workload {
             clients,
         }
     }
+
+    /// Runs one round, and measures the CPU time and memory of the processes `pids`.
+    pub(super) fn run(
+        self,
+        seconds: u64,
+        address: SocketAddr,
+        signer: &Presigner,
+        pids: &[u32],
+    ) -> Result<Sample, SuiteError> {
+        let Self {
+            method,
+            size,
+            clients,
+        } = self;
+        let requests = |method: &str, count: usize, until: Until| {
+            let paths = (0..count).map(|n| format!("/{BUCKET}/{size}-{clients}-{count}/{n}"));
+            let heads = paths.map(|path| head(signer, method, &path, size));
+            let body = if method == "PUT" { noise(size) } else { Vec::new() };
+            load(vec![address], clients, until, heads.collect(), body)
+        };
+        pids.iter().copied().try_for_each(cpu::reset_peak)?;
+        // A new SeaweedFS delays its first write by seconds, until it has created volumes.
+        checked(
+            "write the first object",
+            requests("PUT", 1, Until::AllSent).run()?,
+        )?;
+        let keys = if method == "GET" {
+            let count = (READ_BYTES / size).clamp(MIN_READ_OBJECTS, MAX_READ_OBJECTS);
+            checked("write objects", requests("PUT", count, Until::AllSent).run()?)?;
+            checked("warm the caches", requests("GET", count, Until::AllSent).run()?)?;
+            count
+        } else {
+            seconds as usize * KEYS_PER_SECOND / size.div_ceil(MIB)
+        };
+        let round = requests(method, keys, Until::Elapsed(Duration::from_secs(seconds)));
+        let clock = CpuClock::of(pids.to_vec());
+        let outcome = checked("measure", round.run()?)?;
+        if method == "PUT" && outcome.ok > keys as u64 {
+            return Err(SuiteError::Invalid(format!("{self} used up its {keys} keys")));
+        }
+        Ok(Sample {
+            cpu_us_per_request: clock.elapsed_seconds() * 1e6 / outcome.ok as f64,
+            peak_mebibytes: cpu::peak_mebibytes(pids),
+            outcome,
+        })
+    }
 }
 
 impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let size = if self.size == MIB { "1 MiB" } else { "4 KiB" };
+        let size = if self.size >= MIB {
+            format!("{} MiB", self.size / MIB)
+        } else {
+            format!("{} KiB", self.size >> 10)
+        };
         let plural = if self.clients == 1 { "" } else { "s" };
         write!(f, "{} {size}, {} client{plural}", self.method, self.clients)
     }
@@ -58,35 +113,39 @@ impl fmt::Display for Workload {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Sample {
-    outcome: Outcome,
+    pub(super) outcome: Outcome,
     /// Summed over the nodes; zero if no process was measured.
     cpu_us_per_request: f64,
+    /// Of the largest process, including the preparation of the round.
+    peak_mebibytes: f64,
 }
 
 /// The measurements of one setup.
 pub(super) struct Column {
-    title: &'static str,
+    pub(super) title: &'static str,
+    rows: Vec<Workload>,
     /// Each round has a sample per row.
     pub(super) rounds: Vec<Vec<Sample>>,
 }
 
 impl Column {
-    pub(super) fn new(title: &'static str) -> Self {
+    pub(super) fn new(title: &'static str, rows: &[Workload]) -> Self {
         Self {
             title,
+            rows: rows.to_vec(),
             rounds: Vec::new(),
         }
     }
 
     /// This column's requests per second, in percent of those of `other`.
     pub(super) fn relative_rate(&self, row: usize, other: &Self, other_name: &str, goal: Goal) -> Figure {
-        let name = format!("{}: {}, of {other_name}", self.title, WORKLOADS[row]);
+        let name = format!("{}: {}, of {other_name}", self.title, self.rows[row]);
         percentage(name, self.rate(row), other.rate(row), goal)
     }
 
     /// Reports the goals: no read is slower, and concurrent small PUTs take half the CPU time.
     pub(super) fn compare_with_baseline(&self, baseline: &Self, report: &mut Report) {
-        for (row, workload) in WORKLOADS.into_iter().enumerate() {
+        for (row, workload) in self.rows.iter().copied().enumerate() {
             if workload.method == "GET" {
                 report.add(self.relative_rate(row, baseline, "baseline", Goal::AtLeast(100.0)));
             } else if workload == CONCURRENT_PUTS {
@@ -99,6 +158,23 @@ impl Column {
                 ));
             }
         }
+    }
+
+    /// The highest peak of any node, row and round.
+    pub(super) fn peak_memory(&self, goal: Goal) -> Figure {
+        let peaks = (0..self.rows.len()).map(|row| self.peak(row));
+        Figure {
+            name: format!("{}: peak memory of a node", self.title),
+            value: peaks.fold(0.0, f64::max),
+            unit: "MiB",
+            goal,
+            detail: json!(null),
+        }
+    }
+
+    fn peak(&self, row: usize) -> f64 {
+        let peaks = self.rounds.iter().map(|round| round[row].peak_mebibytes);
+        peaks.fold(0.0, f64::max)
     }
 
     fn rate(&self, row: usize) -> f64 {
@@ -114,19 +190,18 @@ impl Column {
     }
 
     fn cell(&self, row: usize) -> String {
-        let speed = match WORKLOADS[row].clients {
-            1 => format!(
-                "{:.1} ms",
-                self.median(row, |sample| sample.outcome.p50_us as f64 / 1e3)
-            ),
-            _ => format!("{:.0}/s", self.rate(row)),
-        };
+        let rate = self.rate(row);
+        let decimals: usize = if rate < 10.0 { 2 } else { 0 };
+        let mut parts = vec![format!("{rate:.decimals$}/s")];
+        if self.rows[row].clients == 1 {
+            let p50 = self.median(row, |sample| sample.outcome.p50_us as f64 / 1e3);
+            parts.push(format!("p50 {p50:.1} ms"));
+        }
         let cpu = self.cpu(row);
         if cpu > 0.0 {
-            format!("{speed}, {cpu:.0} µs")
-        } else {
-            speed
+            parts.push(format!("{cpu:.0} µs, {:.0} MiB", self.peak(row)));
         }
+        parts.join(", ")
     }
 }
 
@@ -140,13 +215,12 @@ fn percentage(name: String, value: f64, reference: f64, goal: Goal) -> Figure {
     }
 }
 
-pub(super) fn table(columns: &[Column]) -> Table {
+pub(super) fn table(workloads: &[Workload], columns: &[Column]) -> Table {
     let mut titles = vec![String::new()];
     titles.extend(columns.iter().map(|column| column.title.to_owned()));
     let mut rows = vec![titles];
-    for (row, workload) in WORKLOADS.into_iter().enumerate() {
-        let suffix = if workload.clients == 1 { ", p50" } else { "" };
-        let mut cells = vec![format!("{workload}{suffix}")];
+    for (row, workload) in workloads.iter().enumerate() {
+        let mut cells = vec![workload.to_string()];
         cells.extend(columns.iter().map(|column| column.cell(row)));
         rows.push(cells);
     }
@@ -156,7 +230,7 @@ pub(super) fn table(columns: &[Column]) -> Table {
     }
 }
 
-/// Runs each workload once, and measures the CPU time of the processes `pids`.
+/// Runs a short round of each of the [`WORKLOADS`].
 pub(super) fn run(
     seconds: u64,
     address: SocketAddr,
@@ -164,42 +238,6 @@ pub(super) fn run(
     pids: &[u32],
 ) -> Result<Vec<Sample>, SuiteError> {
     let seconds = seconds.min(MAX_SECONDS);
-    let run = |Workload {
-                   method,
-                   size,
-                   clients,
-               }: Workload| {
-        let heads = |method, count| -> Vec<_> {
-            (0..count)
-                .map(|n| {
-                    head(
-                        signer,
-                        method,
-                        &format!("/{BUCKET}/{size}-{clients}-{count}/{n}"),
-                        size,
-                    )
-                })
-                .collect()
-        };
-        let (heads, block) = if method == "GET" {
-            let count = (READ_SET.0 / size).min(READ_SET.1);
-            send_all("write objects", address, heads("PUT", count), noise(size))?;
-            send_all("warm the caches", address, heads("GET", count), Vec::new())?;
-            (heads("GET", count), Vec::new())
-        } else {
-            // More keys than a round can write, so that every PUT creates an object.
-            (heads("PUT", seconds as usize * 10_000), noise(size))
-        };
-        let until = Until::Elapsed(Duration::from_secs(seconds));
-        let cpu = CpuClock::of(pids.to_vec());
-        let outcome = checked(
-            "measure",
-            load(vec![address], clients, until, heads, block).run()?,
-        )?;
-        Ok(Sample {
-            cpu_us_per_request: cpu.elapsed_seconds() * 1e6 / outcome.ok as f64,
-            outcome,
-        })
-    };
+    let run = |workload: Workload| workload.run(seconds, address, signer, pids);
     WORKLOADS.into_iter().map(run).collect()
 }

@@ -1,0 +1,208 @@
+//! The cluster that `holdfast init` sets up, compared with MinIO and SeaweedFS on the same disk. Each sample gets a
+//! new cluster, whose data is deleted afterwards.
+//!
+//! A copy of this program measures MinIO and SeaweedFS in a new network namespace, where their fixed ports are free.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+use std::{fs, io};
+
+use clap::ValueEnum;
+use cluster_tests_provider::BUCKET;
+
+use super::init_cluster::InitCluster;
+use super::minio_cluster::{self, ADDRESS};
+use super::workloads::{self, CONCURRENT_PUTS, Column, Sample, Workload};
+use super::{head, seaweed_cluster, send_all, signer};
+use crate::report::{Goal, Report};
+use crate::servers::output;
+use crate::suite::{KIB_4, MIB, Plan, SuiteError};
+
+/// Shorter rounds would not pay for compaction and garbage collection.
+const MIN_SECONDS: u64 = 10;
+/// Peak memory of a Holdfast node, in MiB.
+const MEMORY: Goal = Goal::Under(256.0);
+
+/// A column of the table.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Server {
+    Holdfast,
+    Minio,
+    Seaweedfs,
+}
+
+impl Server {
+    fn title(self) -> &'static str {
+        match self {
+            Self::Holdfast => "Holdfast",
+            Self::Minio => "MinIO",
+            Self::Seaweedfs => "SeaweedFS",
+        }
+    }
+}
+
+/// A row of the table.
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Row {
+    #[value(name = "get-4k")]
+    SmallGets,
+    #[value(name = "put-4k")]
+    SmallPuts,
+    #[value(name = "put-4k-serial")]
+    SerialPuts,
+    #[value(name = "put-1m")]
+    LargePuts,
+    #[value(name = "get-1m")]
+    LargeGets,
+    #[value(name = "put-256m")]
+    HugePuts,
+    #[value(name = "get-256m")]
+    HugeGets,
+}
+
+impl Row {
+    fn workload(self) -> Workload {
+        match self {
+            Self::SmallGets => Workload::new("GET", KIB_4, 32),
+            Self::SmallPuts => CONCURRENT_PUTS,
+            Self::SerialPuts => Workload::new("PUT", KIB_4, 1),
+            Self::LargePuts => Workload::new("PUT", MIB, 8),
+            Self::LargeGets => Workload::new("GET", MIB, 8),
+            Self::HugePuts => Workload::new("PUT", 256 * MIB, 1),
+            Self::HugeGets => Workload::new("GET", 256 * MIB, 1),
+        }
+    }
+
+    /// Holdfast's rate, in percent of the peer's.
+    fn goal(self, peer: Server) -> Goal {
+        match (self, peer) {
+            (Self::SmallPuts, Server::Minio) => Goal::AtLeast(400.0),
+            (Self::SerialPuts, Server::Minio) => Goal::AtLeast(200.0),
+            (Self::SmallPuts, Server::Seaweedfs) | (Self::LargePuts, Server::Minio) => Goal::AtLeast(150.0),
+            (Self::HugePuts | Self::HugeGets, Server::Minio) => Goal::AtLeast(130.0),
+            (Self::LargeGets, _) | (Self::SmallGets, Server::Minio) => Goal::AtLeast(100.0),
+            _ => Goal::None,
+        }
+    }
+}
+
+pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    fs::create_dir_all(&plan.disk)?;
+    let rows: Vec<_> = plan.rows.iter().map(|row| row.workload()).collect();
+    let mut sides = Vec::new();
+    let mut columns = Vec::new();
+    for server in &plan.servers {
+        sides.push((*server, &plan.holdfast));
+        columns.push(Column::new(server.title(), &rows));
+    }
+    if let Some(binary) = &plan.baseline {
+        sides.push((Server::Holdfast, binary));
+        columns.push(Column::new("Baseline", &rows));
+    }
+    for round in 0..plan.rounds {
+        for column in &mut columns {
+            column.rounds.push(Vec::new());
+        }
+        for row in &plan.rows {
+            for ((server, binary), column) in sides.iter().zip(&mut columns) {
+                let sample = take_sample(plan, *server, binary, *row)?;
+                eprintln!(
+                    "{}: {}: {:.2}/s",
+                    column.title,
+                    row.workload(),
+                    sample.outcome.per_second
+                );
+                column.rounds[round].push(sample);
+            }
+        }
+    }
+    report_goals(plan, &columns, report);
+    report.tables.push(workloads::table(&rows, &columns));
+    Ok(())
+}
+
+/// `columns` are those of the plan's servers, followed by that of its baseline.
+fn report_goals(plan: &Plan, columns: &[Column], report: &mut Report) {
+    let servers = || plan.servers.iter().copied().zip(columns);
+    let Some((_, holdfast)) = servers().find(|(server, _)| *server == Server::Holdfast) else {
+        return;
+    };
+    for (index, row) in plan.rows.iter().enumerate() {
+        for (peer, column) in servers().filter(|(server, _)| *server != Server::Holdfast) {
+            report.add(holdfast.relative_rate(index, column, peer.title(), row.goal(peer)));
+        }
+    }
+    report.add(holdfast.peak_memory(MEMORY));
+    if let Some(baseline) = columns.get(plan.servers.len()) {
+        holdfast.compare_with_baseline(baseline, report);
+    }
+}
+
+fn take_sample(plan: &Plan, server: Server, binary: &Path, row: Row) -> Result<Sample, SuiteError> {
+    // Otherwise this sample's syncs would pay for deleting the previous one's data.
+    output(Command::new("sync").arg("--file-system").arg(&plan.disk))?;
+    let seconds = plan.seconds.max(MIN_SECONDS);
+    if server != Server::Holdfast {
+        return sample_in_namespace(&plan.disk, server, row, seconds);
+    }
+    let cluster = InitCluster::start(binary, &plan.disk)?;
+    let leader = cluster.leader()?.address;
+    let sample = row
+        .workload()
+        .run(seconds, leader, &cluster.signer, &cluster.pids())?;
+    cluster.remove()?;
+    Ok(sample)
+}
+
+fn sample_in_namespace(disk: &Path, server: Server, row: Row, seconds: u64) -> Result<Sample, SuiteError> {
+    let folder = std::path::absolute(disk.join("peer"))?;
+    let script = format!("ip link set lo up && ip address add {ADDRESS}/32 dev lo && exec \"$@\"");
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--net", "sh", "-c", &script, "sh"]);
+    command.arg(std::env::current_exe()?).arg("peer-sample");
+    for value in [server.to_possible_value(), row.to_possible_value()]
+        .into_iter()
+        .flatten()
+    {
+        command.arg(value.get_name());
+    }
+    command.arg(&folder).arg(seconds.to_string());
+    let printed = output(&mut command)?;
+    fs::remove_dir_all(&folder)?;
+    Ok(serde_json::from_slice(&printed).map_err(io::Error::other)?)
+}
+
+/// The part that runs inside the namespace. Prints its sample as JSON.
+pub(crate) fn peer_sample(server: Server, row: Row, folder: &Path, seconds: u64) -> Result<(), SuiteError> {
+    // Fails outside the namespace, before any connection is made.
+    drop(TcpListener::bind((ADDRESS, 0))?);
+    fs::create_dir_all(folder)?;
+    let (address, processes) = match server {
+        Server::Minio => minio_cluster::start(folder)?,
+        Server::Seaweedfs => seaweed_cluster::start(folder)?,
+        Server::Holdfast => return Err(io::Error::other("expected minio or seaweedfs").into()),
+    };
+    let signer = signer();
+    let create = head(&signer, "PUT", &format!("/{BUCKET}"), 0);
+    send_all("create the bucket", address, vec![create], Vec::new())?;
+    let pids: Vec<u32> = processes.iter().map(|process| process.0.id()).collect();
+    let sample = row.workload().run(seconds, address, &signer, &pids)?;
+    Ok(serde_json::to_writer(io::stdout(), &sample).map_err(io::Error::other)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn row_names_select_their_workloads() {
+        for (name, title) in [
+            ("put-4k", "PUT 4 KiB, 32 clients"),
+            ("put-4k-serial", "PUT 4 KiB, 1 client"),
+            ("get-256m", "GET 256 MiB, 1 client"),
+        ] {
+            assert_eq!(Row::from_str(name, false).unwrap().workload().to_string(), title);
+        }
+    }
+}
