@@ -554,7 +554,7 @@ def read_key(path):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--self-test", metavar="DIRECTORY", type=pathlib.Path)
-    parser.add_argument("--keyring", type=pathlib.Path, help="the keyring object")
+    parser.add_argument("--keyring", type=pathlib.Path, action="append", help="the keyring object; repeat for its delta")
     parser.add_argument("--master-key-file", type=pathlib.Path, help="32 raw bytes, or their base64 or hex")
     parser.add_argument("--clear", action="store_true", help="the blob was stored unencrypted")
     parser.add_argument("--footer-only", action="store_true", help="print the footer to standard output")
@@ -567,7 +567,10 @@ def main():
     keyring = None
     if arguments.keyring is not None:
         key = None if arguments.master_key_file is None else read_key(arguments.master_key_file)
-        keyring = Keyring(arguments.keyring.read_bytes(), key)
+        keyring, *others = (Keyring(path.read_bytes(), key) for path in arguments.keyring)
+        for other in others:
+            require(other.domain == keyring.domain, "the keyring objects belong to different encryption domains")
+            keyring.keys.update(other.keys)
     blob = open_blob(read_stored(arguments.blob), keyring)
     footer = blob.footer()
     described = json.dumps(footer, indent=2, ensure_ascii=False)

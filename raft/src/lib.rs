@@ -90,5 +90,5 @@ pub use network::{Dial, PeerIo, PeerStream};
 pub use node::{Node, NodeOptions};
 pub use peering::{Admission, Divergence, Join, Peering, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};
-pub use state::{NotInMemory, RowWatch, View};
+pub use state::{NotInMemory, RowWatch, StatePosition, View};
 pub use store::{Condition, OpenOptions, Store};

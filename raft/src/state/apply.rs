@@ -17,6 +17,7 @@ use raft_types::current::Outcome;
 use rocksdb::WriteBatch;
 use tokio::sync::oneshot;
 
+use super::bucket_journal::bucket_of;
 use super::generation::Generation;
 use super::meta;
 use super::store::StateStore;
@@ -295,6 +296,10 @@ fn perform(
     let mut batch = WriteBatch::default();
     let mut written = Vec::with_capacity(transaction.len());
     for (key, value) in transaction.into_writes() {
+        if let Some(bucket) = bucket_of(&key) {
+            let mut journal = generation.bucket_journal.lock();
+            journal.record(applied.index(), bucket, value.is_none());
+        }
         match value {
             Some(value) => batch.put(&key, value),
             None => batch.delete(&key),

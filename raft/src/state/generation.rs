@@ -10,6 +10,7 @@ use raft_types::records::Identity;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{BottommostLevelCompaction, Cache, CompactOptions, DB, FlushOptions, WriteBatch};
 
+use super::bucket_journal::BucketJournal;
 use super::meta::{self, AppliedState};
 use super::options;
 use super::tables::Tables;
@@ -33,6 +34,7 @@ pub(crate) struct Generation {
     pub(crate) db: DB,
     /// The first corruption that a view has found.
     pub(crate) damage: OnceLock<String>,
+    pub(super) bucket_journal: Mutex<BucketJournal>,
     /// Bytes in the WAL that is being written. Held while it is written or another one is begun.
     wal_bytes: Mutex<u64>,
     folder: GenerationFolder,
@@ -100,6 +102,7 @@ impl Generation {
         Ok(Self {
             db,
             damage: OnceLock::new(),
+            bucket_journal: Mutex::default(),
             wal_bytes: Mutex::new(0),
             folder: GenerationFolder {
                 number,

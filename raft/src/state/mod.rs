@@ -20,6 +20,7 @@
 //!    rename, directory). The old generation is deleted afterwards.
 
 mod apply;
+mod bucket_journal;
 mod generation;
 mod meta;
 mod options;
@@ -28,6 +29,7 @@ mod tables;
 mod view;
 mod watch;
 
+pub use bucket_journal::StatePosition;
 pub use tables::NotInMemory;
 pub use view::View;
 pub use watch::RowWatch;

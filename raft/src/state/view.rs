@@ -1,6 +1,6 @@
 //! A consistent view of the state: one RocksDB snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -9,12 +9,13 @@ use parking_lot::RwLock;
 use prost::Message;
 use raft_machine::queries::{self, StateDigest};
 use raft_machine::{Fault, ReadTables, StorageFault};
-use raft_types::BackendId;
 use raft_types::keys::Table;
 use raft_types::records::BackendRecord;
+use raft_types::{BackendId, BucketId};
 use rocksdb::Snapshot;
 use self_cell::self_cell;
 
+use super::bucket_journal::StatePosition;
 use super::generation::Generation;
 use super::meta::APPLIED_KEY;
 use super::tables::{Tables, TablesCursor, Tier};
@@ -88,6 +89,34 @@ impl View {
     #[must_use]
     pub fn applied_index(&self) -> u64 {
         self.applied
+    }
+
+    /// The argument for [`buckets_changed_since`](Self::buckets_changed_since) on a later view.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn position(&self) -> StatePosition {
+        StatePosition {
+            generation: self.shared.pinned.borrow_owner().number(),
+            index: self.applied,
+        }
+    }
+
+    /// A superset of the buckets whose record or keys differ from an earlier view. `None` if that is unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn buckets_changed_since(&self, earlier: Option<StatePosition>) -> Option<BTreeSet<BucketId>> {
+        let generation = self.shared.pinned.borrow_owner();
+        let earlier = earlier.filter(|earlier| earlier.generation == generation.number())?;
+        generation.bucket_journal.lock().changed_after(earlier.index)
+    }
+
+    /// A superset of the buckets whose record or keys were written after a log index. `None` if that is unknown, or if
+    /// a bucket or key may have been deleted since.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn buckets_upserted_after(&self, index: u64) -> Option<BTreeSet<BucketId>> {
+        let generation = self.shared.pinned.borrow_owner();
+        generation.bucket_journal.lock().upserted_after(index)
     }
 
     /// Runs a query on a view that reads only what is in memory. `None` if that was not enough: then

@@ -6,7 +6,7 @@ use api_s3::documents::BucketDocuments;
 use node_config::{EncryptionMode, OPERATOR};
 use node_identity::grants::names;
 use node_storage::lock_text::locks_of_copies;
-use node_storage::objects::copied_lock;
+use node_storage::objects::{MAX_BUCKETS, copied_lock};
 use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, Edit, SetVersioning};
@@ -125,6 +125,16 @@ impl AdminService {
     }
 
     async fn create_copied_bucket(&self, name: BucketName) -> Result<BucketId, Error> {
+        if self
+            .gateway
+            .is_at_bucket_limit(&self.metadata.local())
+            .await
+            .map_err(fault)?
+        {
+            return Err(Error::Refused(format!(
+                "the cluster has reached its limit of {MAX_BUCKETS} buckets; delete one first"
+            )));
+        }
         let owner = PrincipalName::new(OPERATOR).map_err(|error| Error::Internal(error.to_string()))?;
         match self
             .change_bucket(Command::CreateBucket(CreateBucket { name, owner }))

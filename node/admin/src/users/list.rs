@@ -4,18 +4,15 @@ use api_admin::proto::{User, UserAccessKey, UserList};
 use node_config::{AllowedBuckets, BucketCreation, ClusterSettings};
 use node_identity::grants::key_status;
 use node_storage::objects::Owners;
-use raft_machine::{Fault, ReadTables, queries};
+use raft::View;
+use raft_machine::{Fault, queries};
 use raft_types::PrincipalName;
 use raft_types::records::{AccessKeyRecord, AdminRole, UserRecord};
 
 /// Keeps a page of the largest users below the message size limit.
 const PAGE: usize = 100;
 
-pub(super) fn page(
-    tables: &impl ReadTables,
-    mut users: Vec<User>,
-    after: Option<&str>,
-) -> Result<UserList, Fault> {
+pub(super) fn page(tables: &View, mut users: Vec<User>, after: Option<&str>) -> Result<UserList, Fault> {
     users.extend(
         queries::users(tables)?
             .iter()

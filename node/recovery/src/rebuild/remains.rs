@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use node_backend::{BackendKey, Entry};
+use node_backend::BackendKey;
 use node_crypto::DomainId;
 use node_crypto::keys::{KeyringContents, KeyringError, MAX_KEYRING_LEN, StoredKeyring};
-use node_storage::keys::{keyring_folder, keyring_incarnation};
+use node_storage::keys::{KeyringName, apply_keyring_delta, keyring_folder};
 use raft::CopyAbout;
 use raft_machine::queries;
 use raft_types::commands::{Adopt, BeginRebuild};
@@ -123,6 +123,14 @@ fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(),
     })
 }
 
+/// A keyring object on one backend.
+struct KeyringReplica<'a> {
+    source: &'a Source,
+    name: KeyringName,
+    key: BackendKey,
+    size: u64,
+}
+
 /// Reads any intact copy of the newest keyring. Never falls back to an older keyring, which would lack new keys and
 /// contain destroyed ones.
 async fn newest_keyring(
@@ -134,28 +142,67 @@ async fn newest_keyring(
         move |incarnation: u64| of_incarnation.is_none_or(|wanted| u64::from(wanted) == incarnation);
     let mut copies = Vec::new();
     for source in sources {
-        let mut newest: Option<Entry> = None;
         let folder = keyring_folder(&source.prefix)?;
         let mut pages = source.list(folder.clone());
         while let Some(page) = pages.next().await? {
-            let keyrings = page
-                .into_iter()
-                .filter(|entry| keyring_incarnation(&folder, &entry.key).is_some_and(is_wanted));
-            newest = keyrings.chain(newest).max_by(|a, b| a.key.cmp(&b.key));
-        }
-        if let Some(entry) = newest {
-            copies.push((source, BackendKey::parse(&entry.key)?, entry.size));
+            for entry in page {
+                if let Some(name) = KeyringName::parse(&folder, &entry.key)
+                    && is_wanted(name.incarnation)
+                {
+                    copies.push(KeyringReplica {
+                        source,
+                        name,
+                        key: BackendKey::parse(&entry.key)?,
+                        size: entry.size,
+                    });
+                }
+            }
         }
     }
-    let newest = copies.iter().map(|(_, key, _)| key.name()).max();
+    let age = |name: KeyringName| (name.incarnation, name.revision);
+    let newest = copies.iter().map(|replica| age(replica.name)).max();
     let mut failure = None;
-    for (source, key, size) in copies.iter().filter(|(_, key, _)| Some(key.name()) == newest) {
-        match read_keyring(source, key, *size, master).await {
+    for replica in &copies {
+        if Some(age(replica.name)) != newest {
+            continue;
+        }
+        match read_with_base(replica, &copies, master).await {
             Ok(contents) => return Ok(contents),
             Err(error) => failure = Some(error),
         }
     }
     failure.map_or(Ok(None), Err)
+}
+
+/// Reads a keyring object. Applies a delta to any intact full keyring that it extends.
+async fn read_with_base(
+    replica: &KeyringReplica<'_>,
+    all: &[KeyringReplica<'_>],
+    master: LoadMaster<'_>,
+) -> Result<Option<KeyringContents>, RebuildError> {
+    let delta = match read_keyring(replica.source, &replica.key, replica.size, master).await? {
+        Some(delta) if replica.name.since.is_some() => delta,
+        full => return Ok(full),
+    };
+    let mut failure = RebuildError::NoBaseKeyring(replica.name.to_string());
+    for base in all {
+        if !replica.name.extends(base.name) {
+            continue;
+        }
+        match read_keyring(base.source, &base.key, base.size, master).await {
+            Ok(Some(full)) => {
+                same_cluster(
+                    "the full keyring",
+                    ClusterId(full.cluster.0),
+                    ClusterId(delta.cluster.0),
+                )?;
+                return Ok(Some(apply_keyring_delta(full, delta)));
+            }
+            Ok(None) => {}
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
 }
 
 async fn read_keyring(

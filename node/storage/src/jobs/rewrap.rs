@@ -38,13 +38,13 @@ impl Rewrap {
 
     /// How many of the failed blobs are still stale and still fail.
     async fn count_failing(&self, shared: &Shared) -> Result<u64, JobError> {
-        let table = shared.keys.refresh()?;
+        let set = shared.keys.refresh()?;
         let mut failing = 0_usize;
         for &blob in &self.failed {
             let view = shared.metadata.local();
             let record = view.query(move |view| queries::blob(view, blob)).await?;
             if let Some(content) = record.and_then(|record| record.content)
-                && table.opener().rewrap(blob, &content).is_err()
+                && set.of(content.bucket).opener().rewrap(blob, &content).is_err()
             {
                 failing += 1;
             }
@@ -104,13 +104,13 @@ impl Job for Rewrap {
             }
             let blobs = shared.blobs_after(progress.after(), REWRAPPED_KEYS).await?;
             JobId::Rewrap.count_scanned(blobs.len());
-            let table = shared.keys.refresh()?;
+            let set = shared.keys.refresh()?;
             let mut keys = Vec::new();
             for (blob, content) in blobs
                 .iter()
                 .filter_map(|(blob, row)| Some((*blob, row.content.as_ref()?)))
             {
-                match table.opener().rewrap(blob, content) {
+                match set.of(content.bucket).opener().rewrap(blob, content) {
                     Ok(key) => keys.extend(key),
                     Err(error) => {
                         count_rewrapped("error", 1);

@@ -10,7 +10,6 @@ use raft_types::SessionId;
 use raft_types::commands::ActivateKey;
 use raft_types::current::{Command, Outcome};
 use raft_types::keys::Table;
-use raft_types::records::KeyState;
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
@@ -69,10 +68,7 @@ impl Shared {
         if silent.is_empty() {
             return Ok(());
         }
-        let pending = queries::bucket_keys(&view, None)?
-            .into_iter()
-            .filter(|(_, row)| row.state == KeyState::Pending);
-        for (place, row) in pending {
+        for (place, row) in self.keys.masters.pending_keys()? {
             let missing = open.iter().filter(|session| !row.proved.contains(session));
             if !missing.clone().all(|session| silent.contains(session)) || missing.count() == 0 {
                 continue;

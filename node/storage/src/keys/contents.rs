@@ -7,13 +7,15 @@ use node_crypto::keys::{
 };
 use node_crypto::{BucketId, ClusterId, DomainId, KeyRef, KeyVersion, MasterVersion};
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::keys::Table;
-use raft_types::records::{Identity, Versioning};
+use raft_types::keys::{KeyVersionKey, Table};
+use raft_types::records::{BucketRecord, Identity, KeyRecord, Versioning};
 
 use super::stored::{StoredKeyError, WrappedBucketKey};
 
 /// Buckets that are read at a time.
 const BUCKETS_PER_STEP: usize = 1_000;
+
+type KeyRefs = BTreeMap<(raft_types::BucketId, u32), KeyRef>;
 
 /// Why the keys of the state cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -38,25 +40,64 @@ pub enum ContentsError {
 
 /// All keys of a view, and the revision of the tables that they were read at.
 pub fn read(tables: &impl ReadTables, identity: &Identity) -> Result<KeyringContents, ContentsError> {
+    assemble(tables, identity, queries::bucket_keys(tables, None)?, |ids| {
+        buckets(tables, ids)
+    })
+}
+
+/// Like [`read`], for some buckets only.
+pub(super) fn read_buckets(
+    tables: &impl ReadTables,
+    identity: &Identity,
+    wanted: impl IntoIterator<Item = raft_types::BucketId>,
+) -> Result<KeyringContents, ContentsError> {
+    let mut rows = Vec::new();
+    let mut records = Vec::new();
+    for id in wanted {
+        rows.extend(queries::bucket_keys(tables, Some(id))?);
+        records.extend(queries::bucket(tables, id)?.map(|record| (id, record)));
+    }
+    assemble(tables, identity, rows, |ids| {
+        Ok(records
+            .iter()
+            .map(|(id, record)| bucket_entry(*id, record, ids))
+            .collect())
+    })
+}
+
+pub(super) fn decode(place: &KeyVersionKey, row: &KeyRecord) -> Result<WrappedBucketKey, ContentsError> {
+    let version = place.version.0;
+    WrappedBucketKey::decode(&row.wrapped, version).map_err(|source| ContentsError::Stored {
+        bucket: place.bucket,
+        version,
+        source,
+    })
+}
+
+/// Ignores the check values: nodes that create a cluster's first keys concurrently each generate one. A key under a
+/// different master key is detected when it is unwrapped.
+pub(super) fn check_same_master(known: &MasterEntry, other: &MasterEntry) -> Result<(), ContentsError> {
+    if known.provider != other.provider || known.sealed != other.sealed {
+        return Err(ContentsError::Masters(known.version));
+    }
+    Ok(())
+}
+
+fn assemble(
+    tables: &impl ReadTables,
+    identity: &Identity,
+    rows: Vec<(KeyVersionKey, KeyRecord)>,
+    entries: impl FnOnce(&KeyRefs) -> Result<Vec<BucketEntry>, Fault>,
+) -> Result<KeyringContents, ContentsError> {
     let mut masters: BTreeMap<u32, MasterEntry> = BTreeMap::new();
     let mut keys = Vec::new();
     let mut ids = BTreeMap::new();
-    for (place, row) in queries::bucket_keys(tables, None)? {
-        let version = place.version.0;
-        let stored =
-            WrappedBucketKey::decode(&row.wrapped, version).map_err(|source| ContentsError::Stored {
-                bucket: place.bucket,
-                version,
-                source,
-            })?;
+    for (place, row) in rows {
+        let stored = decode(&place, &row)?;
         let master = stored.master.version;
         let known = masters.entry(master.0).or_insert_with(|| stored.master.clone());
-        // Nodes that make the first keys of a cluster at once each draw a check of the same master key. Either will
-        // do; a key that another master key has wrapped is found when it is unwrapped.
-        if (&known.provider, &known.sealed) != (&stored.master.provider, &stored.master.sealed) {
-            return Err(ContentsError::Masters(master));
-        }
-        ids.insert((place.bucket, version), stored.key);
+        check_same_master(known, &stored.master)?;
+        ids.insert((place.bucket, place.version.0), stored.key);
         keys.push(KeyEntry {
             key: stored.key,
             bucket: BucketId(place.bucket.0),
@@ -71,35 +112,33 @@ pub fn read(tables: &impl ReadTables, identity: &Identity) -> Result<KeyringCont
         revision: queries::revision(tables, Table::Keys)?,
         active_master: masters.keys().next_back().map(|version| MasterVersion(*version)),
         masters: masters.into_values().collect(),
-        buckets: buckets(tables, &ids)?,
+        buckets: entries(&ids)?,
         keys,
     })
 }
 
-fn buckets(
-    tables: &impl ReadTables,
-    ids: &BTreeMap<(raft_types::BucketId, u32), KeyRef>,
-) -> Result<Vec<BucketEntry>, Fault> {
+fn buckets(tables: &impl ReadTables, ids: &KeyRefs) -> Result<Vec<BucketEntry>, Fault> {
     let mut entries = Vec::new();
     let mut after = None;
     loop {
         let page = queries::buckets_after(tables, after.as_ref(), BUCKETS_PER_STEP)?;
         let last = page.len() < BUCKETS_PER_STEP;
         after = page.last().map(|(_, record)| record.name.clone());
-        for (id, record) in page {
-            let active = record
-                .key_version
-                .and_then(|version| ids.get(&(id, version.0)).copied());
-            entries.push(BucketEntry {
-                bucket: BucketId(id.0),
-                name: record.name.as_str().to_owned(),
-                versioning: versioning(record.versioning),
-                active,
-            });
-        }
+        entries.extend(page.iter().map(|(id, record)| bucket_entry(*id, record, ids)));
         if last {
             return Ok(entries);
         }
+    }
+}
+
+fn bucket_entry(id: raft_types::BucketId, record: &BucketRecord, ids: &KeyRefs) -> BucketEntry {
+    BucketEntry {
+        bucket: BucketId(id.0),
+        name: record.name.as_str().to_owned(),
+        versioning: versioning(record.versioning),
+        active: record
+            .key_version
+            .and_then(|version| ids.get(&(id, version.0)).copied()),
     }
 }
 

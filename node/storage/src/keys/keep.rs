@@ -16,8 +16,9 @@ use tokio::time::timeout;
 
 use super::contents::ContentsError;
 use super::incarnations::{self, Spared};
+use super::keyring_name::KeyringName;
 use super::make::{BucketKeys, KeysError};
-use super::{holders, keyring_object};
+use super::{delta, holders, keyring_object};
 use crate::replicas::{AttachedBackend, Stall};
 
 /// How long the next copy of a keyring is waited for once one is verified. The first writes of all buckets wait
@@ -57,7 +58,12 @@ impl BucketKeys {
         if !is_due && self.is_keyring_current()? {
             return Ok(());
         }
-        let Some(contents) = self.write_keyring().await? else {
+        let written = if is_due {
+            self.write_keyring().await?
+        } else {
+            self.update_keyring().await?
+        };
+        let Some(contents) = written else {
             return Ok(());
         };
         // One that stays and has refused this keyring keeps the earlier one, which opens nearly all that lies there.
@@ -95,16 +101,17 @@ impl BucketKeys {
         if due.is_empty() {
             return Ok(());
         }
-        let (contents, master) = self.keyring_contents()?;
+        let (contents, master) = self.with_authority(self.read_contents()?)?;
         // The keys have just changed: the next turn writes to all.
         if contents.revision != keyring.revision {
             return Ok(());
         }
         // Refusals are logged, and tried again.
-        let Ok(verified) = write_copies(due, &contents, &master, spared).await else {
+        let Ok(verified) = write_copies(due, &contents, None, &master, spared).await else {
             return Ok(());
         };
-        self.record_keyring(&contents, &verified, keyring.backends).await
+        self.record_keyring(KeyringName::of(&contents, None), &verified, keyring.backends)
+            .await
     }
 
     /// Whether the keyring that was written last says what the state does. None is needed before the first
@@ -141,28 +148,59 @@ impl BucketKeys {
         Ok(())
     }
 
+    /// Like [`write_keyring`](Self::write_keyring), but writes only a delta if possible.
+    pub(super) async fn update_keyring(&self) -> Result<Option<KeyringContents>, KeysError> {
+        match Box::pin(self.write_delta()).await? {
+            Some(contents) => Ok(Some(contents)),
+            None => self.write_keyring().await,
+        }
+    }
+
+    /// `None` if a full keyring is needed.
+    async fn write_delta(&self) -> Result<Option<KeyringContents>, KeysError> {
+        let mut targets =
+            holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
+        targets.retain(|attached| self.backends.is_usable(attached.id));
+        let Some(since) = self.delta_base(&targets).await? else {
+            return Ok(None);
+        };
+        let contents = delta::read(&self.metadata.local(), &self.masters.identity, since)?;
+        let Some(contents) = contents.filter(|contents| !contents.keys.is_empty()) else {
+            return Ok(None);
+        };
+        let (contents, master) = self.with_authority(contents)?;
+        let spared = self.spared()?;
+        let Ok(verified) = write_copies(targets, &contents, Some(since), &master, &spared).await else {
+            return Ok(None);
+        };
+        self.record_keyring(KeyringName::of(&contents, Some(since)), &verified, Vec::new())
+            .await?;
+        Ok(Some(contents))
+    }
+
     /// Writes the keyring of the present revision to backends and records where it was verified. Says what
     /// it holds; nothing where no master key is known.
     pub(crate) async fn write_keyring(&self) -> Result<Option<KeyringContents>, KeysError> {
         if self.masters.primary().is_none() {
             return Ok(None);
         }
-        let (contents, master) = self.keyring_contents()?;
+        let (contents, master) = self.with_authority(self.read_contents()?)?;
         let eligible =
             holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
         let (usable, down): (Vec<_>, Vec<_>) = eligible
             .into_iter()
             .partition(|attached| self.backends.is_usable(attached.id));
         let spared = self.spared()?;
-        let mut written = write_copies(usable, &contents, &master, &spared).await;
+        let mut written = write_copies(usable, &contents, None, &master, &spared).await;
         // A write waits for this, so a backend that is down is tried only where no other has taken it.
         for attached in down {
             if written.is_err() {
-                written = write_copies(vec![attached], &contents, &master, &spared).await;
+                written = write_copies(vec![attached], &contents, None, &master, &spared).await;
             }
         }
         let verified = written?;
-        self.record_keyring(&contents, &verified, Vec::new()).await?;
+        self.record_keyring(KeyringName::of(&contents, None), &verified, Vec::new())
+            .await?;
         self.owns_keyring.store(true, Ordering::Relaxed);
         Ok(Some(contents))
     }
@@ -176,8 +214,10 @@ impl BucketKeys {
     }
 
     /// The keyring, and the key that authenticates it.
-    fn keyring_contents(&self) -> Result<(KeyringContents, MasterKey), KeysError> {
-        let mut contents = self.read_contents()?;
+    fn with_authority(
+        &self,
+        mut contents: KeyringContents,
+    ) -> Result<(KeyringContents, MasterKey), KeysError> {
         let (entry, key) = self.masters.active(contents.masters.last())?;
         if contents.masters.is_empty() {
             // A keyring without bucket keys is authenticated too.
@@ -190,13 +230,13 @@ impl BucketKeys {
     /// Records that the keyring lies on `verified`, beside the `backends` that held it before.
     async fn record_keyring(
         &self,
-        contents: &KeyringContents,
+        name: KeyringName,
         verified: &[Arc<AttachedBackend>],
         mut backends: Vec<BackendId>,
     ) -> Result<(), KeysError> {
         backends.extend(verified.iter().map(|attached| attached.id));
         let record = RecordKeyring {
-            revision: contents.revision,
+            revision: name.revision,
             backends,
         };
         match self.metadata.execute(Command::RecordKeyring(record)).await? {
@@ -205,7 +245,7 @@ impl BucketKeys {
             // was there.
             Outcome::Rejected(Rejection::Changed) => {
                 for attached in verified {
-                    keyring_object::take_back(attached, contents).await;
+                    keyring_object::take_back(attached, name).await;
                 }
                 Ok(())
             }
@@ -220,7 +260,7 @@ impl BucketKeys {
 async fn remove_earlier(backends: &[Arc<AttachedBackend>], contents: &KeyringContents, spared: &Spared) {
     let removing = backends
         .iter()
-        .map(|attached| keyring_object::remove_earlier(attached, contents, spared));
+        .map(|attached| keyring_object::remove_earlier(attached, KeyringName::of(contents, None), spared));
     join_all(removing).await;
 }
 
@@ -228,6 +268,7 @@ async fn remove_earlier(backends: &[Arc<AttachedBackend>], contents: &KeyringCon
 async fn write_copies(
     targets: Vec<Arc<AttachedBackend>>,
     contents: &KeyringContents,
+    since: Option<u64>,
     master: &MasterKey,
     spared: &Spared,
 ) -> Result<Vec<Arc<AttachedBackend>>, KeysError> {
@@ -236,7 +277,7 @@ async fn write_copies(
     for attached in targets {
         writing.push(async move {
             (
-                keyring_object::write(&attached, contents, master, spared).await,
+                keyring_object::write(&attached, contents, since, master, spared).await,
                 attached,
             )
         });

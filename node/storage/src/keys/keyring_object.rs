@@ -11,6 +11,7 @@ use node_backend::{
 use node_crypto::keys::{Authority, KeyringContents, KeyringError, MasterKey, StoredKeyring};
 
 use super::incarnations::Spared;
+use super::keyring_name::KeyringName;
 use crate::replicas::AttachedBackend;
 
 /// Where keyring objects lie under a backend's home.
@@ -34,15 +35,17 @@ pub enum KeyringObjectError {
 }
 
 /// Writes the contents to a backend under their revision, reads them back, and removes earlier ones. What
-/// cannot be removed now is removed after a later write.
+/// cannot be removed now is removed after a later write. `since` is set for a delta.
 pub(super) async fn write(
     attached: &AttachedBackend,
     contents: &KeyringContents,
+    since: Option<u64>,
     master: &MasterKey,
     spared: &Spared,
 ) -> Result<(), KeyringObjectError> {
     let encoded = Bytes::from(contents.encode(Authority::Master(master))?);
-    let key = key_of(&attached.prefix, contents)?;
+    let name = KeyringName::of(contents, since);
+    let key = key_of(&attached.prefix, name)?;
     let read = match put_and_read(attached, &key, encoded).await {
         Ok(read) => read,
         // Another node removes it, finished or not, only once a later one is verified, and that holds all that
@@ -53,7 +56,7 @@ pub(super) async fn write(
     if StoredKeyring::parse(&read)?.claims() != contents {
         return Err(KeyringObjectError::Differs(attached.backend.name().to_string()));
     }
-    remove_earlier(attached, contents, spared).await;
+    remove_earlier(attached, name, spared).await;
     Ok(())
 }
 
@@ -76,29 +79,56 @@ async fn put_and_read(
 
 /// Removes what lies on a backend of keyrings before this one. A keyring holds the wrapped keys of buckets
 /// that may be gone by now, and so does what a node that died while it wrote one has left of it.
-pub(super) async fn remove_earlier(attached: &AttachedBackend, contents: &KeyringContents, spared: &Spared) {
-    let is_spared = |incarnation: u64| incarnation < contents.incarnation && spared.includes(incarnation);
-    remove(attached, contents, Ordering::is_lt, is_spared).await;
+pub(super) async fn remove_earlier(attached: &AttachedBackend, name: KeyringName, spared: &Spared) {
+    let is_spared = |incarnation: u64| incarnation < name.incarnation && spared.includes(incarnation);
+    remove(attached, name, Ordering::is_lt, is_spared).await;
 }
 
-/// Removes a keyring that was overtaken while it was written.
-pub(crate) async fn take_back(attached: &AttachedBackend, contents: &KeyringContents) {
-    remove(attached, contents, Ordering::is_eq, |_| false).await;
+/// Removes a keyring that was overtaken while it was written. A full keyring stays if a delta extends it, or if it is
+/// the newest, which a delta in flight may need.
+pub(crate) async fn take_back(attached: &AttachedBackend, name: KeyringName) {
+    if name.since.is_none() {
+        let others = names(attached).await.unwrap_or_default();
+        let is_replaced = others.iter().any(|other| other.since.is_none() && *other > name);
+        if !is_replaced || others.iter().any(|other| other.extends(name)) {
+            return;
+        }
+    }
+    remove(attached, name, Ordering::is_eq, |_| false).await;
+}
+
+/// The keyring objects on a backend.
+pub(super) async fn names(attached: &AttachedBackend) -> Result<Vec<KeyringName>, KeyringObjectError> {
+    let folder = folder(&attached.prefix)?;
+    let request = ListRequest::first(Listing::Objects, folder.clone());
+    let page = attached.backend.list(&request).await?;
+    Ok(page
+        .entries
+        .iter()
+        .filter_map(|entry| KeyringName::parse(&folder, &entry.key))
+        .collect())
 }
 
 async fn remove(
     attached: &AttachedBackend,
-    contents: &KeyringContents,
+    name: KeyringName,
     which: fn(Ordering) -> bool,
     is_spared: impl Fn(u64) -> bool,
 ) {
     let removed = async {
-        let key = key_of(&attached.prefix, contents)?;
+        let key = key_of(&attached.prefix, name)?;
         let mut targets = beside(attached, &key, Listing::Versions, which).await?;
-        spare_newest(&mut targets, &folder(&attached.prefix)?, is_spared);
+        let folder = folder(&attached.prefix)?;
+        spare_newest(&mut targets, &folder, is_spared);
         // What is under way to the present one is left alone: nodes that make their first keys at once write
         // it together. It holds no more than the present one does, and goes with it.
         targets.extend(beside(attached, &key, Listing::Incomplete, Ordering::is_lt).await?);
+        if name.since.is_some() {
+            // A delta replaces only deltas.
+            targets.retain(|target| {
+                KeyringName::parse(&folder, target.key.as_str()).is_some_and(|old| old.since.is_some())
+            });
+        }
         if !targets.is_empty() {
             for result in attached.backend.delete(&targets).await? {
                 result?;
@@ -115,15 +145,15 @@ async fn remove(
     }
 }
 
-/// Takes the newest keyring of each incarnation that is spared out of `targets`.
+/// Takes the newest full keyring and delta of each incarnation that is spared out of `targets`.
 fn spare_newest(targets: &mut Vec<Target>, folder: &KeyPrefix, is_spared: impl Fn(u64) -> bool) {
     targets.sort_by(|a, b| a.key.as_str().cmp(b.key.as_str()));
     let mut newest = BTreeMap::new();
     for target in targets.iter() {
-        if let Some(incarnation) = incarnation_of(folder, target.key.as_str())
-            && is_spared(incarnation)
+        if let Some(name) = KeyringName::parse(folder, target.key.as_str())
+            && is_spared(name.incarnation)
         {
-            newest.insert(incarnation, target.key.clone());
+            newest.insert((name.incarnation, name.since.is_some()), target.key.clone());
         }
     }
     targets.retain(|target| newest.values().all(|key| *key != target.key));
@@ -134,28 +164,26 @@ pub fn folder(prefix: &KeyPrefix) -> Result<KeyPrefix, KeyError> {
     KeyPrefix::parse(&format!("{}{FOLDER}/", prefix.home()))
 }
 
-/// `<prefix>/.holdfast/keyring/<incarnation>-<revision>`, both of fixed width, so that the order of
-/// names is the order of the keyrings.
-fn key_of(prefix: &KeyPrefix, contents: &KeyringContents) -> Result<BackendKey, KeyError> {
-    let name = format!("{FOLDER}/{:08x}-{:016x}", contents.incarnation, contents.revision);
-    BackendKey::system(prefix, &name)
+fn key_of(prefix: &KeyPrefix, name: KeyringName) -> Result<BackendKey, KeyError> {
+    BackendKey::system(prefix, &format!("{FOLDER}/{name}"))
 }
 
 /// The incarnation that wrote a keyring; `None` unless its key has the form that [`key_of`] gives it.
 pub fn incarnation_of(folder: &KeyPrefix, key: &str) -> Option<u64> {
-    let is_number = |text: &str, digits: usize| {
-        text.len() == digits && text.bytes().all(|digit| digit.is_ascii_hexdigit())
-    };
-    let (incarnation, revision) = key.strip_prefix(folder.as_str())?.split_once('-')?;
-    if !is_number(incarnation, 8) || !is_number(revision, 16) {
-        return None;
-    }
-    u64::from_str_radix(incarnation, 16).ok()
+    KeyringName::parse(folder, key).map(|name| name.incarnation)
 }
 
+/// Whether a later object replaces `key`. A delta never replaces a full keyring.
 async fn has_later(attached: &AttachedBackend, key: &BackendKey) -> bool {
-    let later = beside(attached, key, Listing::Versions, Ordering::is_gt).await;
-    later.is_ok_and(|later| !later.is_empty())
+    let (Ok(folder), Ok(later)) = (
+        folder(&attached.prefix),
+        beside(attached, key, Listing::Versions, Ordering::is_gt).await,
+    ) else {
+        return false;
+    };
+    let is_delta =
+        |key: &BackendKey| KeyringName::parse(&folder, key.as_str()).is_some_and(|name| name.since.is_some());
+    later.iter().any(|target| is_delta(key) || !is_delta(&target.key))
 }
 
 /// The keyrings that lie beside `key`, whole or not, and stand in this order to it.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use node_crypto::keys::{ContentsError as InvalidContents, Keyring, KeyringContents, MasterEntry, MasterKey};
 use node_crypto::{DomainId, Encryption, EncryptionDisabled, KeyId, KeyRef, MasterVersion, NoEntropy};
-use raft::ExecuteError;
+use raft::{ExecuteError, StatePosition};
 use raft_machine::queries;
 use raft_types::commands::{ActivateKey, ProveKey};
 use raft_types::current::{Command, Outcome, Rejection};
@@ -17,6 +17,7 @@ use raft_types::{BucketId, KeyVersion, SessionId};
 
 use super::contents::{self, ContentsError};
 use super::holders::Holders;
+use super::key_set::KeySet;
 use super::keyring_object::KeyringObjectError;
 use super::masters::{MasterKeys, MasterSources};
 use super::stored::WrappedBucketKey;
@@ -137,9 +138,9 @@ pub struct BucketKeys {
     /// Set if buckets without a key stay unencrypted.
     disabled: Option<EncryptionDisabled>,
     pub masters: MasterKeys,
-    table: ArcSwap<KeyTable>,
-    /// Keeps a table that was read earlier from replacing a newer one.
-    loading: parking_lot::Mutex<()>,
+    set: ArcSwap<KeySet>,
+    /// The position that `set` reflects. Locked during a reload, so that an older set never replaces a newer one.
+    loaded: parking_lot::Mutex<Option<StatePosition>>,
     pub(super) making: tokio::sync::Mutex<()>,
     pub(super) holders: Holders,
     /// The number of ended quarantines whose keyrings this process has cleaned up. The metadata does not record whether
@@ -186,14 +187,15 @@ impl BucketKeys {
         if masters.primary().is_some() {
             masters.check(&masters.sources.load())?;
         }
-        let table = read_table(&masters)?;
+        let view = masters.metadata.local();
+        let set = KeySet::load(&view, &masters)?;
         Ok(Self {
             metadata: masters.metadata.clone(),
             backends,
             disabled,
             masters,
-            table: ArcSwap::from_pointee(table),
-            loading: parking_lot::Mutex::new(()),
+            set: ArcSwap::from_pointee(set),
+            loaded: parking_lot::Mutex::new(Some(view.position())),
             making: tokio::sync::Mutex::new(()),
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),
@@ -214,50 +216,56 @@ impl BucketKeys {
     /// The number of bucket keys that this node could not unwrap at the last load. It can neither read nor write the
     /// data that they protect.
     pub fn locked(&self) -> usize {
-        self.table.load().locked()
+        self.set.load().locked()
     }
 
     /// The most recently loaded keys.
-    pub fn current(&self) -> Arc<KeyTable> {
-        self.table.load_full()
+    pub fn current(&self) -> Arc<KeySet> {
+        self.set.load_full()
     }
 
     /// Returns the keys for reading a blob. Reloads them if they lack the bucket key that wraps the blob's data key,
     /// because another node may have just created it.
     pub(crate) fn for_reading(&self, content: &BlobContent) -> Arc<KeyTable> {
-        let table = self.current();
-        if table.knows(content) {
-            return table;
+        Arc::clone(self.set_for_reading(content).of(content.bucket))
+    }
+
+    /// Like [`for_reading`](Self::for_reading), with the keys of all buckets.
+    pub(crate) fn set_for_reading(&self, content: &BlobContent) -> Arc<KeySet> {
+        let set = self.current();
+        if set.knows(content) {
+            return set;
         }
         self.refresh().unwrap_or_else(|error| {
             tracing::error!(
                 error = &error as &dyn std::error::Error,
                 "failed to load bucket keys from the metadata"
             );
-            table
+            set
         })
     }
 
-    /// Reloads the keys if their revision has changed.
+    /// Reloads the keys of the buckets that have changed.
     ///
     /// # Errors
     /// The keys cannot be decoded.
-    pub fn refresh(&self) -> Result<Arc<KeyTable>, KeysError> {
-        let revision = queries::revision(&self.metadata.local(), Table::Keys).map_err(ContentsError::from)?;
-        let table = self.table.load_full();
-        if table.revision() == revision {
-            return Ok(table);
-        }
-        self.read_anew()
+    pub fn refresh(&self) -> Result<Arc<KeySet>, KeysError> {
+        let mut loaded = self.loaded.lock();
+        let view = self.metadata.local();
+        let set = match view.buckets_changed_since(*loaded) {
+            Some(changed) if changed.is_empty() => return Ok(self.current()),
+            Some(changed) => self.current().reloaded(&view, &self.masters, &changed)?,
+            None => KeySet::load(&view, &self.masters)?,
+        };
+        self.set.store(Arc::new(set));
+        *loaded = Some(view.position());
+        Ok(self.current())
     }
 
-    /// Reloads the keys even if their revision is unchanged. The active version is stored in the bucket record and can
-    /// change without a new revision.
-    pub(super) fn read_anew(&self) -> Result<Arc<KeyTable>, KeysError> {
-        let _loading = self.loading.lock();
-        let table = Arc::new(read_table(&self.masters)?);
-        self.table.store(Arc::clone(&table));
-        Ok(table)
+    /// Reloads all keys, after this node's master keys have changed.
+    pub(super) fn read_anew(&self) -> Result<Arc<KeySet>, KeysError> {
+        *self.loaded.lock() = None;
+        self.refresh()
     }
 
     /// Returns the encryption for a new body in the bucket, creating the bucket's key if it has none.
@@ -276,7 +284,8 @@ impl BucketKeys {
                 return Err(KeysError::NoMaster(bucket));
             }
             (_, Some(version)) => {
-                let table = self.current();
+                let set = self.current();
+                let table = set.of(bucket);
                 let active = table.keyring().active(crypto_bucket);
                 if active.is_some_and(|key| key.version.0 == version.0) && self.has_own_keyring()? {
                     return Ok(Encryption::Enabled(Arc::clone(table.keyring())));
@@ -300,13 +309,7 @@ impl BucketKeys {
             }
         }
         self.replace_inherited_keyring().await?;
-        let table = self.current();
-        let active = table.keyring().active(node_crypto::BucketId(bucket.0));
-        let active = active.map(|key| KeyVersion(key.version.0));
-        if active.is_some() && active == self.active_version(bucket)? {
-            return Ok(Arc::clone(table.keyring()));
-        }
-        Ok(Arc::clone(self.read_anew()?.keyring()))
+        Ok(Arc::clone(self.refresh()?.of(bucket).keyring()))
     }
 
     /// The bucket's active key version, which wraps the data keys of new blobs.
@@ -337,7 +340,7 @@ impl BucketKeys {
             Err(newest) => self.put(bucket, contents::next_version(newest)).await?,
         };
         self.prove(bucket, version).await?;
-        self.write_keyring().await?;
+        self.update_keyring().await?;
         self.activate(bucket, version).await
     }
 
@@ -390,13 +393,15 @@ impl BucketKeys {
         if seen == Some(proved) {
             return Ok(proved);
         }
-        let keys = queries::bucket_keys(&view, None).map_err(ContentsError::from)?;
+        let keys = self.masters.pending_keys()?;
         drop(view);
-        let waiting = keys
-            .into_iter()
-            .filter(|(_, row)| row.state == KeyState::Pending && !row.proved.contains(&session));
+        let waiting = keys.into_iter().filter(|(_, row)| !row.proved.contains(&session));
         for (place, _) in waiting {
-            if !self.refresh()?.can_use(place.bucket, place.version) {
+            if !self
+                .refresh()?
+                .of(place.bucket)
+                .can_use(place.bucket, place.version)
+            {
                 continue;
             }
             match self.prove(place.bucket, place.version).await {
@@ -410,7 +415,8 @@ impl BucketKeys {
 
     async fn put(&self, bucket: BucketId, version: node_crypto::KeyVersion) -> Result<KeyVersion, KeysError> {
         let domain = self.masters.domain;
-        let (entry, master) = self.masters.active(self.read_contents()?.masters.last())?;
+        let newest = self.masters.in_use()?.pop().map(|(entry, _)| entry);
+        let (entry, master) = self.masters.active(newest.as_ref())?;
         let key = KeyRef {
             id: KeyId::generate()?,
             version,
@@ -454,11 +460,6 @@ impl BucketKeys {
             }),
         }
     }
-}
-
-fn read_table(masters: &MasterKeys) -> Result<KeyTable, KeysError> {
-    let contents = contents::read(&masters.metadata.local(), &masters.identity)?;
-    Ok(KeyTable::unlock(&contents, &masters.held())?)
 }
 
 impl std::fmt::Debug for BucketKeys {

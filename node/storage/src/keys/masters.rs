@@ -8,14 +8,16 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use node_crypto::keys::{KeyCheck, MasterEntry, MasterKey, WrappedKey};
 use node_crypto::{DomainId, MasterVersion};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use raft::View;
 use raft_machine::queries;
 use raft_types::commands::PutMasterKey;
 use raft_types::current::{Command, Feature, Outcome, Rejection};
-use raft_types::keys::Table;
-use raft_types::records::{Identity, MasterKeyRecord};
+use raft_types::keys::KeyVersionKey;
+use raft_types::records::{Identity, KeyRecord, MasterKeyRecord};
 
-use super::contents::{self, ContentsError};
+use super::contents::ContentsError;
+use super::index::KeyIndex;
 use super::make::{KeysError, Master};
 use crate::metadata::Metadata;
 
@@ -66,8 +68,7 @@ pub struct MasterKeys {
     pub(super) sources: ArcSwap<MasterSources>,
     /// The keys that a service has decrypted, with its name.
     fetched: Mutex<Vec<(String, MasterKey)>>,
-    /// The versions at a revision of the keys table.
-    known: Mutex<Option<(u64, Arc<[KnownMaster]>)>>,
+    index: Mutex<KeyIndex>,
 }
 
 impl MasterKeys {
@@ -82,7 +83,7 @@ impl MasterKeys {
             identity,
             sources: ArcSwap::from_pointee(sources),
             fetched: Mutex::default(),
-            known: Mutex::default(),
+            index: Mutex::default(),
         }
     }
 
@@ -143,13 +144,33 @@ impl MasterKeys {
         }
     }
 
+    /// Locks the index, and updates it to the returned view.
+    fn indexed(&self) -> Result<(MutexGuard<'_, KeyIndex>, View), ContentsError> {
+        let mut index = self.index.lock();
+        let view = self.metadata.local();
+        index.update(&view)?;
+        Ok((index, view))
+    }
+
+    /// See [`KeyIndex::masters`].
+    pub(super) fn in_use(&self) -> Result<Vec<(MasterEntry, u64)>, ContentsError> {
+        self.indexed()?.0.masters()
+    }
+
+    /// The bucket key versions that await activation.
+    pub(crate) fn pending_keys(&self) -> Result<Vec<(KeyVersionKey, KeyRecord)>, KeysError> {
+        let (index, view) = self.indexed()?;
+        let mut rows = Vec::new();
+        for &(bucket, version) in &index.pending {
+            let row = queries::key_version(&view, bucket, version).map_err(ContentsError::from)?;
+            rows.extend(row.map(|row| (KeyVersionKey { bucket, version }, row)));
+        }
+        Ok(rows)
+    }
+
     /// All versions that are recorded or wrap a bucket key, oldest first.
     pub fn versions(&self) -> Result<Arc<[KnownMaster]>, ContentsError> {
-        let view = self.metadata.local();
-        let revision = queries::revision(&view, Table::Keys)?;
-        if let Some((_, known)) = self.known.lock().as_ref().filter(|(at, _)| *at == revision) {
-            return Ok(Arc::clone(known));
-        }
+        let (index, view) = self.indexed()?;
         let mut versions = BTreeMap::new();
         for record in queries::master_keys(&view)? {
             let version = MasterVersion(record.version);
@@ -175,13 +196,7 @@ impl MasterKeys {
                 },
             );
         }
-        let contents = contents::read(&view, &self.identity)?;
-        for entry in contents.masters {
-            let bucket_keys = contents
-                .keys
-                .iter()
-                .filter(|key| key.master == entry.version)
-                .count() as u64;
+        for (entry, bucket_keys) in index.masters()? {
             let record = versions.remove(&entry.version.0).and_then(|known| known.record);
             versions.insert(
                 entry.version.0,
@@ -192,9 +207,7 @@ impl MasterKeys {
                 },
             );
         }
-        let known: Arc<[_]> = versions.into_values().collect();
-        *self.known.lock() = Some((revision, Arc::clone(&known)));
-        Ok(known)
+        Ok(versions.into_values().collect())
     }
 
     /// The version that wraps new bucket keys and authenticates the keyring, given the newest one in use.

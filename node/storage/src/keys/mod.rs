@@ -4,18 +4,27 @@
 //! Ciphers belong in `node-crypto`. No code path may fall back to storing plaintext when a key is missing.
 
 mod contents;
+mod delta;
 mod holders;
 mod incarnations;
+mod index;
 mod keep;
+mod key_set;
+mod keyring_name;
 mod keyring_object;
 mod make;
 mod masters;
 mod rotation;
+#[cfg(test)]
+mod scale_tests;
 mod stored;
 #[cfg(test)]
 mod tests;
 
 pub use contents::read as read_contents;
+pub use delta::apply as apply_keyring_delta;
+pub use key_set::KeySet;
+pub use keyring_name::KeyringName;
 pub use keyring_object::{folder as keyring_folder, incarnation_of as keyring_incarnation};
 pub(crate) use make::Proved;
 pub use make::{BucketKeys, KeysError, Master, Sealing};

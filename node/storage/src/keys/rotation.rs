@@ -157,7 +157,7 @@ impl BucketKeys {
             (Rotation::Rewrap, Some(newest)) => {
                 let (master, key) = self.masters.active(Some(&newest.entry))?;
                 let contents = self.read_contents()?;
-                let table = self.refresh()?;
+                let set = self.refresh()?;
                 let mut keys = Vec::new();
                 let mut replaced = BTreeSet::new();
                 for old in contents
@@ -166,6 +166,7 @@ impl BucketKeys {
                     .filter(|old| old.master != master.version)
                     .take(REWRAPPED_KEYS)
                 {
+                    let table = set.of(BucketId(old.bucket.0));
                     let new = table.keyring().rewrap_bucket_key(old.key, &key, master.version);
                     let wrapped = new.inspect_err(|_| count_rewrapped("error", 1))?.wrapped;
                     keys.push(

@@ -316,7 +316,8 @@ async fn keys_are_found_again_and_only_under_their_master_key() {
     let world = World::new().await;
     world.put("k", &bytes(1, 100)).await.unwrap();
     let again = open(&world, world.sealing()).unwrap();
-    assert_eq!(again.current().revision(), world.keys.current().revision());
+    let content = world.blob(world.blobs_of("k")[0]).content.unwrap();
+    assert!(again.current().knows(&content));
     let another = || Master {
         key: MasterKey::generate().unwrap(),
         provider: "test".to_owned(),
@@ -371,8 +372,7 @@ async fn a_key_that_another_node_made_is_read_when_a_blob_names_it() {
     let stale = open(&world, world.sealing()).unwrap();
     world.put("k", &bytes(1, 100)).await.unwrap();
     let content = world.blob(world.blobs_of("k")[0]).content.unwrap();
-    assert!(stale.current().revision() < world.keys.current().revision());
-    let found = stale.for_reading(&content);
-    assert_eq!(found.revision(), world.keys.current().revision());
+    assert!(!stale.current().knows(&content));
+    assert!(stale.for_reading(&content).knows(&content));
     world.finish().await;
 }

@@ -21,10 +21,10 @@ use tracing::Instrument;
 
 use super::errors::{read_failed, state_fault};
 use super::memory::{UserBudget, held_by};
-use crate::keys::BucketKeys;
+use crate::keys::{BucketKeys, KeySet};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
-use crate::replicas::{BlobReader, KeyTable, PieceRead, PieceStream, ReadError};
+use crate::replicas::{BlobReader, PieceRead, PieceStream, ReadError};
 
 /// Blobs of an object that are looked up at a time: a row of each is held in memory.
 const PIECES_AHEAD: usize = 16;
@@ -75,7 +75,7 @@ struct Reading {
     source: ContentSource,
     /// The keys as this read has them: those of a bucket go with it, and a read that runs then may need
     /// them for blobs that it has not come to.
-    keys: Arc<KeyTable>,
+    keys: Arc<KeySet>,
     pieces: VecDeque<PieceRead>,
     current: Option<PieceStream>,
     /// The pieces between `current` and `pieces`.
@@ -275,10 +275,10 @@ impl Reading {
 
     fn begin(&mut self, piece: PieceRead) -> BoxFuture<'static, Result<PieceStream, ReadError>> {
         if !self.keys.knows(&piece.content) {
-            self.keys = self.source.keys.for_reading(&piece.content);
+            self.keys = self.source.keys.set_for_reading(&piece.content);
         }
         let reader = Arc::clone(&self.source.reader);
-        let keys = Arc::clone(&self.keys);
+        let keys = Arc::clone(self.keys.of(piece.content.bucket));
         let uses_cache = self.uses_cache;
         async move {
             if uses_cache {

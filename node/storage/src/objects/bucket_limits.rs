@@ -1,19 +1,18 @@
-//! Limits on a bucket: its byte quota, that of its owner, and the number of multipart uploads.
+//! Limits on buckets: their number, the byte quotas of a bucket and its owner, and the number of multipart uploads.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api_s3::port::{Caller, Error};
-use parking_lot::Mutex;
+use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::keys::Table;
 use raft_types::records::Versioning;
-use raft_types::{BucketId, ObjectKey, PrincipalName};
+use raft_types::{ObjectKey, PrincipalName};
 
 use super::access::{AccessPolicy, UsableBucket};
 use super::errors::{limit_reached, state_fault};
 use super::gateway::Gateway;
+use super::owners::used_bytes;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -22,38 +21,8 @@ const BUCKET_QUOTA: &str =
 const OWNER_QUOTA: &str =
     "This write would exceed the quota of the bucket's owner. Delete objects, or raise that user's quota.";
 
-type BucketsByOwner = HashMap<PrincipalName, Vec<BucketId>>;
-
-/// The buckets of each owner, cached for one revision of the bucket table.
-#[derive(Debug, Default)]
-pub struct Owners(Mutex<(u64, Arc<BucketsByOwner>)>);
-
-impl Owners {
-    /// The logical size of the versions and parts in a user's buckets.
-    pub fn used_bytes(&self, tables: &impl ReadTables, owner: &PrincipalName) -> Result<u64, Fault> {
-        let revision = queries::revision(tables, Table::Buckets)?;
-        let (cached, mut owners) = self.0.lock().clone();
-        if cached < revision {
-            let mut fresh = BucketsByOwner::new();
-            for (id, record) in queries::buckets_after(tables, None, usize::MAX)? {
-                fresh.entry(record.owner).or_default().push(id);
-            }
-            owners = Arc::new(fresh);
-            *self.0.lock() = (revision, Arc::clone(&owners));
-        }
-        owners
-            .get(owner)
-            .into_iter()
-            .flatten()
-            .map(|id| used_bytes(tables, *id))
-            .sum()
-    }
-}
-
-fn used_bytes(tables: &impl ReadTables, bucket: BucketId) -> Result<u64, Fault> {
-    let counters = queries::bucket_counters(tables, bucket)?;
-    Ok(counters.bytes + counters.part_bytes)
-}
+/// The most buckets in a cluster. Every node holds all bucket keys in memory, and they must fit one keyring object.
+pub const MAX_BUCKETS: u64 = 100_000;
 
 impl dyn AccessPolicy {
     /// The quota for the caller's writes to the buckets of `owner`. Only the owner's own session reveals its roles.
@@ -70,6 +39,13 @@ impl dyn AccessPolicy {
 }
 
 impl Gateway {
+    /// Whether the cluster has [`MAX_BUCKETS`]. Creations in flight are not counted.
+    pub async fn is_at_bucket_limit(&self, view: &View) -> Result<bool, Fault> {
+        let owners = Arc::clone(&self.owners);
+        view.query(move |view| owners.has_buckets(view, MAX_BUCKETS))
+            .await
+    }
+
     /// The roles that a person last matched bind every client of that person's buckets.
     fn quota_of_owner(
         &self,
@@ -94,7 +70,7 @@ impl Gateway {
     /// Writes in flight are not counted, so together they can exceed the quota.
     pub(super) fn check_bucket_quota(
         &self,
-        tables: &impl ReadTables,
+        tables: &View,
         caller: &Caller,
         bucket: &UsableBucket,
         replaces: Option<&ObjectKey>,

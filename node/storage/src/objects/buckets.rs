@@ -142,6 +142,13 @@ impl Gateway {
         }
         check_dns_labels(name.as_str())?;
         self.check_bucket_name(&view, &caller, &name).await?;
+        if self
+            .is_at_bucket_limit(view.tables())
+            .await
+            .map_err(state_fault)?
+        {
+            return Err(Error::TooManyBuckets);
+        }
         let create = commands::CreateBucket {
             name,
             owner: principal(&caller)?,

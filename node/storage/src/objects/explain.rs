@@ -5,6 +5,7 @@ mod limits;
 use api_s3::documents::{Audience, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions};
 use api_s3::s3::ErrorCode;
+use raft::View;
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, Lookup};
 use raft_types::records::{DocumentKind, ObjectRecord};
@@ -128,7 +129,7 @@ impl Gateway {
 
     fn explain_permission(
         &self,
-        tables: &impl ReadTables,
+        tables: &View,
         caller: &Caller,
         permission: Permission,
         request: &SimulatedRequest,

@@ -20,11 +20,11 @@ use raft_types::commands::ObjectChange;
 
 use super::access::AccessPolicy;
 use super::body::ObjectBody;
-use super::bucket_limits::Owners;
 use super::configuration::DocumentCache;
 use super::granted::Access;
 use super::lock_clock::LockClock;
 use super::memory::BodyBudget;
+use super::owners::Owners;
 use super::read::ObjectHandle;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};

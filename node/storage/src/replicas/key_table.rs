@@ -16,10 +16,9 @@ pub trait KeySource: Send + Sync {
     fn keys_for(&self, content: &BlobContent) -> Arc<KeyTable>;
 }
 
-/// All usable keys of one revision. Immutable; replaced when the state's keys change.
+/// The keys of a set of buckets. Immutable; replaced when their keys change.
 #[derive(Debug)]
 pub struct KeyTable {
-    revision: u64,
     keyring: Arc<Keyring>,
     ids: HashMap<(BucketId, KeyVersion), KeyId>,
     locked: usize,
@@ -43,17 +42,7 @@ impl KeyTable {
             .states()
             .filter(|(_, state)| matches!(state, KeyState::Locked(_)))
             .count();
-        Ok(Self {
-            revision: contents.revision,
-            keyring,
-            ids,
-            locked,
-        })
-    }
-
-    /// Revision of the state's keys that this is made of.
-    pub(crate) fn revision(&self) -> u64 {
-        self.revision
+        Ok(Self { keyring, ids, locked })
     }
 
     /// Keys whose master key is not configured here.

@@ -97,6 +97,23 @@ impl World {
         created.await.unwrap();
     }
 
+    /// Creates `count` empty buckets whose names start with `prefix`.
+    pub async fn create_buckets(&self, prefix: &str, count: usize) -> Vec<raft_types::BucketId> {
+        let mut ids = Vec::new();
+        for number in 0..count {
+            let create = raft_types::commands::CreateBucket {
+                name: raft_types::BucketName::new(format!("{prefix}-{number}")).unwrap(),
+                owner: raft_types::PrincipalName::new("tenant").unwrap(),
+            };
+            let command = raft_types::current::Command::CreateBucket(create);
+            match self.metadata.execute(command).await.unwrap() {
+                raft_types::current::Outcome::BucketCreated(id) => ids.push(id),
+                other => panic!("{other:?}"),
+            }
+        }
+        ids
+    }
+
     pub async fn delete_bucket(&self) -> Result<(), Error> {
         self.gateway
             .delete_bucket(self.view().await, self.caller(), bucket())

@@ -101,3 +101,23 @@ async fn the_first_write_of_a_life_waits_for_its_keyring() {
     assert_holds(&world, "new", 2).await;
     finish(world).await;
 }
+
+#[tokio::test]
+async fn rebuild_applies_a_keyring_delta() {
+    let site = Site::new(Options::default()).await;
+    let buckets = site.old.create_buckets("a", 256).await;
+    site.put("key", 1).await;
+    site.old.keys.restore_keyring().await.unwrap();
+    site.old.keys.rotate(buckets[0]).await.unwrap();
+    assert_eq!(keyring_lives(&site.old), [1, 1]);
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 1).await;
+    assert_eq!(
+        queries::bucket_keys(&world.metadata.local(), None).unwrap().len(),
+        2
+    );
+    accept(&world).await;
+    world.keys.keep_keyring().await.unwrap();
+    assert_eq!(keyring_lives(&world), [1, 1, 2], "quarantine keeps both objects");
+    finish(world).await;
+}

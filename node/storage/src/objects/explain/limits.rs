@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api_s3::documents::Permission;
 use api_s3::port::Error;
+use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
 use raft_types::current::Command;
@@ -20,7 +21,7 @@ use crate::objects::gateway::Gateway;
 impl Gateway {
     pub(super) fn explain_limits(
         &self,
-        tables: &impl ReadTables,
+        tables: &View,
         decision: &Decision<'_>,
         object: Option<&ObjectRecord>,
         size: u64,

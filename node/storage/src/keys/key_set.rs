@@ -1,0 +1,92 @@
+//! The unwrapped keys of all buckets, as a copy-on-write tree of small tables. A change reloads one table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft::View;
+use raft_machine::queries;
+use raft_types::BucketId;
+use raft_types::records::BlobContent;
+
+use super::contents::{self, ContentsError};
+use super::make::KeysError;
+use super::masters::MasterKeys;
+use crate::replicas::KeyTable;
+
+const BUCKETS_PER_TABLE: u64 = 16;
+const TABLES_PER_PAGE: u64 = 64;
+
+type Page = BTreeMap<u64, Arc<KeyTable>>;
+
+/// A snapshot of this node's bucket keys.
+#[derive(Debug, Clone)]
+pub struct KeySet {
+    pages: BTreeMap<u64, Arc<Page>>,
+    empty: Arc<KeyTable>,
+    locked: usize,
+}
+
+impl KeySet {
+    pub(super) fn load(view: &View, masters: &MasterKeys) -> Result<Self, KeysError> {
+        let nothing = contents::read_buckets(view, &masters.identity, [])?;
+        let set = Self {
+            pages: BTreeMap::new(),
+            empty: Arc::new(KeyTable::unlock(&nothing, &[])?),
+            locked: 0,
+        };
+        let keys = queries::bucket_keys(view, None).map_err(ContentsError::from)?;
+        let buckets: BTreeSet<_> = keys.into_iter().map(|(place, _)| place.bucket).collect();
+        set.reloaded(view, masters, &buckets)
+    }
+
+    /// A copy in which the keys of `buckets` are those of `view`.
+    pub(super) fn reloaded(
+        &self,
+        view: &View,
+        masters: &MasterKeys,
+        buckets: &BTreeSet<BucketId>,
+    ) -> Result<Self, KeysError> {
+        let held = masters.held();
+        let in_use = masters.in_use()?;
+        let numbers: BTreeSet<_> = buckets
+            .iter()
+            .map(|bucket| bucket.0 / BUCKETS_PER_TABLE)
+            .collect();
+        let mut set = self.clone();
+        for number in numbers {
+            let ids = (0..BUCKETS_PER_TABLE).map(|offset| BucketId(number * BUCKETS_PER_TABLE + offset));
+            let mut contents = contents::read_buckets(view, &masters.identity, ids)?;
+            // All tables must identify a master version by the same check value.
+            for entry in &mut contents.masters {
+                if let Some((known, _)) = in_use.iter().find(|(known, _)| known.version == entry.version) {
+                    entry.check = known.check;
+                }
+            }
+            let page = Arc::make_mut(set.pages.entry(number / TABLES_PER_PAGE).or_default());
+            set.locked -= page.remove(&number).map_or(0, |old| old.locked());
+            if !contents.keys.is_empty() {
+                let table = KeyTable::unlock(&contents, &held)?;
+                set.locked += table.locked();
+                page.insert(number, Arc::new(table));
+            }
+        }
+        set.pages.retain(|_, page| !page.is_empty());
+        Ok(set)
+    }
+
+    /// The table that holds the bucket's keys, if it has any.
+    pub(crate) fn of(&self, bucket: BucketId) -> &Arc<KeyTable> {
+        let number = bucket.0 / BUCKETS_PER_TABLE;
+        let page = self.pages.get(&(number / TABLES_PER_PAGE));
+        page.and_then(|page| page.get(&number)).unwrap_or(&self.empty)
+    }
+
+    /// See [`KeyTable::knows`].
+    pub(crate) fn knows(&self, content: &BlobContent) -> bool {
+        self.of(content.bucket).knows(content)
+    }
+
+    pub(super) fn locked(&self) -> usize {
+        self.locked
+    }
+}
