@@ -46,9 +46,9 @@ pub(super) fn is_small(backends: &Backends, action: &Action, record: &BlobRecord
         && requests.all(|(backend, bytes)| bytes <= SMALL_BYTES && is_disk(backend))
 }
 
-/// The permits of a small transfer. It takes a whole slot if the operator has changed the concurrency.
+/// The permits of a small transfer. It takes a whole slot if the operator has lowered the concurrency.
 pub(super) fn small_weight(concurrency: usize, share: f64, is_urgent: bool) -> u32 {
-    if concurrency != ReplicationSettings::default().concurrency || (share < 1.0 && !is_urgent) {
+    if concurrency < ReplicationSettings::default().concurrency || (share < 1.0 && !is_urgent) {
         return SLOT;
     }
     // Urgent work never pauses, so the share limits its concurrency instead.

@@ -30,7 +30,7 @@ async fn small_replicas_on_node_disks_share_slots() {
 }
 
 #[tokio::test]
-async fn a_changed_concurrency_is_exact() {
+async fn a_lowered_concurrency_is_exact() {
     let world = world(2, 1).await;
     assign_owners(&world);
     world.change_policy(|policy| policy.replication.concurrency = 2);
