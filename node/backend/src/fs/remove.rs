@@ -13,7 +13,7 @@ use rustix::io::Errno;
 
 use super::failure::Failure;
 use super::pack;
-use super::place::{Place, TempName, is_tag};
+use super::place::{TempName, is_tag};
 use super::tree::{Tree, sync_folder};
 use crate::error::ErrorKind;
 use crate::listing::{Target, TargetKind};

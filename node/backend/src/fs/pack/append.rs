@@ -18,7 +18,7 @@ use crate::fs::place::Place;
 use crate::fs::tree::{Tree, name_of, parent_of, sync_folder};
 
 /// How often to create a pack that concurrent deletes remove for being empty.
-const CREATE_TRIES: usize = 4;
+const CREATE_TRIES: usize = 16;
 
 /// The waiting puts of each pack that a thread is writing.
 #[derive(Clone, Debug, Default)]
@@ -42,8 +42,8 @@ struct Writer {
 }
 
 impl Appender {
-    /// Stores `body` durably. Returns `false` if its slot is unusable or a file exists at `place`, which leaves the put
-    /// to the code for files.
+    /// Stores `body` durably. Returns `false` if its pack or slot is unusable or a file exists at `place`, which leaves
+    /// the put to the code for files.
     pub(in crate::fs) async fn append(
         &self,
         tree: &Arc<Tree>,
@@ -127,6 +127,9 @@ impl Writer {
                 refused => drop(put.reply.send(refused.map(|_| false))),
             }
         }
+        if headers.is_empty() {
+            return Ok(());
+        }
         self.headroom.check(&pack.file, records.len() as u64)?;
         if let Err(failure) = pack.write(start, &records) {
             // No slot names these bytes yet. If they stay, they are removed with the pack.
@@ -136,7 +139,7 @@ impl Writer {
         for header in headers {
             pack.write(slot_range(header.slot).start, &header.encode())?;
         }
-        pack.unlock_and_sync()
+        pack.sync()
     }
 
     fn accept(
@@ -153,7 +156,7 @@ impl Writer {
         match Header::decode(&slot).as_ref().or(in_batch) {
             Some(header) if put.address.is_of(header) => Err(Failure::of(ErrorKind::AlreadyExists)),
             Some(_) => Ok(None),
-            None if self.tree.open_file(put.place.path()).is_ok() => Ok(None),
+            None if pack.has_failed_sync() || self.tree.open_file(put.place.path()).is_ok() => Ok(None),
             None => Ok(Header::new(&put.address, offset, &put.body)),
         }
     }

@@ -33,7 +33,7 @@ pub(in crate::fs) fn delete(tree: &Tree, targets: &[Target]) -> BTreeMap<usize, 
         match delete_from(tree, &path, &wanted) {
             Ok(deleted) => outcomes.extend(deleted.into_iter().map(|index| (index, Ok(())))),
             Err(failure) => {
-                outcomes.extend(wanted.iter().map(|(index, _)| (*index, Err(failure.duplicate()))))
+                outcomes.extend(wanted.iter().map(|(index, _)| (*index, Err(failure.duplicate()))));
             }
         }
     }
@@ -61,25 +61,34 @@ fn delete_from(tree: &Tree, path: &str, wanted: &[(usize, Address)]) -> Result<V
 
     let (mut deleted, mut kept): (Vec<Header>, Vec<Header>) =
         table.headers.iter().copied().partition(is_wanted);
-    let slots = deleted.iter().map(|header| slot_range(header.slot)).collect();
+    // A stale slot would be listed again once the records in its place are gone.
+    let cleared = [deleted.as_slice(), table.stale.as_slice()].concat();
     if kept.is_empty() || deleted.len() < indexes.len() {
         for header in pack.unindexed(&table)? {
             if is_wanted(&header) {
-                deleted.push(header)
+                deleted.push(header);
             } else {
-                kept.push(header)
+                kept.push(header);
             }
         }
     }
     if kept.is_empty() {
         remove(tree, path, &pack)?;
-    } else {
-        // Slots first: a record without a slot is still whole, and the next try finds it.
-        erase(&pack, slots)?;
-        erase(&pack, deleted.iter().map(Header::record).collect())?;
-        pack.unlock_and_sync()?;
+    } else if let Err(failure) = erase_durably(&pack, &cleared, &deleted) {
+        // The zeros may be only in the page cache. With the slots restored, the next try writes them again.
+        for header in cleared {
+            let _ = pack.write(slot_range(header.slot).start, &header.encode());
+        }
+        return Err(failure);
     }
     Ok(deleted.iter().filter_map(index_of).collect())
+}
+
+/// Erases the slots first: a record without a slot is still whole, and the next try finds it.
+fn erase_durably(pack: &Pack, slots: &[Header], records: &[Header]) -> Result<(), Failure> {
+    erase(pack, slots.iter().map(|header| slot_range(header.slot)).collect())?;
+    erase(pack, records.iter().map(Header::record).collect())?;
+    pack.sync()
 }
 
 /// Empties the file before unlinking it, so that a missing pack never returns with records after a power cut.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use rustix::fd::OwnedFd;
-use rustix::fs::{FlockOperation, OFlags, SeekFrom};
+use rustix::fs::{FlockOperation, Mode, OFlags, SeekFrom};
 use rustix::io::{Errno, retry_on_intr};
 
 use super::format::{ALIGNMENT, HEADER_BYTES, Header, TABLE_BYTES};
@@ -16,10 +16,15 @@ use crate::fs::tree::Tree;
 /// The unit in which file systems allocate space and disks fail.
 pub(super) const BLOCK: u64 = 4_096;
 
+/// The sticky bit marks a pack whose sync has failed. The kernel reports that failure only once and may have dropped
+/// the writes, so a later sync does not prove that an append is durable. Every handle and process sees the mode.
+const SYNC_FAILED: Mode = Mode::SVTX;
+
 /// A pack that cannot change except through this value.
 pub(super) struct Pack {
     pub(super) file: OwnedFd,
     pub(super) size: u64,
+    mode: Mode,
 }
 
 #[derive(Clone, Copy)]
@@ -32,6 +37,9 @@ pub(super) enum Access {
 pub(super) struct Table {
     /// In the order of their offsets.
     pub(super) headers: Vec<Header>,
+    /// Slots whose record was cut off by a power cut or a truncation. Later records take its place, so erasing by such
+    /// a slot would destroy them.
+    pub(super) stale: Vec<Header>,
     pub(super) has_bad_block: bool,
 }
 
@@ -50,8 +58,9 @@ impl Pack {
         retry_on_intr(|| rustix::fs::flock(&file, lock)).map_err(Failure::changing("lock a pack"))?;
         let stat = rustix::fs::fstat(&file).map_err(Failure::changing("stat a pack"))?;
         let size = stat.st_size.unsigned_abs();
+        let mode = Mode::from_raw_mode(stat.st_mode);
         // The previous holder of the lock may have removed the pack.
-        Ok((stat.st_nlink > 0).then_some(Self { file, size }))
+        Ok((stat.st_nlink > 0).then_some(Self { file, size, mode }))
     }
 
     pub(super) fn write(&self, mut offset: u64, mut bytes: &[u8]) -> Result<(), Failure> {
@@ -67,13 +76,18 @@ impl Pack {
         Ok(())
     }
 
+    /// Keeps the lock, so that no append comes between a failure and its mark.
     pub(super) fn sync(&self) -> Result<(), Failure> {
-        rustix::fs::fdatasync(&self.file).map_err(Failure::changing("sync a pack"))
+        rustix::fs::fdatasync(&self.file).map_err(|errno| {
+            if let Err(cause) = rustix::fs::fchmod(&self.file, self.mode | SYNC_FAILED) {
+                tracing::warn!(%cause, "failed to close a pack to appends after a failed sync");
+            }
+            Failure::changing("sync a pack")(errno)
+        })
     }
 
-    pub(super) fn unlock_and_sync(self) -> Result<(), Failure> {
-        rustix::fs::flock(&self.file, FlockOperation::Unlock).map_err(Failure::changing("unlock a pack"))?;
-        self.sync()
+    pub(super) fn has_failed_sync(&self) -> bool {
+        self.mode.contains(SYNC_FAILED)
     }
 
     /// Reads the part of `range` that is within the file.
@@ -94,29 +108,35 @@ impl Pack {
     pub(super) fn table(&self) -> Result<Table, Failure> {
         let mut has_bad_block = false;
         let slots = self.read_around_bad_blocks(0..TABLE_BYTES, &mut has_bad_block)?;
-        let mut headers: Vec<Header> = slots.chunks(HEADER_BYTES).filter_map(Header::decode).collect();
-        headers.retain(|header| header.body().end <= self.size);
-        headers.sort_unstable_by_key(|header| header.offset);
-        // A power cut can keep the slot of an unfinished put and lose its record, whose place later records then take.
-        // Erasing by that slot would destroy them.
-        if headers
-            .windows(2)
-            .any(|pair| pair[0].record().end > pair[1].record().start)
-        {
-            let mut confirmed = Vec::new();
-            for header in headers {
-                let record = self
-                    .read_around_bad_blocks(header.record().start..header.body().end, &mut has_bad_block)?;
-                if Header::decode(&record) == Some(header) || header.matches(&record[HEADER_BYTES..]) {
-                    confirmed.push(header);
-                }
+        let (mut within, mut stale): (Vec<Header>, Vec<Header>) = slots
+            .chunks(HEADER_BYTES)
+            .filter_map(Header::decode)
+            .partition(|header| header.body().end <= self.size);
+        within.sort_unstable_by_key(|header| header.offset);
+        let mut headers = Vec::with_capacity(within.len());
+        let mut covered = 0;
+        for (index, header) in within.iter().enumerate() {
+            let record = header.record();
+            let next = within.get(index + 1).map_or(u64::MAX, |next| next.record().start);
+            let overlaps = record.start < covered || next < record.end;
+            covered = record.end.max(covered);
+            if overlaps && !self.is_intact(header)? {
+                stale.push(*header);
+            } else {
+                headers.push(*header);
             }
-            headers = confirmed;
         }
         Ok(Table {
             headers,
+            stale,
             has_bad_block,
         })
+    }
+
+    /// Checks both parts: a record that was cut off can keep its header, and a retry in its place has the same body.
+    fn is_intact(&self, header: &Header) -> Result<bool, Failure> {
+        let record = self.read(header.record().start..header.body().end)?;
+        Ok(Header::decode(&record) == Some(*header) && header.matches(&record[HEADER_BYTES..]))
     }
 
     /// Finds the intact records whose slot was lost. Except for those, the gaps between the table's records hold only
