@@ -11,6 +11,7 @@ mod backend_disk_fails;
 mod backend_disk_hangs;
 mod backend_disk_slow;
 mod data_disk_fails;
+mod packs;
 mod power_loss;
 mod power_loss_boundaries;
 mod power_loss_first_start;

@@ -231,7 +231,7 @@ fn physical(epoch: u64, number: u64) -> PhysicalKey {
         },
         epoch: EpochId(epoch),
         blob: BlobId::from_parts(0, random),
-        attempt: Attempt(1),
+        attempt: Attempt(number as u32),
     }
 }
 

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::count::Count;
 use crate::fault::{Faulty, Script};
-use crate::fs::{FsBackend, FsOptions, RootPolicy};
+use crate::fs::{FsBackend, FsOptions, Packing, RootPolicy};
 use crate::guard::Guard;
 use crate::identity::{Identity, write_identity};
 use crate::limit::{Limit, LimitOptions};
@@ -118,6 +118,58 @@ mod fs_without_openat2 {
     }
 
     crate::conformance_suite!(fixture());
+}
+
+mod packed {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::disk::{Connect, DiskServer, RemoteDisk};
+
+    async fn local() -> (Fixture, PathBuf) {
+        let (backend, folder) = on_disk().await;
+        let root = folder.path().join("data");
+        let packing = Packing::default();
+        packing.enable();
+        (Fixture::new(backend.with_packing(packing)).keeping(folder), root)
+    }
+
+    async fn remote() -> (Fixture, PathBuf) {
+        let (_, folder) = in_memory().await;
+        let root = folder.path().join("data");
+        let server = Arc::new(DiskServer::default());
+        server.packing().enable();
+        server.offer(&backend_name(), &root);
+        let connect: Connect = Arc::new(move || {
+            let (near, far) = tokio::io::duplex(64 << 10);
+            tokio::spawn(Arc::clone(&server).serve(far));
+            Box::pin(async { Ok(Box::new(near) as _) })
+        });
+        (
+            Fixture::new(RemoteDisk::new(backend_name(), connect)).keeping(folder),
+            root,
+        )
+    }
+
+    #[tokio::test]
+    async fn attempts_of_the_suite_are_packed() {
+        for (fixture, root) in [local().await, remote().await] {
+            for number in 0..3 {
+                fixture.put(&fixture.attempt(1, number), "small").await;
+            }
+            let entries = std::fs::read_dir(root.join(fixture.epoch(1).as_str())).unwrap();
+            let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+            assert_eq!(names, ["00000.pack"]);
+        }
+    }
+
+    mod local_disk {
+        crate::conformance_suite!(async { super::local().await.0 });
+    }
+
+    mod remote_disk {
+        crate::conformance_suite!(async { super::remote().await.0 });
+    }
 }
 
 mod shared_memory {

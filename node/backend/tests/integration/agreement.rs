@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+use node_backend::fs::{FsBackend, FsOptions, Packing, RootPolicy};
 use node_backend::memory::MemoryBackend;
 use node_backend::{
     Backend, BackendKey, Body, ByteRange, Error, GetOptions, KeyPrefix, ListRequest, Listing, Position,
@@ -11,16 +11,19 @@ use node_backend::{
 };
 use proptest::prelude::*;
 use raft_types::BackendName;
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 /// Keys that share folders and beginnings, as far as a directory can hold them side by side.
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 14] = [
     ".holdfast/identity",
     "p/.holdfast/identity",
     ".holdfast/ns/1/0000ab00000000000000000000000001-00000001",
     ".holdfast/ns/1/0000ab00000000000000000000000001-00000002",
     ".holdfast/ns/1/0000ab00000000000000000000000002-00000001",
     ".holdfast/ns/1/0000ac00000000000000000000000001-00000001",
+    ".holdfast/ns/1/0000aa00000000000000000000000001-00000003",
+    ".holdfast/ns/1/0000ab00000000000000000000000003-00001001",
     ".holdfast/ns/1/0000ab/odd",
     ".holdfast/ns/1/0000ab-odd",
     ".holdfast/ns/1/0000abff",
@@ -40,6 +43,9 @@ const PREFIXES: [&str; 9] = [
     "12",
     "1",
 ];
+
+/// Stands for `.holdfast/ns/` in keys and prefixes. The digit that follows completes the epoch.
+const EPOCHS: &str = ".holdfast/abababababababababababababababab-0000000100000000000000cd/000000000000000";
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -114,12 +120,20 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+/// Gives attempts their real format, without which they are not packed.
+fn expand(text: &str) -> String {
+    if text == ".holdfast/ns" {
+        return EPOCHS.trim_end_matches('0').to_owned();
+    }
+    text.replace(".holdfast/ns/", EPOCHS)
+}
+
 fn key(number: usize) -> BackendKey {
-    BackendKey::parse(KEYS[number]).unwrap()
+    BackendKey::parse(&expand(KEYS[number])).unwrap()
 }
 
 fn prefix(number: usize) -> KeyPrefix {
-    KeyPrefix::parse(PREFIXES[number]).unwrap()
+    KeyPrefix::parse(&expand(PREFIXES[number])).unwrap()
 }
 
 fn failed(error: Error) -> String {
@@ -193,7 +207,7 @@ async fn act(backend: &dyn Backend, step: &Step, number: usize) -> String {
             after,
             limit,
         } => {
-            let after = after.clone().map(Position::after_key);
+            let after = after.as_deref().map(expand).map(Position::after_key);
             let request = ListRequest {
                 listing: *listing,
                 prefix: prefix(*under),
@@ -243,22 +257,67 @@ fn runtime() -> &'static Runtime {
     })
 }
 
+/// Enables packing before the step with the number `pack_from`, and returns the directory.
+async fn assert_agreement(steps: &[Step], pack_from: usize) -> TempDir {
+    let folder = tempfile::tempdir_in("/dev/shm")
+        .or_else(|_| tempfile::tempdir())
+        .unwrap();
+    let name = BackendName::new("b").unwrap();
+    let memory = MemoryBackend::new(name.clone());
+    let options = FsOptions {
+        path: folder.path().to_owned(),
+        root: RootPolicy::MustExist,
+    };
+    let packing = Packing::default();
+    let directory = FsBackend::open(name, options)
+        .await
+        .unwrap()
+        .with_packing(packing.clone());
+    for (number, step) in steps.iter().enumerate() {
+        if number == pack_from {
+            packing.enable();
+        }
+        let remembered = act(&memory, step, number).await;
+        let found = act(&directory, step, number).await;
+        // A large put to a packed key is refused before its body can fail.
+        if let Step::Put {
+            key: at, wrong: true, ..
+        }
+        | Step::Cancel { key: at, .. } = step
+            && number > pack_from
+            && found.ends_with("already_exists")
+        {
+            memory.head(&key(*at)).await.unwrap();
+            continue;
+        }
+        assert_eq!(found, remembered, "step {number}: {step:?}");
+    }
+    folder
+}
+
+#[tokio::test]
+async fn generated_attempts_are_packed() {
+    let put = Step::Put {
+        key: 2,
+        length: 10,
+        streamed: false,
+        replace: false,
+        wrong: false,
+    };
+    let folder = assert_agreement(&[put], 0).await;
+    assert!(folder.path().join(key(2).folder()).join("00000.pack").exists());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
     fn a_directory_and_memory_cannot_be_told_apart(steps in prop::collection::vec(step(), 1..40)) {
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        runtime().block_on(async {
-            let name = BackendName::new("b").unwrap();
-            let memory = MemoryBackend::new(name.clone());
-            let options = FsOptions { path: folder.path().to_owned(), root: RootPolicy::MustExist };
-            let directory = FsBackend::open(name, options).await.unwrap();
-            for (number, step) in steps.iter().enumerate() {
-                let remembered = act(&memory, step, number).await;
-                let found = act(&directory, step, number).await;
-                assert_eq!(found, remembered, "step {number}: {step:?}");
-            }
-        });
+        runtime().block_on(assert_agreement(&steps, usize::MAX));
+    }
+
+    #[test]
+    fn packs_and_memory_cannot_be_told_apart(steps in prop::collection::vec(step(), 8..40), from in 0..8_usize) {
+        runtime().block_on(assert_agreement(&steps, from));
     }
 }
