@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cluster_tests_kit::replica;
 use serde::Deserialize;
 
 use crate::backend;
@@ -171,9 +172,12 @@ fn sizes_by_key(folder: &Path) -> impl Iterator<Item = (String, u64)> {
             .strip_prefix(folder)
             .expect("a file of the folder")
             .to_string_lossy();
+        let is_packed = replica::pack_of(&file.path).is_some();
         let key = match path.split('/').collect::<Vec<_>>()[..] {
-            // A directory fans the attempts of an epoch out into folders that are no part of their keys.
-            [home, life, epoch, fan, name] if name.starts_with(fan) => [home, life, epoch, name].join("/"),
+            // A directory fans the attempts of an epoch out into folders and packs that are no part of their keys.
+            [home, life, epoch, fan, name] if is_packed || name.starts_with(fan) => {
+                [home, life, epoch, name].join("/")
+            }
             _ => path.to_string(),
         };
         (key, file.size)

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster_tests_kit::replica;
 use cluster_tests_provider::{BUCKET, RealServer};
 use http::Method;
 
@@ -12,7 +13,7 @@ const KEYRINGS: &str = "keyring";
 /// The folder of what a probe of a provider writes.
 const PROBES: &str = "probe";
 
-/// A file under a backend's `.holdfast` folder.
+/// A file or a packed replica under a backend's `.holdfast` folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
     /// Its path.
@@ -21,7 +22,7 @@ pub struct StoredFile {
     pub size: u64,
 }
 
-/// All files of attempts.
+/// All attempts, including packed ones. On a node disk, read or change them only through [`replica`].
 pub fn attempts(root: &Path) -> Vec<StoredFile> {
     let mut found = Vec::new();
     for entry in read(&root.join(".holdfast")) {
@@ -29,8 +30,18 @@ pub fn attempts(root: &Path) -> Vec<StoredFile> {
             walk(&entry, &mut found);
         }
     }
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    found
+    let mut attempts: Vec<_> = found.iter().flat_map(|file| replica::list(&file.path)).collect();
+    attempts.sort();
+    attempts
+        .into_iter()
+        .map(|(path, size)| StoredFile { path, size })
+        .collect()
+}
+
+/// All packs under a folder, including empty ones.
+pub fn packs(root: &Path) -> Vec<PathBuf> {
+    let files = all_files(root).into_iter().map(|file| file.path);
+    files.filter(|file| replica::is_pack(file)).collect()
 }
 
 /// What was left unfinished of the identity and of keyrings, or is on its way there.

@@ -11,7 +11,38 @@
 use std::path::PathBuf;
 
 use cluster_tests::admin::admin_at;
-use cluster_tests::{Cluster, Node, Trial, say};
+use cluster_tests::machine::PATIENCE;
+use cluster_tests::{Cluster, Node, Trial, backend, say, wait};
+
+/// The feature levels that have node disks but no packs.
+const LEVELS_BEFORE_PACKS: [u64; 2] = [5, 6];
+
+fn earlier_binary() -> PathBuf {
+    let earlier = std::env::var_os("HOLDFAST_EARLIER_BINARY");
+    earlier
+        .expect("`make test-upgrade` names the earlier binary")
+        .into()
+}
+
+/// The level at which the earlier version founds a cluster; `None` if it cannot report it.
+async fn earlier_level() -> Option<u64> {
+    let mut cluster = Cluster::prepare_shared(1, "").await;
+    cluster.node_mut(0).use_binary(Some(earlier_binary()));
+    cluster.run_all().await;
+    let node = cluster.node(0);
+    node.waive_audit("nothing was written");
+    let levels = admin_at(node.data_dir(), &["--json", "upgrade"]);
+    (levels.code == 0).then(|| levels.json()["feature_level"].as_u64().unwrap())
+}
+
+/// Stores a small object that no client deletes. Retries, because a node can be ready before it has attached all disks.
+async fn put_small(node: &Node) {
+    wait::until("a small object", PATIENCE, || async {
+        let response = node.client().put("/small/key", "small").await;
+        (response.status == 200).then_some(()).ok_or(response.text())
+    })
+    .await;
+}
 
 /// While nodes of the earlier release are there, nothing is switched on that they do not know.
 fn assert_held_back(node: &Node) {
@@ -32,14 +63,44 @@ fn assert_held_back(node: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load() {
     let test = "a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load";
-    let earlier = std::env::var_os("HOLDFAST_EARLIER_BINARY").map(PathBuf::from);
-    let earlier = earlier.expect("`make test-upgrade` names the earlier binary");
-    let mut cluster = Cluster::prepare_shared(3, "").await;
+    let trial = upgrade(test, Cluster::prepare_shared(3, "").await).await;
+    say(&format!("{test}: {}", trial.finish().await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_disks_pack_only_after_finalizing() {
+    let test = "node_disks_pack_only_after_finalizing";
+    let level = earlier_level().await;
+    if !level.is_some_and(|level| LEVELS_BEFORE_PACKS.contains(&level)) {
+        say(&format!(
+            "skipped {test}: the earlier version has feature level {level:?}"
+        ));
+        return;
+    }
+    let trial = upgrade(test, Cluster::prepare(3, "").await).await;
+    for number in 0..trial.cluster.size() {
+        let node = trial.cluster.node(number);
+        let disk = node.backend().join(trial.cluster.name(number));
+        wait::until("a pack, without a restart", PATIENCE, || async {
+            put_small(node).await;
+            backend::packs(&disk)
+                .pop()
+                .ok_or(format!("none in {}", disk.display()))
+        })
+        .await;
+    }
+    say(&format!("{test}: {}", trial.finish().await));
+}
+
+/// Upgrades, downgrades and upgrades each node under load, and finalizes. No pack may exist until then.
+async fn upgrade(test: &str, mut cluster: Cluster) -> Trial {
+    let earlier = earlier_binary();
     for node in 0..cluster.size() {
         cluster.node_mut(node).use_binary(Some(earlier.clone()));
     }
     cluster.run_all().await;
     let mut trial = Trial::on(test, cluster).await;
+    trial.cluster.client(0).put("/small", "").await.expect(200);
     for (step, binary) in [
         ("a node is upgraded", None),
         ("a node is taken back", Some(earlier)),
@@ -53,6 +114,9 @@ async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_
             node.use_binary(binary.clone());
             node.run();
             node.ready().await;
+            put_small(node).await;
+            let packs = backend::packs(node.backend());
+            assert!(packs.is_empty(), "{step}: {packs:?}");
             trial.up(number);
             if binary.is_none() && number == 0 {
                 assert_held_back(trial.cluster.node(0));
@@ -62,5 +126,5 @@ async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_
     // Only now nobody can go back any more.
     let node = trial.cluster.node(0);
     admin_at(node.data_dir(), &["upgrade", "finalize"]).expect(0);
-    say(&format!("{test}: {}", trial.finish().await));
+    trial
 }

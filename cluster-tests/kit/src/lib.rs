@@ -3,5 +3,6 @@
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
 pub mod process;
+pub mod replica;
 pub mod sigv4;
 pub mod wait;

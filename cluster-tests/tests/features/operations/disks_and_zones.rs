@@ -4,6 +4,7 @@ use std::fs;
 
 use cluster_tests::backend;
 use cluster_tests::machine::{Machine, grown, refusal};
+use cluster_tests_kit::replica;
 use serde_json::json;
 
 use super::machines::{fill, read_all};
@@ -14,8 +15,9 @@ fn new_folder(machine: &Machine, name: &str) -> String {
 }
 
 fn lose_replicas(machine: &Machine, disk: &str) {
-    for replica in backend::attempts(&machine.path(disk)) {
-        fs::write(replica.path, "").unwrap();
+    for stored in backend::attempts(&machine.path(disk)) {
+        // Truncates the replica's file or pack.
+        fs::write(replica::pack_of(&stored.path).unwrap_or(&stored.path), "").unwrap();
     }
 }
 

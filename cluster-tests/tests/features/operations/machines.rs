@@ -1,6 +1,7 @@
 //! Machines are added, replaced and retired with invitations, and a cluster is restored from its recovery kit.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use cluster_tests::machine::{Machine, PATIENCE, grown, grown_with, refusal};
@@ -8,7 +9,7 @@ use cluster_tests::{Client, backend, tools, wait};
 use cluster_tests_kit::process::signal;
 use serde_json::json;
 
-const OBJECTS: u8 = 18;
+pub(crate) const OBJECTS: u8 = 18;
 
 pub(crate) async fn fill(s3: &Client) {
     for n in 0..OBJECTS {
@@ -176,7 +177,13 @@ async fn a_kit_rebuilds_a_cluster_from_its_disks_alone() {
         ))
         .expect(1);
 
-    for machine in [&mut first, &mut second] {
+    rebuild_from_disks(&mut first, &mut second, &kit).await;
+    read_all(&first.client(&key)).await;
+}
+
+/// Wipes all but the disks of two machines, and rebuilds their cluster without a backup.
+pub(crate) async fn rebuild_from_disks(first: &mut Machine, second: &mut Machine, kit: &Path) {
+    for machine in [&mut *first, &mut *second] {
         machine.wipe(&["etc", "var/metadata"]);
         tools::succeed(&mut machine.setup(&format!("init --address 127.0.0.1 --kit {}", kit.display())));
     }
@@ -191,7 +198,6 @@ async fn a_kit_rebuilds_a_cluster_from_its_disks_alone() {
     first.until_admin("rebuild accept --yes").await;
     first.until_admin("jobs held --resume --yes").await;
     first.until_healthy().await;
-    read_all(&first.client(&key)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,7 @@ pub(crate) mod job_board;
 mod machines;
 mod managed_settings;
 mod monitoring;
+mod packs;
 mod status;
 mod storage_classes;
 pub(crate) mod telemetry;

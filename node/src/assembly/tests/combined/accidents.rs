@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cluster_tests_kit::replica;
 use node_crypto::Crc64Nvme;
 use raft_machine::invariants::World as Rows;
 use raft_machine::queries;
@@ -137,15 +138,13 @@ pub(super) fn corrupt_both_replicas(world: &mut World) -> Option<()> {
     files.retain(|(blob, _)| *blob == key.blob);
     (files.len() == 2).then_some(())?;
     for ((_, path), position) in files.iter().zip([1_000, 68_000]) {
-        let mut bytes = fs::read(path).unwrap();
-        bytes[position] ^= 1;
-        fs::write(path, bytes).unwrap();
+        replica::damage(path, position);
     }
     world.check();
     scrub_all(world);
     // Earlier states would refer to the damaged files.
     super::operators::wait_a_month(world);
-    assert!(files.iter().all(|(_, path)| !path.exists()));
+    assert!(files.iter().all(|(_, path)| replica::read(path).is_none()));
     world.coverage.events.insert(Event::Merged);
     Some(())
 }
@@ -175,13 +174,13 @@ pub(super) fn corrupt_shard(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// The files on a shard's backend that have its checksum.
+/// The attempts on a shard's backend that have its checksum.
 pub(super) fn shard_files(world: &World, blob: BlobId, replica: &Replica) -> Vec<PathBuf> {
     let view = world.node().view();
     let backend = queries::backend(&view, replica.backend).unwrap().unwrap();
     let crc = replica.shard.unwrap().crc.0;
     let mut files = stored_attempts(&world.path(backend.name.as_str()));
-    files.retain(|(found, path)| *found == blob && Crc64Nvme::of(&fs::read(path).unwrap()) == crc);
+    files.retain(|(found, path)| *found == blob && Crc64Nvme::of(&replica::read(path).unwrap()) == crc);
     files.into_iter().map(|(_, path)| path).collect()
 }
 
@@ -199,8 +198,6 @@ pub(super) fn run_scrub(world: &mut World) {
 }
 
 fn flip_bit(world: &mut World, path: &Path) {
-    let mut bytes = fs::read(path).unwrap();
-    let position = world.rng.usize(..bytes.len());
-    bytes[position] ^= 1;
-    fs::write(path, bytes).unwrap();
+    let length = replica::read(path).unwrap().len();
+    replica::damage(path, world.rng.usize(..length));
 }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster_tests_kit::replica;
 use node_crypto::Crc64Nvme;
 use raft_machine::invariants::{World as Rows, violations};
 use raft_types::BlobId;
@@ -43,7 +44,7 @@ pub(super) fn check_when_quiet(world: &mut World) {
     let mut stored = Vec::new();
     for (key, row) in &rows.backends {
         for (blob, path) in stored_attempts(&world.path(row.name.as_str())) {
-            stored.push((key.backend, blob, Crc64Nvme::of(&std::fs::read(path).unwrap())));
+            stored.push((key.backend, blob, Crc64Nvme::of(&replica::read(&path).unwrap())));
         }
     }
     expected.sort();
@@ -58,15 +59,16 @@ pub(super) fn check_invariants(world: &World) {
     assert!(incidents.is_empty(), "{incidents:?}");
 }
 
-/// The blob files under a folder, shortest first, because their names are random.
+/// The replicas and shards under a folder, packed or not, shortest first, because their names are random.
 pub(super) fn stored_attempts(folder: &Path) -> Vec<(BlobId, PathBuf)> {
     let blob_of = |path: &Path| path.file_name()?.to_str()?.split_once('-')?.0.parse().ok();
-    let mut found: Vec<_> = files_under(folder)
-        .into_iter()
-        .filter_map(|path| Some((blob_of(&path)?, path)))
-        .collect();
-    found.sort_by_key(|(_, path)| path.metadata().unwrap().len());
+    let files = files_under(folder);
+    let mut found: Vec<_> = files.iter().flat_map(|file| replica::list(file)).collect();
+    found.sort_by_key(|(_, size)| *size);
     found
+        .into_iter()
+        .filter_map(|(path, _)| Some((blob_of(&path)?, path)))
+        .collect()
 }
 
 pub(super) fn files_under(folder: &Path) -> Vec<PathBuf> {

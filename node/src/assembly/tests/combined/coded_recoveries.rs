@@ -1,7 +1,6 @@
 //! Backups and recoveries with storage classes, shards and compression.
 
-use std::fs;
-
+use cluster_tests_kit::replica;
 use raft_machine::invariants::World as Rows;
 use serde_json::json;
 
@@ -110,7 +109,7 @@ fn too_few_shards_fail_a_drill() {
     let names = backend_names(&mut world);
     let mut drill_without = |backend: &str| {
         for (_, path) in stored_attempts(&world.path(backend)) {
-            fs::remove_file(path).unwrap();
+            replica::remove(&path);
         }
         world.offline("restore --dry-run")
     };

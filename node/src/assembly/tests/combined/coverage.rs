@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use cluster_tests_kit::replica;
 use raft_machine::invariants::World as Rows;
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, ReplicaState};
 
+use super::audit::stored_attempts;
 use super::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +26,10 @@ pub(super) enum Event {
     /// An intact replica was assembled from corrupt ones.
     Merged,
     Transitioned,
+    /// A replica or shard was stored in a pack.
+    Packed,
+    /// A node disk stored a replica or shard as a file.
+    Unpacked,
 }
 
 #[derive(Default)]
@@ -35,6 +41,15 @@ pub(super) struct Coverage {
 impl World {
     pub(super) fn record_coverage(&mut self) {
         let rows = Rows::read(&self.node().view()).unwrap();
+        for backend in rows.backends.values() {
+            for (_, path) in stored_attempts(&self.path(backend.name.as_str())) {
+                if replica::pack_of(&path).is_some() {
+                    self.coverage.events.insert(Event::Packed);
+                } else if self.is_cluster() {
+                    self.coverage.events.insert(Event::Unpacked);
+                }
+            }
+        }
         let Coverage { events, encoded } = &mut self.coverage;
         for (key, blob) in &rows.blobs {
             let Some(content) = &blob.content else { continue };

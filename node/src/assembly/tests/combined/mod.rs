@@ -25,6 +25,7 @@ mod model;
 mod node;
 mod observe;
 mod operators;
+mod packs;
 mod recoveries;
 mod redundancy;
 mod revocations;

@@ -1,8 +1,8 @@
 //! Corruption of more shards than the coding tolerates. Only a salvage can repair such a blob.
 
-use std::fs;
 use std::time::Duration;
 
+use cluster_tests_kit::replica;
 use cluster_tests_kit::wait::{self, SOON};
 use node_crypto::shard::STORED_BLOCK_LEN;
 use raft_machine::invariants::World as Rows;
@@ -76,9 +76,7 @@ fn corrupt_data_shards(world: &mut World, blob: BlobId, blocks: [u64; 2]) {
     shards.sort_by_key(|file| file.shard.map(|shard| shard.index));
     for (shard, block) in shards.iter().zip(blocks) {
         for path in shard_files(world, blob, shard) {
-            let mut bytes = fs::read(&path).unwrap();
-            bytes[(block * STORED_BLOCK_LEN) as usize + 1_000] ^= 1;
-            fs::write(path, bytes).unwrap();
+            replica::damage(&path, (block * STORED_BLOCK_LEN) as usize + 1_000);
         }
     }
     world.check();

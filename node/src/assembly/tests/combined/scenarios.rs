@@ -32,6 +32,7 @@ scenarios! {
     restored_settings_keep_replicas: (2, "put undo_factor"),
     intact_chunks_are_merged: (1, "change_factor put put put put put put put put corrupt_both_replicas", Merged),
     three_nodes_recover: (19, "put upload_in_parts drill undo_export"),
+    packed_shards_are_rebuilt_and_replaced: (25, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Packed, Reconstructed),
     shards_are_replaced: (9, "put_coded corrupt_shard empty_backend remove_backend", Compressed, Encoded, Reconstructed),
     classes_change_and_change_back: (8, "put_coded wait change_class wait change_class toggle_standard wait toggle_standard write_with_default", Encoded, Decoded),
     locked_versions_keep_their_shards: (9, "enable_lock put_coded:1 lock_version wait transition wait", Encoded),
