@@ -7,6 +7,8 @@ with a keyring object, the master key and a blob it yields the bytes and the foo
     blob_reader.py --keyring KEYRING --master-key-file FILE BLOB > BODY
     blob_reader.py --clear BLOB > BODY                       (a blob that was stored unencrypted)
     blob_reader.py ... SHARD SHARD... > BODY                 (any k shards; needs shard_reader.py)
+    blob_reader.py --list ... PACK...                        (blob ids and footers; needs pack_reader.py)
+    blob_reader.py --blob-id ID ... PACK... > BODY           (a packed blob; needs pack_reader.py)
     blob_reader.py --footer-only ... BLOB                    (what it says about itself, as JSON)
     blob_reader.py --self-test DIRECTORY                     (the golden files and alterations of them)
 
@@ -394,9 +396,16 @@ def body_facts(body):
     return {"len": one(body, 1, 0), "etag": text(body, 2), "checksums": checksums}
 
 
-def read_stored(paths):
-    """The stored bytes of a blob, from one whole replica or from its shards."""
-    files = [path.read_bytes() for path in paths]
+def read_stored(paths, blob_id=None):
+    """The stored bytes of a blob, from one whole replica or from its shards. Packs need `blob_id`."""
+    if blob_id is None:
+        require(not any(path.match("[0-9a-f]" * 5 + ".pack") for path in paths), "a pack needs --list or --blob-id")
+        files = [path.read_bytes() for path in paths]
+    else:
+        import pack_reader  # Imported here, so that files can be read without it.
+
+        files = pack_reader.find(paths, blob_id)
+        require(files, f"blob {blob_id} was not found; --list shows the blobs of a pack")
     if len(files) == 1 and not files[0].endswith(b"HOLDSHD1"):
         return files[0]
     import shard_reader  # Imported here, so that whole replicas can be read without it.
@@ -558,7 +567,10 @@ def main():
     parser.add_argument("--master-key-file", type=pathlib.Path, help="32 raw bytes, or their base64 or hex")
     parser.add_argument("--clear", action="store_true", help="the blob was stored unencrypted")
     parser.add_argument("--footer-only", action="store_true", help="print the footer to standard output")
-    parser.add_argument("blob", nargs="*", type=pathlib.Path, help="a whole replica, or shards of one blob")
+    packs = parser.add_mutually_exclusive_group()
+    packs.add_argument("--list", action="store_true", help="print a line of JSON for each record of the packs")
+    packs.add_argument("--blob-id", metavar="ID", help="the blob to read from the packs")
+    parser.add_argument("blob", nargs="*", type=pathlib.Path, help="a whole replica, shards of one blob, or packs")
     arguments = parser.parse_args()
     if arguments.self_test is not None:
         return self_test(arguments.self_test)
@@ -571,7 +583,11 @@ def main():
         for other in others:
             require(other.domain == keyring.domain, "the keyring objects belong to different encryption domains")
             keyring.keys.update(other.keys)
-    blob = open_blob(read_stored(arguments.blob), keyring)
+    if arguments.list:
+        import pack_reader
+
+        return pack_reader.print_records(arguments.blob, lambda stored: open_blob(stored, keyring).footer(), Damaged)
+    blob = open_blob(read_stored(arguments.blob, arguments.blob_id), keyring)
     footer = blob.footer()
     described = json.dumps(footer, indent=2, ensure_ascii=False)
     if arguments.footer_only:

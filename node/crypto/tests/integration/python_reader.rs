@@ -115,3 +115,17 @@ fn the_python_reader_reads_what_was_written_just_now() {
     assert!(!reader(&python, &[Path::new("--clear"), &sealed]).status.success());
     assert!(!with_keys(&clear).status.success());
 }
+
+#[test]
+fn the_python_reader_reads_packs() {
+    let Some(python) = python("the_python_reader_reads_packs") else {
+        return;
+    };
+    let script = repository().join("node/crypto/tests/read_packs.py");
+    let output = Command::new(python).arg("-B").arg(script).output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}

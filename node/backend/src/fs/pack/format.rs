@@ -149,3 +149,23 @@ fn may_hold_packs(prefix: &str) -> bool {
 fn crc32(bytes: &[u8]) -> u32 {
     crc_fast::checksum(CrcAlgorithm::Crc32IsoHdlc, bytes) as u32
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Address, Header, TABLE_BYTES};
+
+    /// The offline reader is tested against the same example, from `docs/reference/disk-format.md`.
+    #[test]
+    fn header_matches_the_specified_example() {
+        let address = Address {
+            path: String::new(),
+            blob: 0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f,
+            slot: 0x234,
+        };
+        let header = Header::new(&address, TABLE_BYTES, b"123456789").unwrap();
+        assert_eq!(
+            hex::encode(header.encode()),
+            "0002000000090234000102030405060708090a0b0c0d0e0fcbf439266c906326"
+        );
+    }
+}
