@@ -164,8 +164,11 @@ impl BucketKeys {
         let Some(since) = self.delta_base(&targets).await? else {
             return Ok(None);
         };
+        let total: u64 = self.masters.in_use()?.iter().map(|(_, keys)| *keys).sum();
         let contents = delta::read(&self.metadata.local(), &self.masters.identity, since)?;
-        let Some(contents) = contents.filter(|contents| !contents.keys.is_empty()) else {
+        // Only a key outside the delta shows that the current master key authenticates the full keyring. While a
+        // cluster has no keys, its master key can change without a record.
+        let Some(contents) = contents.filter(|delta| (1..total).contains(&(delta.keys.len() as u64))) else {
             return Ok(None);
         };
         let (contents, master) = self.with_authority(contents)?;

@@ -82,3 +82,16 @@ async fn full_keyring_overtaken_by_a_delta_stays() {
     assert_eq!(stored(&world), before);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn delta_never_extends_a_keyring_without_keys() {
+    let world = World::new().await;
+    let buckets = world.create_buckets("a", MAX_DELTA_BUCKETS).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    world.delete("k").await.unwrap();
+    world.delete_bucket().await.unwrap();
+    world.keys.keep_keyring().await.unwrap();
+    world.keys.rotate(buckets[0]).await.unwrap();
+    assert_eq!(stored(&world).len(), 1);
+    world.finish().await;
+}
