@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -24,6 +24,8 @@ use crate::replicas::{AttachedBackend, Stall};
 /// How long the next copy of a keyring is waited for once one is verified. The first writes of all buckets wait
 /// meanwhile, and the leader makes up for a copy that was left out.
 const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
+/// A delta does not verify the full keyring, so the leader rewrites one of this age at the next key change.
+const MAX_BASE_AGE: Duration = Duration::from_secs(600);
 
 impl BucketKeys {
     /// Writes the keyring where the one on the backends is not that of the present keys: after a bucket was
@@ -58,7 +60,8 @@ impl BucketKeys {
         if !is_due && self.is_keyring_current()? {
             return Ok(());
         }
-        let written = if is_due {
+        let last_full_write = *self.last_full_write.lock();
+        let written = if is_due || last_full_write.is_none_or(|at| at.elapsed() >= MAX_BASE_AGE) {
             self.write_keyring().await?
         } else {
             self.update_keyring().await?
@@ -205,6 +208,7 @@ impl BucketKeys {
         self.record_keyring(KeyringName::of(&contents, None), &verified, Vec::new())
             .await?;
         self.owns_keyring.store(true, Ordering::Relaxed);
+        *self.last_full_write.lock() = Some(Instant::now());
         Ok(Some(contents))
     }
 

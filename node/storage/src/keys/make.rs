@@ -148,6 +148,8 @@ pub struct BucketKeys {
     pub(super) cleared_quarantines: AtomicUsize,
     /// Set once the recorded keyring is known to belong to this incarnation.
     pub(super) owns_keyring: AtomicBool,
+    /// When this process last wrote and verified a full keyring.
+    pub(super) last_full_write: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl KeySource for BucketKeys {
@@ -200,6 +202,7 @@ impl BucketKeys {
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),
             owns_keyring: AtomicBool::new(false),
+            last_full_write: parking_lot::Mutex::new(None),
         })
     }
 

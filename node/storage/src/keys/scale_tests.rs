@@ -95,3 +95,16 @@ async fn delta_never_extends_a_keyring_without_keys() {
     assert_eq!(stored(&world).len(), 1);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn key_change_replaces_an_old_corrupt_base() {
+    let (world, buckets) = with_delta().await;
+    let base = KeyringName::of(&stored(&world)[0], None);
+    let memory = &world.backends[0].memory;
+    memory.plant(&format!(".holdfast/keyring/{base}"), bytes(1, 100));
+    *world.keys.last_full_write.lock() = None;
+    world.keys.rotate(buckets[0]).await.unwrap();
+    world.keys.keep_keyring().await.unwrap();
+    assert_eq!(stored(&world), [world.keys.read_contents().unwrap()]);
+    world.finish().await;
+}
