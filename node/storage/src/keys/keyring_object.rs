@@ -145,18 +145,19 @@ async fn remove(
     }
 }
 
-/// Takes the newest full keyring and delta of each incarnation that is spared out of `targets`.
+/// Takes the newest object of each spared incarnation out of `targets`. For a delta, also every full keyring that it
+/// extends: the newest of those may have failed verification.
 fn spare_newest(targets: &mut Vec<Target>, folder: &KeyPrefix, is_spared: impl Fn(u64) -> bool) {
+    let name_of = |target: &Target| KeyringName::parse(folder, target.key.as_str());
     targets.sort_by(|a, b| a.key.as_str().cmp(b.key.as_str()));
     let mut newest = BTreeMap::new();
-    for target in targets.iter() {
-        if let Some(name) = KeyringName::parse(folder, target.key.as_str())
-            && is_spared(name.incarnation)
-        {
-            newest.insert((name.incarnation, name.since.is_some()), target.key.clone());
+    for name in targets.iter().filter_map(name_of) {
+        if is_spared(name.incarnation) {
+            newest.insert(name.incarnation, name);
         }
     }
-    targets.retain(|target| newest.values().all(|key| *key != target.key));
+    let is_needed = |name: KeyringName| newest.values().any(|kept| *kept == name || kept.extends(name));
+    targets.retain(|target| !name_of(target).is_some_and(is_needed));
 }
 
 /// Where the keyrings of a backend with this prefix lie.

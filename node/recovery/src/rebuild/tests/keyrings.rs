@@ -1,6 +1,6 @@
 //! Rebuilds with keyrings of several incarnations on one backend.
 
-use node_storage::keys::{keyring_folder, keyring_incarnation};
+use node_storage::keys::{KeyringName, keyring_folder, keyring_incarnation};
 use raft_types::IncarnationCounter;
 
 use super::*;
@@ -119,5 +119,39 @@ async fn rebuild_applies_a_keyring_delta() {
     accept(&world).await;
     world.keys.keep_keyring().await.unwrap();
     assert_eq!(keyring_lives(&world), [1, 1, 2], "quarantine keeps both objects");
+    finish(world).await;
+}
+
+/// The full keyring has the key of the object `old`, and the delta that of another bucket.
+async fn site_with_delta() -> (Site, [KeyringName; 2]) {
+    let site = Site::new(Options::default()).await;
+    let buckets = site.old.create_buckets("a", 256).await;
+    site.put("old", 1).await;
+    site.old.keys.restore_keyring().await.unwrap();
+    site.old.keys.rotate(buckets[0]).await.unwrap();
+    let folder = keyring_folder(&KeyPrefix::root()).unwrap();
+    let keys = site.old.backends[0].memory.keys();
+    let mut names: Vec<_> = keys
+        .iter()
+        .filter_map(|key| KeyringName::parse(&folder, key))
+        .collect();
+    names.sort_unstable();
+    (site, names.try_into().unwrap())
+}
+
+fn corrupt(site: &Site, name: KeyringName) {
+    let memory = &site.old.backends[0].memory;
+    memory.plant(&format!(".holdfast/keyring/{name}"), bytes(1, 100));
+}
+
+#[tokio::test]
+async fn quarantine_keeps_every_base_of_a_delta() {
+    let (site, [_, delta]) = Box::pin(site_with_delta()).await;
+    corrupt(&site, KeyringName { since: None, ..delta });
+    let world = site.rebuild().await;
+    assert!(found(&world, FindingKind::Unreadable).is_empty());
+    accept(&world).await;
+    world.keys.keep_keyring().await.unwrap();
+    assert_eq!(keyring_lives(&world), [1, 1, 1, 2]);
     finish(world).await;
 }
