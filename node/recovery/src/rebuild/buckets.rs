@@ -32,6 +32,16 @@ pub(super) fn adopt_keyring(
     Ok(())
 }
 
+pub(super) fn note_incomplete_keyring(draft: &mut Draft) -> Result<(), RebuildError> {
+    let detail = "part of the keyring is corrupt or missing on all scanned backends, so buckets may be absent; \
+                  before accepting, rebuild with any other backend or a newer backup";
+    let finding = FindingRecord {
+        detail: detail.to_owned(),
+        ..FindingRecord::default()
+    };
+    draft.note(FindingKind::Unreadable, finding)
+}
+
 /// Unwraps all keys in the state, and activates those that were still waiting for proofs at the time of the backup.
 pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyring, RebuildError> {
     let contents = keys_of(&draft.view())?;

@@ -55,8 +55,6 @@ pub enum RebuildError {
         key: String,
         source: KeyringError,
     },
-    #[error("no scanned backend has the full keyring that the delta {0} extends; add a backend that has it")]
-    NoBaseKeyring(String),
     #[error("{0} is encrypted, but no keyring was found on the scanned backends")]
     NoKeyring(String),
     #[error(

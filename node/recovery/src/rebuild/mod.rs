@@ -16,6 +16,7 @@ pub(crate) mod classes;
 pub mod draft;
 mod error;
 mod inspect;
+mod keyrings;
 pub mod later_writes;
 pub mod offline;
 mod remains;
@@ -201,6 +202,9 @@ impl Rebuild<'_> {
         let class_warning = classes::add_later_classes(&mut policy, &self.policy);
         if let Some(keyring) = &self.remains.keyring {
             buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
+        }
+        if !self.remains.is_keyring_complete {
+            buckets::note_incomplete_keyring(draft)?;
         }
         let earlier = self.earlier.clone().map(Backup::new).transpose()?;
         if let Some(earlier) = &earlier {

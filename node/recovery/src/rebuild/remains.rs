@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use node_backend::BackendKey;
 use node_crypto::DomainId;
-use node_crypto::keys::{KeyringContents, KeyringError, MAX_KEYRING_LEN, StoredKeyring};
-use node_storage::keys::{KeyringName, apply_keyring_delta, keyring_folder};
+use node_crypto::keys::KeyringContents;
 use raft::CopyAbout;
 use raft_machine::queries;
 use raft_types::commands::{Adopt, BeginRebuild};
@@ -13,6 +11,7 @@ use raft_types::current::Feature;
 use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, FeatureLevel, Incarnation};
 
 use super::draft::Draft;
+use super::keyrings::newest_keyring;
 use super::{LoadMaster, RebuildError, Source};
 
 /// Backends of one cluster.
@@ -24,6 +23,8 @@ pub struct Remains {
     pub(super) sources: Vec<Source>,
     /// The newest keyring, authenticated with the master key; `None` if nothing was ever encrypted.
     pub(super) keyring: Option<KeyringContents>,
+    /// False if a delta or its full keyring is lost, so that `keyring` may lack keys.
+    pub(super) is_keyring_complete: bool,
 }
 
 impl Remains {
@@ -48,7 +49,7 @@ impl Remains {
                 incarnation.counter
             });
         }
-        let keyring = newest_keyring(&sources, keyring_of, master).await?;
+        let (keyring, is_keyring_complete) = newest_keyring(&sources, keyring_of, master).await?;
         if let (Some(wanted), None) = (keyring_of, &keyring) {
             return Err(RebuildError::NoKeyringOf(wanted));
         }
@@ -60,6 +61,7 @@ impl Remains {
             incarnation,
             sources,
             keyring,
+            is_keyring_complete,
         })
     }
 
@@ -112,7 +114,7 @@ impl Remains {
     }
 }
 
-fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(), RebuildError> {
+pub(super) fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(), RebuildError> {
     if found == expected {
         return Ok(());
     }
@@ -121,109 +123,4 @@ fn same_cluster(what: &str, found: ClusterId, expected: ClusterId) -> Result<(),
         found,
         expected,
     })
-}
-
-/// A keyring object on one backend.
-struct KeyringReplica<'a> {
-    source: &'a Source,
-    name: KeyringName,
-    key: BackendKey,
-    size: u64,
-}
-
-/// Reads any intact copy of the newest keyring. Never falls back to an older keyring, which would lack new keys and
-/// contain destroyed ones.
-async fn newest_keyring(
-    sources: &[Source],
-    of_incarnation: Option<u32>,
-    master: LoadMaster<'_>,
-) -> Result<Option<KeyringContents>, RebuildError> {
-    let is_wanted =
-        move |incarnation: u64| of_incarnation.is_none_or(|wanted| u64::from(wanted) == incarnation);
-    let mut copies = Vec::new();
-    for source in sources {
-        let folder = keyring_folder(&source.prefix)?;
-        let mut pages = source.list(folder.clone());
-        while let Some(page) = pages.next().await? {
-            for entry in page {
-                if let Some(name) = KeyringName::parse(&folder, &entry.key)
-                    && is_wanted(name.incarnation)
-                {
-                    copies.push(KeyringReplica {
-                        source,
-                        name,
-                        key: BackendKey::parse(&entry.key)?,
-                        size: entry.size,
-                    });
-                }
-            }
-        }
-    }
-    let age = |name: KeyringName| (name.incarnation, name.revision);
-    let newest = copies.iter().map(|replica| age(replica.name)).max();
-    let mut failure = None;
-    for replica in &copies {
-        if Some(age(replica.name)) != newest {
-            continue;
-        }
-        match read_with_base(replica, &copies, master).await {
-            Ok(contents) => return Ok(contents),
-            Err(error) => failure = Some(error),
-        }
-    }
-    failure.map_or(Ok(None), Err)
-}
-
-/// Reads a keyring object. Applies a delta to any intact full keyring that it extends.
-async fn read_with_base(
-    replica: &KeyringReplica<'_>,
-    all: &[KeyringReplica<'_>],
-    master: LoadMaster<'_>,
-) -> Result<Option<KeyringContents>, RebuildError> {
-    let delta = match read_keyring(replica.source, &replica.key, replica.size, master).await? {
-        Some(delta) if replica.name.since.is_some() => delta,
-        full => return Ok(full),
-    };
-    let mut failure = RebuildError::NoBaseKeyring(replica.name.to_string());
-    for base in all {
-        if !replica.name.extends(base.name) {
-            continue;
-        }
-        match read_keyring(base.source, &base.key, base.size, master).await {
-            Ok(Some(full)) => {
-                same_cluster(
-                    "the full keyring",
-                    ClusterId(full.cluster.0),
-                    ClusterId(delta.cluster.0),
-                )?;
-                return Ok(Some(apply_keyring_delta(full, delta)));
-            }
-            Ok(None) => {}
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-async fn read_keyring(
-    from: &Source,
-    key: &BackendKey,
-    size: u64,
-    master: LoadMaster<'_>,
-) -> Result<Option<KeyringContents>, RebuildError> {
-    let unusable = |source| RebuildError::Keyring {
-        backend: from.name().clone(),
-        key: key.as_str().to_owned(),
-        source,
-    };
-    if size > MAX_KEYRING_LEN as u64 {
-        return Err(unusable(KeyringError::NotAKeyring));
-    }
-    let stored = StoredKeyring::parse(&from.read(key).await?).map_err(unusable)?;
-    let master = master(stored.claims())?;
-    // Every bucket was decrypted, and the master key is gone.
-    if master.is_empty() && stored.claims().keys.is_empty() {
-        return Ok(None);
-    }
-    stored.authenticate(master.as_slice()).map(Some).map_err(unusable)
 }

@@ -155,3 +155,27 @@ async fn quarantine_keeps_every_base_of_a_delta() {
     assert_eq!(keyring_lives(&world), [1, 1, 1, 2]);
     finish(world).await;
 }
+
+#[tokio::test]
+async fn corrupt_delta_loses_only_its_own_keys() {
+    let (site, [_, delta]) = Box::pin(site_with_delta()).await;
+    corrupt(&site, delta);
+    let world = site.rebuild().await;
+    assert_holds(&world, "old", 1).await;
+    assert_eq!(found(&world, FindingKind::Unreadable).len(), 1);
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn corrupt_base_loses_only_its_own_keys() {
+    let (site, [base, _]) = Box::pin(site_with_delta()).await;
+    corrupt(&site, base);
+    let world = site.rebuild().await;
+    assert_eq!(world.rows().keys.len(), 1);
+    assert_eq!(
+        found(&world, FindingKind::Unreadable).len(),
+        2,
+        "the keyring and `old`"
+    );
+    world.shutdown().await;
+}
