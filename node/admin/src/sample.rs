@@ -109,7 +109,7 @@ async fn is_there(attached: &AttachedBackend, key: &PhysicalKey) -> Result<bool,
         .map_err(|error| Error::Internal(chain(&error)))?;
     match attached.backend.head(&key).await {
         Ok(_) => Ok(true),
-        Err(error) if error.is_not_found() => Ok(false),
+        Err(error) if error.class() == node_backend::Class::Suspect => Ok(false),
         Err(error) => Err(Error::Refused(chain(&error))),
     }
 }
