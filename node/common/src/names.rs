@@ -752,7 +752,7 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         DELEGATED_WORK,
         &["outcome"],
-        "Replica copies and verifications sent to the node that owns the disk; outcome is done, or fallback to the leader.",
+        "Copies, verifications and erasure coding sent to another node; outcome is done, or fallback to the leader.",
     ),
     counter(
         COPY_ERRORS,

@@ -6,7 +6,8 @@ import re
 import botocore
 import pytest
 from browser import expect
-from cluster import error_code, outcome, unique
+from cluster import Key, error_code, outcome, unique
+from processes import eventually
 
 
 @pytest.fixture
@@ -127,6 +128,12 @@ def test_link_shows_the_expiry_of_its_key(cluster, visit, s3, bucket, user):
     ann = visit(cluster.key(user, "--expires=60h"))
     ann.open(f"object?bucket={bucket}&key=a")
     ann.act("Share", "download the object for 2 d", fields={"lifetime": "7d"})
+
+
+def test_session_expires_with_its_key(cluster, user):
+    key = cluster.key(user, "--expires=20s")
+    session = cluster.s3(Key.issued(cluster.sts(key).assume_role()))
+    eventually(lambda: outcome(session.list_buckets) == "ExpiredToken", "the end of the session")
 
 
 def test_second_rotation_warns_of_expiry(cluster, user):
