@@ -97,7 +97,15 @@ impl RepairTask {
         let Some(record) = queries::blob(&view, blob)?.filter(|record| Lane::of(record) >= self.lane) else {
             return Ok(Flow::Break(None));
         };
-        let goals = context.policies(&view)?;
+        let is_small = self
+            .task_slot
+            .as_ref()
+            .is_some_and(|slot| slot.num_permits() < SLOT as usize);
+        let goals = if is_small {
+            context.recent_policies(&view)?
+        } else {
+            Arc::new(context.policies(&view)?)
+        };
         let goal = goals.of(&record);
         let moving = self.moving.map(|step| goal.policy.moving(step));
         let goal = goal.with_policy(moving.as_ref().unwrap_or(goal.policy));

@@ -9,6 +9,7 @@ use node_common::ReplicationSettings;
 use node_planner::Candidate;
 use node_planner::repair::{Batch, Findings, Goals, Hold, Lane, Move, Obstacle};
 use parking_lot::Mutex;
+use raft::StatePosition;
 use raft::View;
 use raft_machine::Fault;
 use raft_machine::RecoveryHold;
@@ -41,6 +42,9 @@ const TARGET_REST: u32 = 60;
 /// Consecutive failures tolerated before a backend is backed off, since providers fail occasionally.
 const TARGET_FAILURES: u32 = 2;
 
+/// How long tasks for small replicas may share one reading of the backends' health: less than a command takes.
+const POLICY_REUSE: Duration = Duration::from_millis(5);
+
 /// What a job shares with its visits.
 #[derive(Debug)]
 pub(super) struct Context {
@@ -51,6 +55,7 @@ pub(super) struct Context {
     blobs: Mutex<Backoff<(Lane, BlobId)>>,
     /// The stored size of each blob that a task is encoding or decoding.
     pub(super) converting: Mutex<BTreeMap<BlobId, u64>>,
+    recent: Mutex<Option<(StatePosition, Instant, Arc<Goals>)>>,
     job: JobId,
     stopped: watch::Receiver<bool>,
 }
@@ -81,6 +86,20 @@ impl Context {
 
     pub(super) fn policies(&self, view: &View) -> Result<Goals, Fault> {
         self.policies_for(view, self.shared.backends.survey(view)?)
+    }
+
+    /// Like [`policies`](Self::policies), but shared by the tasks that one batch of commands wakes.
+    pub(super) fn recent_policies(&self, view: &View) -> Result<Arc<Goals>, Fault> {
+        if let Some((position, at, goals)) = &*self.recent.lock()
+            && *position == view.position()
+            && at.elapsed() < POLICY_REUSE
+        {
+            return Ok(Arc::clone(goals));
+        }
+        let at = Instant::now();
+        let goals = Arc::new(self.policies(view)?);
+        *self.recent.lock() = Some((view.position(), at, Arc::clone(&goals)));
+        Ok(goals)
     }
 
     /// The policies without the free space of disks, so that a write does not count as a change of policy.
@@ -126,6 +145,7 @@ impl WorkerPool {
             shared: shared.clone(),
             urgent: UrgentWork::default(),
             converting: Mutex::default(),
+            recent: Mutex::default(),
             targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
             blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
             job,
