@@ -1,6 +1,7 @@
 //! Confirms to the cluster that this node can unwrap bucket keys created by other nodes.
 
 use std::time::Duration;
+use tokio::time::Instant;
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
@@ -8,6 +9,10 @@ use crate::keys::Proved;
 
 /// How often, while the state changes: the first upload into a bucket waits for it on every node.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// Replaces [`INTERVAL`] for [`BURST`] after the keys have changed. A node creates one key at a time, so every interval
+/// would delay all the new buckets behind it.
+const BURST_INTERVAL: Duration = Duration::from_millis(1);
+const BURST: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -16,6 +21,7 @@ pub(super) struct ProveKeys {
     seen: Option<Proved>,
     /// The index that was applied before the last successful step.
     applied: Option<u64>,
+    changed_at: Option<Instant>,
 }
 
 impl Job for ProveKeys {
@@ -23,7 +29,8 @@ impl Job for ProveKeys {
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
-        tokio::time::sleep(INTERVAL).await;
+        let is_burst = self.changed_at.is_some_and(|at| at.elapsed() < BURST);
+        tokio::time::sleep(if is_burst { BURST_INTERVAL } else { INTERVAL }).await;
         let mut applied = shared.metadata.applied();
         tokio::select! {
             _ = applied.wait_for(|index| Some(*index) != self.applied) => {}
@@ -34,7 +41,10 @@ impl Job for ProveKeys {
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let applied = turn.shared.metadata.applied_index();
-        self.seen = Some(turn.shared.keys.prove_pending(self.seen).await?);
+        let proved = turn.shared.keys.prove_pending(self.seen).await?;
+        if self.seen.replace(proved) != Some(proved) {
+            self.changed_at = Some(Instant::now());
+        }
         self.applied = Some(applied);
         Ok(())
     }
