@@ -68,11 +68,18 @@ impl Job for Scrub {
                 break;
             }
         }
+        let was_requested = progress.requested;
         progress.finish();
         if let Some(end) = end {
             progress.set_after((end < ID_SPACE).then(|| BlobId(end.to_be_bytes())));
             // The time that this run took counts towards the next one's range.
             progress.finished_ms = began;
+        }
+        let has_wrapped = progress.after().is_none();
+        if (was_requested || has_wrapped)
+            && let Err(error) = shared.keys.renew_keyring(was_requested).await
+        {
+            pass.fail(&JobError::from(error));
         }
         progress.save(shared, JobId::Scrub).await
     }

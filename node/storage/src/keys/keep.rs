@@ -26,6 +26,7 @@ use crate::replicas::{AttachedBackend, Stall};
 const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
 /// A delta does not verify the full keyring, so the leader rewrites one of this age at the next key change.
 const MAX_BASE_AGE: Duration = Duration::from_secs(600);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl BucketKeys {
     /// Writes the keyring where the one on the backends is not that of the present keys: after a bucket was
@@ -90,6 +91,18 @@ impl BucketKeys {
             return Ok(());
         }
         self.write_keyring().await.map(drop)
+    }
+
+    /// Replaces copies that may have rotted, since only a recovery reads them. At most once a day, unless `is_forced`.
+    pub(crate) async fn renew_keyring(&self, is_forced: bool) -> Result<(), KeysError> {
+        let is_recent = self
+            .last_full_write
+            .lock()
+            .is_some_and(|at| at.elapsed() < RENEWAL_INTERVAL);
+        if is_recent && !is_forced {
+            return Ok(());
+        }
+        self.restore_keyring().await
     }
 
     /// Offers the recorded keyring to backends that lack it. Costs its holders no request, and holds up no new key.

@@ -178,3 +178,23 @@ async fn scrubbing_by_period_takes_as_many_batches_as_it_needs() {
     jobs.stop().await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn scrubbing_replaces_a_corrupt_keyring() {
+    let mut world = world(1, 1).await;
+    put(&world, "key", 1_000).await;
+    world.keys.keep_keyring().await.unwrap();
+    let jobs = Jobs::start(world.take_jobs());
+    let memory = &world.backends[0].memory;
+    let key = memory
+        .keys()
+        .into_iter()
+        .find(|key| key.contains("/keyring/"))
+        .unwrap();
+    let intact = memory.bytes(&key).unwrap();
+    memory.plant(&key, intact.slice(..10));
+    run(&world, JobId::Scrub).await;
+    assert_eq!(memory.bytes(&key).unwrap().len(), intact.len());
+    jobs.stop().await;
+    world.finish().await;
+}
