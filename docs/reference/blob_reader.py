@@ -579,7 +579,16 @@ def main():
     keyring = None
     if arguments.keyring is not None:
         key = None if arguments.master_key_file is None else read_key(arguments.master_key_file)
-        keyring, *others = (Keyring(path.read_bytes(), key) for path in arguments.keyring)
+        intact = []
+        for path in arguments.keyring:
+            try:
+                intact.append(Keyring(path.read_bytes(), key))
+            except Damaged as error:
+                if len(arguments.keyring) == 1:
+                    raise
+                print(f"skipping {path}: {error}", file=sys.stderr)
+        require(intact, "no keyring object can be opened")
+        keyring, *others = intact
         for other in others:
             require(other.domain == keyring.domain, "the keyring objects belong to different encryption domains")
             keyring.keys.update(other.keys)

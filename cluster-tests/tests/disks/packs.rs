@@ -34,7 +34,8 @@ impl Fixture {
         let disk = Disk::mount(test)?;
         let mut places = disk.places(1);
         places.data.clear();
-        let mut cluster = Cluster::prepare_in(1, "", &places).await;
+        // Garbage is kept until its deletion is backed up, which a full disk would prevent.
+        let mut cluster = Cluster::prepare_in(1, "backup: {enabled: false}\n", &places).await;
         cluster.run_all().await;
         cluster.client(0).put("/packs", "").await.expect(200);
         let fixture = Self { cluster, disk };

@@ -206,7 +206,7 @@ impl<'a> Findings<'a> {
             let is_short = disk.is_short(counters.garbage_bytes);
             if is_active && (is_short || disk.is_low(used)) {
                 let effect = if is_short {
-                    ". Until then, deleted data is freed within a minute, and no backup can restore it"
+                    ". Until then, deleted data is freed within a minute while backups succeed, and no backup can restore it"
                 } else {
                     ""
                 };
