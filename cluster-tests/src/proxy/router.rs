@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use futures_util::FutureExt;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -67,29 +68,64 @@ async fn route(listener: TcpListener, to: usize, direct: Link, mesh: Arc<Mesh>, 
     let local = listener.local_addr().expect("its address");
     let mut connections = JoinSet::new();
     loop {
-        let (client, remote) = listener.accept().await.expect("a connection");
+        // Reading `/proc` is slow, so a burst of connections shares one reading, off the threads that carry the links.
+        let mut accepted = vec![listener.accept().await.expect("a connection")];
+        while let Some(next) = listener.accept().now_or_never() {
+            accepted.push(next.expect("a connection"));
+        }
         while connections.try_join_next().is_some() {}
-        // A connection that is already closed has no such option.
-        let _ = client.set_nodelay(true);
-        // The kernel's table can skip a row while it changes.
-        let Some(socket) = (0..3).find_map(|_| socket_of(remote, local)) else {
-            continue;
+        let remotes: Vec<_> = accepted.iter().map(|(_, remote)| *remote).collect();
+        let processes = Arc::clone(&processes);
+        let lookup = tokio::task::spawn_blocking(move || (sockets_of(&remotes, local), owners(&processes)));
+        let Ok((sockets, owners)) = lookup.await else {
+            return;
         };
-        let processes = processes.lock().unwrap().clone();
-        let from = processes
-            .into_iter()
-            .find(|(node, id)| *node != to && open_files(*id).any(|file| file == socket));
-        let link = from.map_or(&direct, |(from, _)| mesh.link(from, to));
-        connections.spawn(connection::serve(client, Arc::clone(&link.state)));
+        for (client, remote) in accepted {
+            // A connection that is already closed has no such option.
+            let _ = client.set_nodelay(true);
+            let Some(socket) = sockets.get(&remote) else {
+                continue;
+            };
+            let from = owners.get(socket).filter(|from| **from != to);
+            let link = from.map_or(&direct, |from| mesh.link(*from, to));
+            connections.spawn(connection::serve(client, Arc::clone(&link.state)));
+        }
     }
 }
 
-/// The connecting end, as `/proc` names it.
-fn socket_of(from: SocketAddr, to: SocketAddr) -> Option<PathBuf> {
+/// The node that has each open file.
+fn owners(processes: &Processes) -> BTreeMap<PathBuf, usize> {
+    let processes = processes.lock().unwrap().clone();
+    processes
+        .into_iter()
+        .flat_map(|(node, id)| open_files(id).map(move |file| (file, node)))
+        .collect()
+}
+
+/// The connecting ends, as `/proc` names them.
+fn sockets_of(remotes: &[SocketAddr], to: SocketAddr) -> BTreeMap<SocketAddr, PathBuf> {
+    let mut sockets = BTreeMap::new();
+    // The kernel's table can skip a row while it changes.
+    for _ in 0..3 {
+        let table = fs::read_to_string("/proc/net/tcp").unwrap_or_default();
+        let port = format!(" 0100007F:{:04X} ", to.port());
+        let rows: Vec<_> = table.lines().filter(|row| row.contains(&port)).collect();
+        sockets.extend(
+            remotes
+                .iter()
+                .filter_map(|from| Some((*from, socket_of(&rows, *from, to)?))),
+        );
+        if sockets.len() == remotes.len() {
+            break;
+        }
+    }
+    sockets
+}
+
+fn socket_of(rows: &[&str], from: SocketAddr, to: SocketAddr) -> Option<PathBuf> {
     let ends = format!(":{:04X} 0100007F:{:04X} ", from.port(), to.port());
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    let inode = table
-        .lines()
+    let inode = rows
+        .iter()
         .find(|row| row.contains(&ends))?
         .split_whitespace()
         .nth(9)?;
