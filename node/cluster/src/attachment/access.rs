@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use node_backend::disk::{DiskServer, RemoteDisk};
 use node_backend::s3::ProviderClass;
@@ -15,7 +16,14 @@ use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::{BackendName, NodeName};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
+
+/// Concurrent handshakes with one node. A peer port drops handshakes beyond its limit, and a burst of requests needs a
+/// connection each.
+const HANDSHAKES: usize = 8;
+
+/// After this long a dial stops waiting for its turn, so that dials to a silent node do not queue up.
+const HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
 
 /// Cheap to clone; clones share everything.
 #[derive(Clone, Debug)]
@@ -34,6 +42,7 @@ pub struct BackendAccess {
     unnamed: Arc<[String]>,
     /// The cluster's nodes; empty until the metadata is read.
     members: Arc<Mutex<Vec<NodeName>>>,
+    handshakes: Arc<Mutex<BTreeMap<NodeName, Arc<Semaphore>>>>,
 }
 
 impl BackendAccess {
@@ -73,6 +82,7 @@ impl BackendAccess {
                 .unwrap_or_default()
                 .into(),
             members: Arc::default(),
+            handshakes: Arc::default(),
         })
     }
 
@@ -117,6 +127,13 @@ impl BackendAccess {
         let tls = self.tls.clone().ok_or_else(|| {
             io::Error::other(format!("this node needs a `cluster` section to reach {node}"))
         })?;
+        let handshakes = Arc::clone(
+            self.handshakes
+                .lock()
+                .entry(node.clone())
+                .or_insert_with(|| Arc::new(Semaphore::new(HANDSHAKES))),
+        );
+        let _turn = tokio::time::timeout(HANDSHAKE_WAIT, handshakes.acquire()).await;
         let known = self.addresses.lock().get(node).cloned();
         let mut failure = io::Error::other(format!(
             "the address of {node} is unknown: it has not joined, and is not in `cluster.peers`"
