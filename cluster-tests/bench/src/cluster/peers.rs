@@ -6,9 +6,11 @@
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use std::{fs, io};
 
 use clap::ValueEnum;
+use cluster_tests_kit::wait;
 use cluster_tests_provider::BUCKET;
 
 use super::init_cluster::InitCluster;
@@ -186,6 +188,18 @@ pub(crate) fn peer_sample(server: Server, row: Row, folder: &Path, seconds: u64)
     let signer = signer();
     let create = head(&signer, "PUT", &format!("/{BUCKET}"), 0);
     send_all("create the bucket", address, vec![create], Vec::new())?;
+    // SeaweedFS creates no volume in its first 15 s, and writes fail or wait until then.
+    let first_write = || {
+        let put = head(&signer, "PUT", &format!("/{BUCKET}/first"), KIB_4);
+        send_all("write the first object", address, vec![put], vec![0; KIB_4])
+    };
+    if wait::blocking(Duration::from_secs(60), Duration::from_millis(200), || {
+        first_write().ok()
+    })
+    .is_none()
+    {
+        first_write()?;
+    }
     let pids: Vec<u32> = processes.iter().map(|process| process.0.id()).collect();
     let sample = row.workload().run(seconds, address, &signer, &pids)?;
     Ok(serde_json::to_writer(io::stdout(), &sample).map_err(io::Error::other)?)

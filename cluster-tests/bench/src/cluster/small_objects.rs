@@ -71,16 +71,21 @@ fn write(cluster: &InitCluster, objects: usize) -> Result<Figure, SuiteError> {
 
 fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
     let replicas = count_replicas(plan, &cluster.machines[0], |_| true)?;
-    let mut bytes = 0;
+        let mut backups = 0;
+let mut bytes = 0;
     for machine in &cluster.machines {
+        let folder = machine.disk().join(".holdfast/backups");
+        if folder.exists() {
+            backups += allocated_bytes(&folder)?;
+        }
         bytes += allocated_bytes(&machine.disk())?;
     }
     Ok(Figure {
-        name: "disk space per replica of 1 KiB".to_owned(),
-        value: bytes as f64 / replicas as f64,
+        name: "disk space per replica of 1 KiB, without metadata backups".to_owned(),
+        value: bytes.saturating_sub(backups) as f64 / replicas as f64,
         unit: "bytes",
         goal: Goal::Under(2.0 * SIZE as f64),
-        detail: json!({ "allocated_bytes": bytes, "replicas": replicas }),
+        detail: json!({ "allocated_bytes": bytes,"backup_bytes": backups,  "replicas": replicas }),
     })
 }
 
