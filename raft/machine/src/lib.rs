@@ -12,6 +12,8 @@
 //! queued as a row that a job processes in batches.
 
 pub mod apply;
+#[doc(hidden)]
+pub mod history;
 pub mod invariants;
 pub mod listed;
 #[cfg(any(test, feature = "testing"))]

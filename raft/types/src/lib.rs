@@ -17,6 +17,8 @@ pub mod codec;
 pub mod commands;
 pub mod current;
 pub mod feature_level;
+#[doc(hidden)]
+pub mod history;
 pub mod ids;
 pub mod keys;
 pub mod limits;

@@ -113,6 +113,27 @@ text_name! {
     PrincipalName, "user name", check_principal
 }
 
+text_name! {
+    /// Name of a snapshot. It is part of the bucket name under which clients read the snapshot.
+    SnapshotName, "snapshot name", check_snapshot
+}
+
+fn check_snapshot(name: &str) -> Result<(), &'static str> {
+    if !(1..=32).contains(&name.len()) {
+        return Err("it must have 1 to 32 characters");
+    }
+    if name
+        .split('-')
+        .any(|word| word.is_empty() || !word.bytes().all(is_bucket_byte))
+    {
+        return Err("it must consist of lower-case letters and digits, with single hyphens between them");
+    }
+    if name.starts_with("at-") {
+        return Err("the prefix `at-` is reserved for reading a bucket as of a time");
+    }
+    Ok(())
+}
+
 fn is_bucket_byte(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }

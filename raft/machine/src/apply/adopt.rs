@@ -200,6 +200,7 @@ fn adopt_bucket<T: ReadTables>(
     raise(context, |given| given.bucket = given.bucket.max(bucket))?;
     context.put(&BucketNameKey { name }, &BucketNameRecord { bucket });
     context.put(&BucketKey { bucket }, &record);
+    super::history::follow_default(context, bucket)?;
     context.changed(Table::Buckets);
     Ok(Outcome::Done)
 }

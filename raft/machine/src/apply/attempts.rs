@@ -135,7 +135,7 @@ fn put_garbage<T: ReadTables>(
         incarnation: replica.incarnation,
         stored,
         cause,
-        since: context.now,
+        since: context.unreferenced_since,
         provider_version: replica.provider_version.clone(),
     };
     context.put(&key, &record);

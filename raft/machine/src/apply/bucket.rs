@@ -3,6 +3,7 @@
 use raft_types::BucketId;
 use raft_types::commands::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
 use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::history::{DeletedBucket, HistoryKey};
 use raft_types::keys::{
     BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
     KeyVersionKey, Table, UploadKey, VersionKey,
@@ -60,10 +61,11 @@ pub(super) fn create<T: ReadTables>(
     };
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
+    super::history::follow_default(context, bucket)?;
     Ok(Outcome::BucketCreated(bucket))
 }
 
-/// Deletes a bucket that holds no version. Its keys are destroyed, its open uploads are released.
+/// Deletes a bucket that has no version and no snapshot. One with a history stays restorable until that has expired.
 pub(super) fn delete<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &DeleteBucket,
@@ -72,10 +74,38 @@ pub(super) fn delete<T: ReadTables>(
     let record = open(context, bucket)?;
     let objects = CurrentKey::with_prefix(bucket, b"");
     let versions = VersionKey::with_prefix(bucket, b"");
-    if !is_empty(context, &objects)? || !is_empty(context, &versions)? {
+    let history = crate::history::record(&*context.tx, bucket)?;
+    if !is_empty(context, &objects)? || !is_empty(context, &versions)? || history.newest_snapshot.is_some() {
         return Err(Rejection::BucketNotEmpty.into());
     }
     super::transfer::delete_all(context, bucket, &record)?;
+    if record.lock.is_some() {
+        super::lock::remove_bucket(context)?;
+    }
+    context.delete(&BucketKey { bucket });
+    context.delete(&BucketNameKey {
+        name: record.name.clone(),
+    });
+    let keeps_documents = history.window_millis > 0 && record.documents_revision != 0;
+    if history.versions > 0 || history.newest_mark.is_some() || keeps_documents {
+        let deleted = Box::new(DeletedBucket {
+            record,
+            time: context.now,
+        });
+        super::history::configure(context, bucket, |history| history.deleted = Some(deleted))?;
+        context.changed(Table::Buckets);
+    } else {
+        destroy(context, bucket, &record)?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Destroys the keys of a deleted bucket and releases its open uploads.
+pub(super) fn destroy<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    record: &BucketRecord,
+) -> Result<(), Stop> {
     let keys = rows::page::<KeyVersionKey>(
         &*context.tx,
         &KeyRange::under(Table::Keys, &bucket),
@@ -98,14 +128,14 @@ pub(super) fn delete<T: ReadTables>(
     if record.documents_revision != 0 {
         context.delete(&BucketDocumentsKey { bucket });
     }
-    if record.lock.is_some() {
-        super::lock::remove_bucket(context)?;
+    if context.get(&HistoryKey { bucket })?.is_some() {
+        context.delete(&HistoryKey { bucket });
+        // The keyring lists deleted buckets that can be restored. Its index notices writes of this row.
+        context.delete(&BucketKey { bucket });
     }
-    context.delete(&BucketKey { bucket });
-    context.delete(&BucketNameKey { name: record.name });
     context.delete(&BucketCountersKey { bucket });
     context.changed(Table::Buckets);
-    Ok(Outcome::Done)
+    Ok(())
 }
 
 fn is_empty<T: ReadTables>(context: &Context<'_, '_, T>, range: &KeyRange) -> Result<bool, Stop> {

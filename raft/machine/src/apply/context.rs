@@ -1,5 +1,6 @@
 use raft_types::current::Row;
 use raft_types::current::{Feature, Rejection, RevisionKey, Table};
+use raft_types::history::Point;
 use raft_types::keys::{CountersKey, IncidentKey};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{CountersRecord, IncidentRecord, RevisionRecord};
@@ -30,6 +31,8 @@ pub(super) struct Context<'c, 't, T> {
     pub(super) incarnation: IncarnationCounter,
     /// The replicated time.
     pub(super) now: MillisUtc,
+    /// The date of the garbage and the releases that this command queues.
+    pub(super) unreferenced_since: MillisUtc,
     /// Changes of derived counters.
     pub(super) deltas: Deltas,
     /// Changes of reference counts.
@@ -64,6 +67,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
             index: at.index,
             incarnation: at.incarnation,
             now: at.now,
+            unreferenced_since: at.now,
             deltas: Deltas::default(),
             references: References::default(),
             effects: Vec::new(),
@@ -117,21 +121,32 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         }
     }
 
-    /// The next version: above all versions assigned before.
-    pub(super) fn next_version(&mut self) -> Result<VersionId, Stop> {
-        let ordinal = self.version_ordinal;
+    /// The time and the position of this command: the first version that it can assign.
+    pub(super) fn point(&self) -> Result<Point, Fault> {
         let position = self
             .position
             .checked_mul(VERSIONS_PER_COMMAND)
-            .filter(|_| ordinal < VERSIONS_PER_COMMAND)
-            .and_then(|first| first.checked_add(ordinal))
             .ok_or(Fault::Exhausted("version"))?;
-        self.version_ordinal += 1;
-        Ok(VersionId {
+        let position = VersionId {
             incarnation: self.incarnation,
             index: self.index,
             position,
+        };
+        Ok(Point {
+            position,
+            time: self.now,
         })
+    }
+
+    /// The next version: above all versions assigned before.
+    pub(super) fn next_version(&mut self) -> Result<VersionId, Stop> {
+        if self.version_ordinal == VERSIONS_PER_COMMAND {
+            return Err(Fault::Exhausted("version").into());
+        }
+        let mut version = self.point()?.position;
+        version.position += self.version_ordinal;
+        self.version_ordinal += 1;
+        Ok(version)
     }
 
     /// The id of the next row that stands beside the command's own subject.

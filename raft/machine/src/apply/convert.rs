@@ -2,6 +2,7 @@
 
 use raft_types::commands::{ClearBucketKey, ReplaceBlobs, Written};
 use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{BucketKey, CurrentKey, PartKey, Table, VersionKey};
 use raft_types::records::{ClassSet, Content, VersionEntry};
 use raft_types::{BlobId, BucketId, Record, limits};
@@ -37,7 +38,13 @@ pub(super) fn replace_blobs<T: ReadTables>(
         .get(&current_key)?
         .filter(|current| current.version == version);
     let is_current = current.is_some();
-    let mut object = match (current, context.get(&version_key)?) {
+    let removed_key = RemovedVersionKey(version_key.clone());
+    // The original of a removed external version no longer belongs to the bucket.
+    let removed = context.get(&removed_key)?.filter(|_| old.is_some());
+    let other = context
+        .get(&version_key)?
+        .or_else(|| removed.as_ref().map(|row| row.entry.clone()));
+    let mut object = match (current, other) {
         (Some(object), _) => object,
         (None, Some(VersionEntry::Object(object))) => *object,
         (None, _) => return Err(Rejection::Changed.into()),
@@ -71,6 +78,9 @@ pub(super) fn replace_blobs<T: ReadTables>(
     }
     if is_current {
         context.put(&current_key, &object);
+    } else if let Some(mut row) = removed {
+        row.entry = VersionEntry::Object(Box::new(object));
+        context.put(&removed_key, &row);
     } else {
         context.put(&version_key, &VersionEntry::Object(Box::new(object)));
     }

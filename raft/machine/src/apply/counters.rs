@@ -1,6 +1,6 @@
 //! Derived counters. Handlers record row transitions; the totals are written once, at the end of a command.
 
-use raft_types::keys::{BackendCountersKey, BucketCountersKey, BucketKey, WrapKey};
+use raft_types::keys::{BackendCountersKey, BucketCountersKey, WrapKey};
 use raft_types::records::{IncidentKind, Replica, WrapRecord};
 use raft_types::{BackendId, BucketId, EpochId, KeyVersion};
 
@@ -20,6 +20,10 @@ pub(super) struct BucketDelta {
     pub(super) uploads: i64,
     pub(super) part_bytes: i64,
     pub(super) classes: ClassDelta,
+    pub(super) removed_versions: i64,
+    pub(super) removed_bytes: i64,
+    /// Whether a version or delete marker was written or removed.
+    pub(super) changes_entries: bool,
 }
 
 /// Changes of what a backend holds.
@@ -78,7 +82,7 @@ pub(super) fn signed(length: u64) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }
 
-fn add(value: &mut u64, delta: i64, what: &str) -> Result<(), Stop> {
+pub(super) fn add(value: &mut u64, delta: i64, what: &str) -> Result<(), Stop> {
     *value = value.checked_add_signed(delta).ok_or_else(|| {
         let detail = format!("{what}: {value} changes by {delta}");
         Stop::broken(IncidentKind::CounterUnderflow, detail)
@@ -111,15 +115,16 @@ pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<
     Ok(())
 }
 
-/// The counters of a deleted bucket are gone, and what is released of it later changes none.
+/// The counters of a destroyed bucket are gone, and what is released of it later changes none.
 fn settle_bucket<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     delta: &BucketDelta,
 ) -> Result<(), Stop> {
-    if context.get(&BucketKey { bucket })?.is_none() {
+    if crate::history::live_or_deleted_bucket(&*context.tx, bucket)?.is_none() {
         return Ok(());
     }
+    super::history::removed::settle(context, bucket, delta)?;
     let mut counters = queries::bucket_counters(&*context.tx, bucket)?;
     add(&mut counters.objects, delta.objects, "objects of a bucket")?;
     add(&mut counters.versions, delta.versions, "versions of a bucket")?;

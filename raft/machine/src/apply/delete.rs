@@ -83,7 +83,7 @@ fn check_count(targets: usize) -> Result<(), Stop> {
 }
 
 /// Deletes each target for itself: one that is rejected does not hinder the others.
-fn delete_each<'k, T: ReadTables, Target: 'k>(
+pub(super) fn delete_each<'k, T: ReadTables, Target: 'k>(
     context: &mut Context<'_, '_, T>,
     (id, bucket): (BucketId, &BucketRecord),
     kind: EventKind,

@@ -28,16 +28,19 @@ pub(super) fn created<T: ReadTables>(
     key: &ObjectKey,
     object: &ObjectRecord,
 ) -> Result<(), Stop> {
+    append(context, kind, bucket, vec![of_creation(bucket, key, object)])
+}
+
+pub(super) fn of_creation(bucket: &BucketRecord, key: &ObjectKey, object: &ObjectRecord) -> Event {
     let version =
         (bucket.versioning != Versioning::Off).then(|| VersionName::of(object.version, object.is_null));
-    let event = Event {
+    Event {
         key: key.clone(),
         version,
         size: object.size,
         etag: Some(object.etag),
         is_marker: false,
-    };
-    append(context, kind, bucket, vec![event])
+    }
 }
 
 pub(super) fn of_delete(key: &ObjectKey, gone: &Gone) -> Event {

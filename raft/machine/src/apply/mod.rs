@@ -25,6 +25,7 @@ mod declaration;
 mod delete;
 mod drain;
 mod events;
+mod history;
 mod import;
 mod job;
 mod key;

@@ -232,6 +232,7 @@ fn dispatch<T: ReadTables>(
         Command::DrainBackend(command) => drain::begin(context, command),
         Command::AbandonReplicas(command) => drain::abandon_replicas(context, &command),
         Command::ControlJob(command) => job::control(context, command),
+        Command::ChangeHistory(command) => super::history::change(context, *command),
         Command::PutBucketKey(command) => key::put(context, command),
         Command::ProveKey(command) => key::prove(context, &command),
         Command::ActivateKey(command) => key::activate(context, &command),

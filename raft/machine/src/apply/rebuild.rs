@@ -89,6 +89,7 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::ReplaceBlobs(_)
             | Command::ClearBucketKey(_)
             | Command::ChangeTransfer(_)
+            | Command::ChangeHistory(_)
             | Command::CompleteUpload(_)
             | Command::AbortUpload(_)
             | Command::DeleteBucket(_)

@@ -5,6 +5,7 @@ use raft_types::commands::{
     AddShards, Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, SetClass, Written,
 };
 use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::history::ChangeHistory;
 use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table};
 use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId};
@@ -60,6 +61,8 @@ pub enum RecoveryStep {
     HoldJobs,
     /// Repeats a revocation that came after the state.
     Revoke(Box<super::Revocation>),
+    /// Like the command, but `Expire` may shorten any window.
+    History(Box<ChangeHistory>),
 }
 
 /// Applies one step.
@@ -145,6 +148,7 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             super::revocation::apply(context, *revocation)?;
             Ok(Outcome::Done)
         }
+        RecoveryStep::History(command) => super::history::change(context, *command),
         RecoveryStep::SetClass(command) => class::set_class(context, &command),
         RecoveryStep::Release(command) => release::release(context, &command),
         RecoveryStep::ControlJob(command) => job::control(context, command),

@@ -152,7 +152,7 @@ pub(super) fn release<T: ReadTables>(context: &mut Context<'_, '_, T>, subject: 
     let row = context.next_row();
     let record = ReleaseRecord {
         subject,
-        since: context.now,
+        since: context.unreferenced_since,
         after: 0,
     };
     context.put(&ReleaseKey { row }, &record);

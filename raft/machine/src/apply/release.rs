@@ -40,6 +40,9 @@ pub(super) fn release<T: ReadTables>(
     if record.after != command.after {
         return Err(Rejection::Changed.into());
     }
+    if crate::queries::has_feature(&*context.tx, raft_types::current::Feature::History)? {
+        context.unreferenced_since = record.since;
+    }
     let mut walk = Walk {
         died: command.row.index,
         left: command.limit.max(1) as usize,

@@ -292,7 +292,7 @@ fn forget<T: ReadTables>(
         }
         if let Some(found) = versions::find(context, place, &VersionName::of(object.version, object.is_null))?
         {
-            versions::remove(context, place, found, false)?;
+            versions::remove(context, &place.without_history(), found, false)?;
         }
         // No client has deleted a version that is removed here.
         return forget_key(context, place);

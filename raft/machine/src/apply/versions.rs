@@ -5,6 +5,7 @@
 //! the null version when it is stored in `versions`.
 
 use raft_types::current::Rejection;
+use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{CurrentKey, NullVersionKey, VersionKey};
 use raft_types::records::{
     BucketRecord, DefaultRetention, DeleteMarker, IncidentKind, NullVersionRecord, ObjectRecord,
@@ -15,6 +16,7 @@ use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, PrincipalName, Record, Ve
 use super::class;
 use super::context::Context;
 use super::counters::signed;
+use super::history::removed;
 use super::stop::Stop;
 use crate::port::ReadTables;
 use crate::rows;
@@ -26,6 +28,8 @@ pub(super) struct Place<'a> {
     pub(super) key: &'a ObjectKey,
     pub(super) versioning: Versioning,
     pub(super) default_retention: Option<DefaultRetention>,
+    /// Whether removed entries enter the bucket's history, if it has one.
+    pub(super) keeps_history: bool,
 }
 
 impl<'a> Place<'a> {
@@ -35,6 +39,14 @@ impl<'a> Place<'a> {
             key,
             versioning: record.versioning,
             default_retention: record.lock.and_then(|lock| lock.default),
+            keeps_history: true,
+        }
+    }
+
+    pub(super) fn without_history(self) -> Self {
+        Self {
+            keeps_history: false,
+            ..self
         }
     }
 
@@ -90,6 +102,7 @@ pub(super) fn put_current<T: ReadTables>(
     class::enter(context, place.bucket, record.placement)?;
     context.references.label(record);
     let delta = context.deltas.bucket(place.bucket);
+    delta.changes_entries = true;
     delta.objects += 1;
     delta.bytes = delta.bytes.saturating_add(signed(record.size));
     Ok(())
@@ -124,6 +137,10 @@ pub(super) fn put_back<T: ReadTables>(
     if find(context, place, &VersionName::of(entry.version(), entry.is_null()))?.is_some() {
         return Err(Rejection::Changed.into());
     }
+    removed::forget(
+        context,
+        &RemovedVersionKey::new(place.bucket, place.key, entry.version()),
+    )?;
     // The entries pass through `versions`, also in a bucket that keeps none.
     let place = &Place {
         versioning: Versioning::Enabled,
@@ -194,7 +211,7 @@ fn displace<T: ReadTables>(
     let replaces_null = place.writes_null();
     match existing {
         Some(existing) if existing.is_null && replaces_null => {
-            drop_object(context, place, &existing)?;
+            drop_entry(context, place, VersionEntry::Object(Box::new(existing)))?;
             // A key has one null version, and this was it.
             return Ok(());
         }
@@ -206,7 +223,7 @@ fn displace<T: ReadTables>(
         && let Some(pointer) = context.get(&place.null_version())?
     {
         let entry = noncurrent(context, place, pointer.version)?;
-        remove_noncurrent(context, place, &entry)?;
+        remove_noncurrent(context, place, entry)?;
     }
     Ok(())
 }
@@ -229,7 +246,9 @@ fn insert<T: ReadTables>(context: &mut Context<'_, '_, T>, place: &Place<'_>, en
         context.put(&place.null_version(), &NullVersionRecord { version });
     }
     context.put(&place.version(version), &entry);
-    context.deltas.bucket(place.bucket).versions += 1;
+    let delta = context.deltas.bucket(place.bucket);
+    delta.changes_entries = true;
+    delta.versions += 1;
 }
 
 /// Deletes a noncurrent version or delete marker, without what it holds.
@@ -244,25 +263,25 @@ fn take_out<T: ReadTables>(context: &mut Context<'_, '_, T>, place: &Place<'_>, 
 fn remove_noncurrent<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
-    entry: &VersionEntry,
+    entry: VersionEntry,
 ) -> Result<(), Stop> {
-    take_out(context, place, entry);
-    if let VersionEntry::Object(object) = entry {
-        drop_object(context, place, object)?;
-    }
-    Ok(())
+    take_out(context, place, &entry);
+    drop_entry(context, place, entry)
 }
 
-fn drop_object<T: ReadTables>(
+/// Every entry that leaves a bucket passes through here.
+fn drop_entry<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
-    object: &ObjectRecord,
+    entry: VersionEntry,
 ) -> Result<(), Stop> {
-    context.references.let_go(object);
-    class::leave(context, place.bucket, object.placement);
     let delta = context.deltas.bucket(place.bucket);
-    delta.bytes = delta.bytes.saturating_sub(signed(object.size));
-    super::transfer::let_go(context, place.bucket, object)
+    delta.changes_entries = true;
+    if let VersionEntry::Object(object) = &entry {
+        delta.bytes = delta.bytes.saturating_sub(signed(object.size));
+        super::transfer::let_go(context, place.bucket, object)?;
+    }
+    removed::keep_or_drop(context, place, entry)
 }
 
 /// A version that is to be removed for good.
@@ -297,6 +316,18 @@ pub(super) fn find<T: ReadTables>(
     Ok(entry.map(Found::Noncurrent))
 }
 
+/// Looks for a version by its id, even if clients see it as `null`.
+pub(super) fn find_by_id<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    place: &Place<'_>,
+    version: VersionId,
+) -> Result<Option<Found>, Stop> {
+    match current(context, place)? {
+        Some(current) if current.version == version => Ok(Some(Found::Current(Box::new(current)))),
+        _ => Ok(context.get(&place.version(version))?.map(Found::Noncurrent)),
+    }
+}
+
 /// Removes a version for good, and promotes the newest remaining entry unless that is a delete marker.
 pub(super) fn remove<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -311,13 +342,15 @@ pub(super) fn remove<T: ReadTables>(
         Found::Current(object) => {
             context.delete(&place.current());
             context.deltas.bucket(place.bucket).objects -= 1;
-            drop_object(context, place, &object)?;
-            (VersionName::of(object.version, object.is_null), false)
+            let name = VersionName::of(object.version, object.is_null);
+            drop_entry(context, place, VersionEntry::Object(object))?;
+            (name, false)
         }
         Found::Noncurrent(entry) => {
-            remove_noncurrent(context, place, &entry)?;
             let name = VersionName::of(entry.version(), entry.is_null());
-            (name, matches!(entry, VersionEntry::DeleteMarker(_)))
+            let is_marker = matches!(entry, VersionEntry::DeleteMarker(_));
+            remove_noncurrent(context, place, entry)?;
+            (name, is_marker)
         }
     };
     promote(context, place)?;

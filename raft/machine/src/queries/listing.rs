@@ -1,11 +1,13 @@
 //! Listing of current objects.
 
 use bytes::Bytes;
+use raft_types::VersionId;
 use raft_types::keys::{CurrentKey, after_prefix};
 use raft_types::records::ObjectRecord;
 use raft_types::{BucketId, ObjectKey};
 
 use crate::fault::Fault;
+use crate::history::Walk;
 use crate::port::{Cursor, ReadTables};
 use crate::rows;
 
@@ -126,12 +128,47 @@ pub fn list_objects(tables: &impl ReadTables, query: &ListQuery) -> Result<ListP
             }
         }
     }
-    let next = match entries.last() {
-        Some(last) if cursor.entry().is_some() => Some(match last {
-            ListEntry::Object(key, _) => ListStart::AfterKey(Bytes::copy_from_slice(key.as_bytes())),
-            ListEntry::Prefix(prefix) => ListStart::AfterPrefix(prefix.clone()),
-        }),
-        _ => None,
-    };
+    let next = entries
+        .last()
+        .filter(|_| cursor.entry().is_some())
+        .map(start_after);
     Ok(ListPage { entries, next })
+}
+
+fn start_after(last: &ListEntry) -> ListStart {
+    match last {
+        ListEntry::Object(key, _) => ListStart::AfterKey(Bytes::copy_from_slice(key.as_bytes())),
+        ListEntry::Prefix(prefix) => ListStart::AfterPrefix(prefix.clone()),
+    }
+}
+
+/// Like [`list_objects`], for the bucket at a position. It also reads the keys that did not exist then.
+#[doc(hidden)]
+pub fn list_objects_at(
+    tables: &impl ReadTables,
+    query: &ListQuery,
+    at: VersionId,
+) -> Result<ListPage, Fault> {
+    let mut walk = Walk::new(tables, query.bucket, &query.prefix, at)?;
+    match &query.start {
+        ListStart::Beginning => {}
+        ListStart::AfterKey(key) => walk.skip_key(key)?,
+        ListStart::AfterPrefix(prefix) => walk.skip_prefix(prefix)?,
+    }
+    let mut entries = Vec::new();
+    while let Some(found) = walk.next_key()? {
+        let Some(object) = found.then else { continue };
+        if entries.len() == query.limit {
+            let next = entries.last().map(start_after);
+            return Ok(ListPage { entries, next });
+        }
+        match common_prefix(found.key.as_bytes(), &query.prefix, &query.delimiter) {
+            Some(common) => {
+                walk.skip_prefix(common)?;
+                entries.push(ListEntry::Prefix(Bytes::copy_from_slice(common)));
+            }
+            None => entries.push(ListEntry::Object(found.key, object.record)),
+        }
+    }
+    Ok(ListPage { entries, next: None })
 }

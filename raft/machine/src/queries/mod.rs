@@ -46,7 +46,7 @@ pub use edits::{if_unchanged, replaced_revision, revision_of};
 pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
-pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects};
+pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects, list_objects_at};
 pub use losses::{Loss, LossPage, LostContent, losses};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};

@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use raft_types::keys::Table;
+use raft_types::current::Table;
 
 use crate::port::{ReadTables, StorageFault};
 pub use cursor::MergedCursor;
@@ -29,7 +29,8 @@ pub struct Transaction<'t, T> {
 }
 
 /// Tables whose few rows nearly every command reads: they are read from the base once per transaction.
-const HOT: [Table; 7] = [
+const HOT: [Table; 8] = [
+    Table::History,
     Table::Cluster,
     Table::Buckets,
     Table::Backends,

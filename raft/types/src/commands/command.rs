@@ -4,6 +4,8 @@ use super::*;
 use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
 use crate::codec::extensible;
+use crate::history::{ChangeHistory, HistoryChange};
+use crate::ids::BucketId;
 
 extensible! {
     choice;
@@ -191,10 +193,19 @@ extensible! {
         175 => PutPerson(Box<PutPerson>),
         /// See [`IfUnchanged`].
         230 => IfUnchanged(Box<IfUnchanged>),
+        /// Changes or uses the history of a bucket.
+        240 => ChangeHistory(Box<ChangeHistory>),
     }
 }
 
 impl Command {
+    /// The command for a change of a bucket's history.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn history(bucket: BucketId, change: HistoryChange) -> Self {
+        Self::ChangeHistory(Box::new(ChangeHistory { bucket, change }))
+    }
+
     /// The name in metrics, logs and rejections.
     pub const fn name(&self) -> &'static str {
         self.variant_name()

@@ -96,4 +96,6 @@ features! {
     Safeguards since 7: "atomic console saves, the list of people, `buckets[].limits_only`, `internal_url` and `provider_class`",
     /// Node disks store small replicas in packs.
     Packs since 7: "packed small replicas",
+    /// Buckets keep removed versions and have snapshots. Garbage from a release dates from the release.
+    History since 7: "history, undelete and snapshots",
 }

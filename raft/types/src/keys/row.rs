@@ -78,6 +78,8 @@ macro_rules! row {
     };
 }
 
+pub(crate) use row;
+
 row! {
     /// The outcome of a command whose sequence number is not settled.
     OutcomeKey in Outcomes {

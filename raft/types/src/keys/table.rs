@@ -101,6 +101,16 @@ extensible! {
     added {
         /// People who have signed on.
         0x62 => People,
+        /// The history window, snapshot schedule and history totals of each bucket.
+        0x68 => History,
+        /// Deleted and overwritten versions.
+        0x69 => RemovedVersions,
+        /// The same in the order of their removal.
+        0x6a => Removals,
+        /// The log position of each second in which a bucket changed.
+        0x6b => TimeMarks,
+        /// Snapshots of buckets.
+        0x6c => Snapshots,
     }
 }
 
@@ -155,6 +165,11 @@ impl Table {
             Table::FormerNames => "former_names",
             Table::Relabels => "relabels",
             Table::People => "people",
+            Table::History => "history",
+            Table::RemovedVersions => "removed_versions",
+            Table::Removals => "removals",
+            Table::TimeMarks => "time_marks",
+            Table::Snapshots => "snapshots",
         }
     }
 }

@@ -1,0 +1,166 @@
+//! The two ways in which history loses versions: expiry and purge.
+
+use raft_types::current::{Outcome, Row};
+use raft_types::history::{
+    ExpireHistory, HistoryKey, HistoryRecord, MAX_EXPIRED, RemovalKey, RemovedVersionKey, TimeMarkKey,
+    VersionTarget,
+};
+use raft_types::keys::BucketKey;
+use raft_types::records::{EventKind, IncidentKind};
+use raft_types::{BucketId, MillisUtc, Released};
+
+use super::{check_count, removed};
+use crate::apply::context::Context;
+use crate::apply::stop::Stop;
+use crate::apply::versions::{self, Place};
+use crate::apply::{bucket, events, transfer};
+use crate::port::ReadTables;
+use crate::{history, rows};
+
+/// Removals that one step reads in a bucket with snapshots, which may hold most of them.
+const EXAMINED_AT_ONCE: usize = 1_000;
+
+/// Time marks that one step deletes.
+const MARKS_AT_ONCE: usize = 200;
+
+pub(super) fn step<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    command: ExpireHistory,
+) -> Result<Outcome, Stop> {
+    let mut record = history::record(&*context.tx, bucket)?;
+    // A recovery shortens any window whose bytes are gone.
+    let may_shorten = context.adopts() || command.for_space && !record.is_protected;
+    let regular = record.expires_before(context.now);
+    let before = command
+        .before
+        .min(if may_shorten { context.now } else { regular });
+    if before > regular && command.for_space {
+        record.shortened = Some(context.now);
+    }
+    record.complete_from = record.complete_from.max(before);
+
+    let has_ended = record
+        .deleted
+        .as_ref()
+        .is_some_and(|deleted| deleted.time < record.complete_from);
+    let is_empty = record.versions == 0 && record.newest_mark.is_none();
+    if let Some(deleted) = record.deleted.take_if(|_| has_ended && is_empty) {
+        bucket::destroy(context, bucket, &deleted.record)?;
+        return Ok(Outcome::Released(Released {
+            finished: true,
+            after: 0,
+        }));
+    }
+    let mut progress = expire_versions(context, bucket, &mut record)?;
+    progress.finished &= expire_marks(context, bucket, &mut record)? && !has_ended;
+    context.put(&HistoryKey { bucket }, &record);
+    Ok(Outcome::Released(progress))
+}
+
+fn expire_versions<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    record: &mut HistoryRecord,
+) -> Result<Released, Stop> {
+    let snapshots = history::snapshots(&*context.tx, bucket)?;
+    let limit = if snapshots.is_empty() {
+        MAX_EXPIRED
+    } else {
+        EXAMINED_AT_ONCE
+    };
+    let due = history::pending_removals(&*context.tx, bucket, record, record.complete_from, limit + 1)?;
+    context.scanned(due.len())?;
+    let mut expired = 0;
+    let mut bytes = 0_u64;
+    context.unreferenced_since = MillisUtc(0);
+    for (examined, (removal, key)) in due.iter().enumerate() {
+        if expired == MAX_EXPIRED || examined == limit {
+            return Ok(Released {
+                finished: false,
+                after: bytes,
+            });
+        }
+        record.cursor = [&removal.encode_key()[..], &[0]].concat().into();
+        if snapshots
+            .iter()
+            .any(|(_, snapshot)| snapshot.holds(removal.version, removal.position))
+        {
+            continue;
+        }
+        let Some(size) = removed::forget(context, &RemovedVersionKey::new(bucket, key, removal.version))?
+        else {
+            let detail = format!(
+                "bucket {bucket}, key {key}: no removed version {}",
+                removal.version
+            );
+            return Err(Stop::broken(IncidentKind::DanglingReference, detail));
+        };
+        expired += 1;
+        bytes = bytes.saturating_add(size);
+        context.unreferenced_since =
+            context
+                .unreferenced_since
+                .max(last_needed(record, removal, context.now));
+    }
+    Ok(Released {
+        finished: true,
+        after: bytes,
+    })
+}
+
+/// The last time at which an object or a snapshot may have had a version's bytes. Their garbage dates from then, so
+/// that the restore window of backups runs beside the history window and not after it.
+fn last_needed(record: &HistoryRecord, removal: &RemovalKey, now: MillisUtc) -> MillisUtc {
+    match record.deleted_snapshots {
+        // A copy that shares the bytes may have been deleted later, without a trace.
+        _ if record.window_millis == 0 => now,
+        Some(snapshots) if removal.version < snapshots.position => snapshots.time.max(removal.time),
+        _ => removal.time,
+    }
+}
+
+/// Returns whether no expired mark is left.
+fn expire_marks<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    record: &mut HistoryRecord,
+) -> Result<bool, Stop> {
+    let range = history::marks_before(bucket, record.complete_from);
+    let marks = rows::page::<TimeMarkKey>(&*context.tx, &range, None, MARKS_AT_ONCE + 1)?;
+    context.scanned(marks.len())?;
+    for (key, _) in marks.iter().take(MARKS_AT_ONCE) {
+        context.delete(key);
+        record.newest_mark.take_if(|newest| *newest == key.time);
+    }
+    Ok(marks.len() <= MARKS_AT_ONCE)
+}
+
+pub(super) fn purge<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    targets: &[VersionTarget],
+) -> Result<(), Stop> {
+    check_count(targets.len())?;
+    for target in targets {
+        removed::forget(
+            context,
+            &RemovedVersionKey::new(bucket, &target.key, target.version),
+        )?;
+    }
+    let Some(settings) = context.get(&BucketKey { bucket })? else {
+        return Ok(());
+    };
+    let mut deleted = Vec::new();
+    for target in targets {
+        let place = Place::new(bucket, &settings, &target.key).without_history();
+        if let Some(found) = versions::find_by_id(context, &place, target.version)? {
+            let gone = versions::remove(context, &place, found, false)?;
+            deleted.push(events::of_delete(&target.key, &gone));
+            if settings.transfers > 0 {
+                transfer::remember_key(context, bucket, &target.key)?;
+            }
+        }
+    }
+    events::append(context, EventKind::DeleteBatch, &settings, deleted)
+}

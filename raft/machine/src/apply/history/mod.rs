@@ -1,0 +1,107 @@
+//! Bucket history: windows, snapshots, expiry and undelete.
+
+mod expire;
+pub(super) mod removed;
+mod restore;
+mod snapshot;
+
+use raft_types::BucketId;
+use raft_types::current::{Feature, Outcome, Rejection, Table};
+use raft_types::history::{
+    ChangeHistory, HistoryChange, HistoryKey, HistoryRecord, MAX_WINDOW, Schedule, Window,
+};
+
+use super::bucket;
+use super::context::Context;
+use super::numbered::required;
+use super::stop::Stop;
+use crate::history;
+use crate::port::ReadTables;
+
+pub(super) fn change<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: ChangeHistory,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::History)?;
+    let ChangeHistory { bucket, change } = command;
+    let sets_default = bucket == HistoryKey::DEFAULT.bucket && matches!(change, HistoryChange::SetWindow(_));
+    if !sets_default {
+        required(
+            history::live_or_deleted_bucket(&*context.tx, bucket)?,
+            Rejection::NoSuchBucket,
+        )?;
+    }
+    match change {
+        HistoryChange::SetWindow(window) => set_window(context, bucket, Some(window))?,
+        HistoryChange::ResetWindow => set_window(context, bucket, None)?,
+        HistoryChange::FollowDefault => follow_default(context, bucket)?,
+        HistoryChange::SetSchedule(schedule) => {
+            bucket::open(context, bucket)?;
+            let schedule = (schedule != Schedule::default()).then_some(schedule);
+            configure(context, bucket, |record| record.schedule = schedule)?;
+        }
+        HistoryChange::CreateSnapshot(create) => snapshot::create(context, bucket, create)?,
+        HistoryChange::DeleteSnapshot(delete) => snapshot::delete(context, bucket, delete)?,
+        HistoryChange::Purge(list) => expire::purge(context, bucket, &list.targets)?,
+        HistoryChange::Expire(command) => return expire::step(context, bucket, command),
+        HistoryChange::Restore(list) => return restore::objects(context, bucket, &list.targets),
+        HistoryChange::DeleteCurrent(list) => return restore::delete_current(context, bucket, &list.targets),
+        HistoryChange::RestoreBucket(name) => return restore::deleted_bucket(context, bucket, name),
+    }
+    Ok(Outcome::Done)
+}
+
+/// Changes a bucket's window, schedule, snapshots or deleted state, and with that the revision of `history`.
+pub(super) fn configure<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    edit: impl FnOnce(&mut HistoryRecord),
+) -> Result<(), Stop> {
+    let mut record = history::record(&*context.tx, bucket)?;
+    edit(&mut record);
+    context.put(&HistoryKey { bucket }, &record);
+    context.changed(Table::History);
+    Ok(())
+}
+
+/// Applies the default window to a bucket without its own. Writes nothing in a cluster that never had a default.
+pub(super) fn follow_default<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+) -> Result<(), Stop> {
+    let record = history::record(&*context.tx, bucket)?;
+    if record.has_own_window || record.window() == history::default_window(&*context.tx)? {
+        return Ok(());
+    }
+    set_window(context, bucket, None)
+}
+
+fn set_window<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    own: Option<Window>,
+) -> Result<(), Stop> {
+    let window = own.unwrap_or(history::default_window(&*context.tx)?);
+    if window.millis > MAX_WINDOW {
+        return Err(Stop::malformed("a history window is at most 366 days"));
+    }
+    // Earlier commands of this millisecond were not recorded.
+    let start = context.now.plus_millis(1);
+    configure(context, bucket, |record| {
+        if record.window_millis == 0 && window.millis > 0 {
+            record.complete_from = start;
+            record.shortened = None;
+        }
+        record.window_millis = window.millis;
+        record.is_protected = window.is_protected;
+        record.has_own_window = own.is_some();
+    })
+}
+
+fn check_count(targets: usize) -> Result<(), Stop> {
+    if (1..=raft_types::history::MAX_TARGETS).contains(&targets) {
+        Ok(())
+    } else {
+        Err(Stop::malformed("a history command has 1 to 64 targets"))
+    }
+}

@@ -1,0 +1,136 @@
+//! The key layouts of the history tables.
+
+use bytes::Bytes;
+
+use super::records::{HistoryRecord, RemovalRecord, RemovedVersion, SnapshotRecord, TimeMark};
+use crate::ids::{BucketId, VersionId};
+use crate::keys::row::{Row, row};
+use crate::keys::table::Table;
+use crate::keys::{KeyError, KeyPart, KeyRange, KeyReader, TableKey, VersionKey};
+use crate::names::{ObjectKey, SnapshotName};
+use crate::time::MillisUtc;
+
+row! {
+    /// The history of a bucket.
+    HistoryKey in History {
+        /// The bucket.
+        bucket: BucketId,
+    } holds HistoryRecord
+}
+
+impl HistoryKey {
+    /// The row whose window is the cluster's default. No bucket has its id.
+    pub const DEFAULT: Self = Self { bucket: BucketId(0) };
+}
+
+row! {
+    /// A removed version, in the order of removal.
+    RemovalKey in Removals {
+        /// The bucket.
+        bucket: BucketId,
+        /// When the version was removed.
+        time: MillisUtc,
+        /// The position of the removal.
+        position: VersionId,
+        /// The version.
+        version: VersionId,
+    } holds RemovalRecord
+}
+
+impl RemovalKey {
+    /// A bound between a bucket's removals before `time` and its others.
+    #[must_use]
+    pub fn bound(bucket: BucketId, time: MillisUtc) -> Bytes {
+        let mut bound = KeyRange::under(Table::Removals, &bucket).lower.to_vec();
+        time.write(&mut bound);
+        bound.into()
+    }
+}
+
+row! {
+    /// A second in which a bucket changed.
+    TimeMarkKey in TimeMarks {
+        /// The bucket.
+        bucket: BucketId,
+        /// The start of the second.
+        time: MillisUtc,
+    } holds TimeMark
+}
+
+impl TimeMarkKey {
+    /// The key of the second that contains `time`.
+    #[must_use]
+    pub fn containing(bucket: BucketId, time: MillisUtc) -> Self {
+        Self {
+            bucket,
+            time: MillisUtc(time.seconds() * 1000),
+        }
+    }
+}
+
+row! {
+    /// A snapshot of a bucket.
+    SnapshotKey in Snapshots {
+        /// The bucket.
+        bucket: BucketId,
+        /// The snapshot's name.
+        name: SnapshotName,
+    } holds SnapshotRecord
+}
+
+/// A removed version. The layout is that of `versions`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RemovedVersionKey(pub VersionKey);
+
+impl RemovedVersionKey {
+    /// The key of one version.
+    #[must_use]
+    pub fn new(bucket: BucketId, key: &ObjectKey, version: VersionId) -> Self {
+        Self(VersionKey {
+            bucket,
+            key: key.clone(),
+            version,
+        })
+    }
+
+    /// All rows of one object key.
+    #[must_use]
+    pub fn of_object(bucket: BucketId, key: &ObjectKey) -> KeyRange {
+        Self::like(&VersionKey::of_object(bucket, key))
+    }
+
+    /// The rows of all keys of `bucket` that begin with `prefix`.
+    #[must_use]
+    pub fn with_prefix(bucket: BucketId, prefix: &[u8]) -> KeyRange {
+        Self::like(&VersionKey::with_prefix(bucket, prefix))
+    }
+
+    fn like(versions: &KeyRange) -> KeyRange {
+        KeyRange::of_prefix([&[Self::table().number()], &versions.lower[1..]].concat())
+    }
+}
+
+impl Row for RemovedVersionKey {
+    type Record = RemovedVersion;
+
+    fn table() -> Table {
+        Table::RemovedVersions
+    }
+
+    fn encode_key(&self) -> Bytes {
+        let mut out = Vec::with_capacity(96);
+        Self::table().write(&mut out);
+        self.0.write_components(&mut out);
+        out.into()
+    }
+
+    fn decode_key(key: &[u8]) -> Result<Self, KeyError> {
+        let mut reader = KeyReader::new(key);
+        if reader.byte()? != Self::table().number() {
+            return Err(KeyError::Table);
+        }
+        let decoded = VersionKey::read_components(&mut reader)?;
+        reader.end()?;
+        Ok(Self(decoded))
+    }
+}

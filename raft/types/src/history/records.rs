@@ -1,0 +1,154 @@
+//! The stored records of history.
+
+use bytes::Bytes;
+
+use crate::codec::record;
+use crate::ids::VersionId;
+use crate::names::ObjectKey;
+use crate::records::{BucketRecord, VersionEntry};
+use crate::time::MillisUtc;
+
+record! {
+    /// How long a bucket keeps removed versions.
+    #[derive(Copy, Default)]
+    pub struct Window {
+        /// Its length; 0 turns history off.
+        1 => millis: u64,
+        /// Whether a lack of space refuses writes instead of shortening the window.
+        2 => is_protected: bool,
+    }
+}
+
+record! {
+    /// How many scheduled snapshots of each period a bucket keeps.
+    #[derive(Copy, Default)]
+    pub struct Schedule {
+        /// Hourly snapshots.
+        1 => hourly: u32,
+        /// Daily snapshots.
+        2 => daily: u32,
+        /// Weekly snapshots.
+        3 => weekly: u32,
+        /// Monthly snapshots.
+        4 => monthly: u32,
+    }
+}
+
+record! {
+    /// A position and a time.
+    #[derive(Copy)]
+    pub struct Point {
+        /// The position.
+        1 => position: VersionId,
+        /// The time.
+        2 => time: MillisUtc,
+    }
+}
+
+record! {
+    /// A bucket that was deleted within its window. Its keys, documents, counters and uploads still exist.
+    pub struct DeletedBucket {
+        /// Its last record.
+        1 => record: BucketRecord,
+        /// When it was deleted.
+        2 => time: MillisUtc,
+    }
+}
+
+record! {
+    /// The settings and totals of one bucket's history.
+    #[derive(Default)]
+    pub struct HistoryRecord {
+        /// The length of the window in force; 0 if history is off.
+        1 => window_millis: u64,
+        /// See [`Window::is_protected`].
+        2 => is_protected: bool,
+        /// Whether the window was set for this bucket. Otherwise it follows the cluster's default.
+        3 => has_own_window: bool,
+        /// The history is complete from this time on, unless it is off.
+        4 => complete_from: MillisUtc,
+        /// When the window was last shortened for lack of space.
+        5 => shortened: Option<MillisUtc>,
+        /// Rows in `removed_versions`.
+        6 => versions: u64,
+        /// The logical bytes that they keep.
+        7 => bytes: u64,
+        /// The time of the newest row in `time_marks`, if there is any.
+        8 => newest_mark: Option<MillisUtc>,
+        /// The key in `removals` at which expiry continues. Snapshots hold all earlier rows.
+        9 => cursor: Bytes,
+        /// The position of the newest snapshot, if there is any.
+        10 => newest_snapshot: Option<VersionId>,
+        /// The highest position of a deleted snapshot, and the time of the last such deletion.
+        11 => deleted_snapshots: Option<Point>,
+        /// The snapshot schedule.
+        12 => schedule: Option<Schedule>,
+        /// Set while the bucket is deleted.
+        13 => deleted: Option<Box<DeletedBucket>>,
+    }
+}
+
+impl HistoryRecord {
+    /// The window in force.
+    #[must_use]
+    pub fn window(&self) -> Window {
+        Window {
+            millis: self.window_millis,
+            is_protected: self.is_protected,
+        }
+    }
+
+    /// The time before which removed versions have left the window.
+    #[must_use]
+    pub fn expires_before(&self, now: MillisUtc) -> MillisUtc {
+        MillisUtc(now.0.saturating_sub(self.window_millis)).max(self.complete_from)
+    }
+}
+
+record! {
+    /// A version or delete marker that was deleted or overwritten. It keeps its references and its class count.
+    /// External content is not kept: its row only shows that the version existed.
+    pub struct RemovedVersion {
+        /// The entry as it was when it was removed.
+        1 => entry: VersionEntry,
+        /// The command that removed it.
+        2 => removed: Point,
+    }
+}
+
+record! {
+    /// The value of a row in `removals`.
+    pub struct RemovalRecord {
+        /// The object's key.
+        1 => key: ObjectKey,
+    }
+}
+
+record! {
+    /// The first command that changed a bucket in one second.
+    pub struct TimeMark {
+        /// Its position.
+        1 => position: VersionId,
+    }
+}
+
+record! {
+    /// A named position, whose versions do not expire.
+    #[derive(Copy)]
+    pub struct SnapshotRecord {
+        /// What it shows.
+        1 => at: Point,
+        /// When the `history` job deletes it.
+        2 => expires: Option<MillisUtc>,
+        /// Whether the schedule created it, and so may delete it.
+        3 => is_scheduled: bool,
+    }
+}
+
+impl SnapshotRecord {
+    /// Whether the snapshot holds a version that was removed at the position `removed`.
+    #[must_use]
+    pub fn holds(&self, version: VersionId, removed: VersionId) -> bool {
+        version < self.at.position && self.at.position <= removed
+    }
+}
