@@ -107,12 +107,17 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
     for replica in record
         .replicas
         .iter()
-        .filter(|replica| replica.state == ReplicaState::Present)
+        .filter(|replica| replica.state != ReplicaState::Removing)
     {
         let depth = depth(shared, settings.scrub.mode, replica.backend);
         let file = file_of(content, replica);
         let bytes = depth.bytes(&file);
-        if !shared.backends.is_usable(replica.backend) {
+        if replica.state == ReplicaState::Suspect {
+            pass.hold(
+                "skipped: the replica is already suspect, and waits for `repair`",
+                1,
+            );
+        } else if !shared.backends.is_usable(replica.backend) {
             pass.hold("skipped: the leader cannot use the backend", 1);
         } else if !shared.affords(
             replica.backend,

@@ -3,6 +3,8 @@
 use raft_types::commands::MarkSuspect;
 
 use super::*;
+use crate::jobs::scrub::Scrub;
+use crate::jobs::tests::running_job::RunningJob;
 
 async fn suspect(world: &World, blob: BlobId, backend: usize) {
     let replicas = world.blob(blob).replicas;
@@ -140,5 +142,20 @@ async fn m4_mass_suspicion_holds_the_walk_until_repair_is_resumed() {
     world.jobs.repair().await;
     world.jobs.replicate().await;
     assert_eq!(present(&world, sound).len(), 1);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn scrubbing_reports_the_suspects_that_it_skips() {
+    let world = world(2, 2).await;
+    let blob = put(&world, "k", SMALL).await;
+    suspect(&world, blob, 0).await;
+    let job = RunningJob::start(&world, Scrub);
+    maintenance::run(&world, JobId::Scrub).await;
+    job.stop().await;
+    let report = world.jobs.shown(JobId::Scrub);
+    let skipped = report.held.iter().find(|(reason, _)| reason.contains("suspect"));
+    assert_eq!((report.items, skipped.map(|(_, count)| *count)), (1, Some(1)));
+    world.jobs.repair().await;
     world.finish().await;
 }
