@@ -242,7 +242,7 @@ fn a_package_is_named_after_its_path() {
         let folder = package
             .manifest_path
             .parent()
-            .expect("a manifest lies in a folder");
+            .expect("a manifest has a parent directory");
         let path = folder
             .strip_prefix(root().to_str().expect("a readable path"))
             .expect("inside the workspace");

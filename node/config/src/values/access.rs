@@ -13,7 +13,7 @@ pub struct CredentialSettings {
     pub secret_access_key: Secret,
 }
 
-/// The buckets that a user may use, whoever owns them.
+/// The buckets that a user may use, regardless of their owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedBuckets {
     /// Every bucket.
