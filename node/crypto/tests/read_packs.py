@@ -111,6 +111,15 @@ class Packs(unittest.TestCase):
         self.assertEqual(blob["blob_id"], BLOB_ID)
         self.assertEqual(blob["footer"], json.loads(self.reader("--footer-only", FILE).stdout))
 
+    def test_damaged_keyring_is_skipped_beside_an_intact_one(self) -> None:
+        damaged = self.save((GOLDEN / MANIFEST["keyring"]).read_bytes()[:-1], "keyring")
+        result = self.reader("--keyring", damaged, FILE)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertEqual(result.stdout, self.reader(FILE).stdout)
+        self.assertIn(f"skipping {damaged}".encode(), result.stderr)
+        self.key.write_bytes(b"x" * 32)
+        self.assert_refuses(b"no keyring object can be opened", "--keyring", damaged, FILE)
+
     def test_missing_blob_or_id_is_reported(self) -> None:
         self.assert_refuses(b"not found", "--blob-id", BLOB_ID, self.save(b""))
         self.assert_refuses(b"a pack needs", self.save(pack_of(OTHER)))

@@ -8,6 +8,7 @@ mod explain;
 mod incidents;
 mod jobs;
 mod questions;
+mod sample;
 mod settings;
 mod sign_on;
 mod status;

@@ -16,7 +16,7 @@ use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::{BackendName, NodeName};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// Concurrent handshakes with one node. A peer port drops handshakes beyond its limit, and a burst of requests needs a
 /// connection each.
@@ -127,13 +127,7 @@ impl BackendAccess {
         let tls = self.tls.clone().ok_or_else(|| {
             io::Error::other(format!("this node needs a `cluster` section to reach {node}"))
         })?;
-        let handshakes = Arc::clone(
-            self.handshakes
-                .lock()
-                .entry(node.clone())
-                .or_insert_with(|| Arc::new(Semaphore::new(HANDSHAKES))),
-        );
-        let _turn = tokio::time::timeout(HANDSHAKE_WAIT, handshakes.acquire()).await;
+        let _permit = self.handshake_permit(node).await;
         let known = self.addresses.lock().get(node).cloned();
         let mut failure = io::Error::other(format!(
             "the address of {node} is unknown: it has not joined, and is not in `cluster.peers`"
@@ -148,6 +142,18 @@ impl BackendAccess {
             }
         }
         Err(failure)
+    }
+
+    /// Returns `None` after [`HANDSHAKE_WAIT`].
+    async fn handshake_permit(&self, node: &NodeName) -> Option<OwnedSemaphorePermit> {
+        let handshakes = Arc::clone(
+            self.handshakes
+                .lock()
+                .entry(node.clone())
+                .or_insert_with(|| Arc::new(Semaphore::new(HANDSHAKES))),
+        );
+        let permit = tokio::time::timeout(HANDSHAKE_WAIT, handshakes.acquire_owned()).await;
+        permit.ok()?.ok()
     }
 
     pub fn remote_workers(&self) -> RemoteWorkers {
@@ -169,5 +175,30 @@ impl BackendAccess {
                 Box::pin(async move { Ok(Box::new(access.dial(DISK_PROTOCOL, &node).await?.io) as _) })
             }),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn handshakes_are_limited_per_node_with_a_bounded_wait() {
+        let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+        let access = BackendAccess::new(&file.load().unwrap().config).unwrap();
+        let busy: NodeName = "busy".parse().unwrap();
+        let idle: NodeName = "idle".parse().unwrap();
+        let mut permits = Vec::new();
+        for _ in 0..HANDSHAKES {
+            permits.push(access.handshake_permit(&busy).await.unwrap());
+        }
+        assert!(access.handshake_permit(&busy).await.is_none());
+        assert!(access.handshake_permit(&idle).await.is_some());
+
+        let (queued, ()) = tokio::join!(access.handshake_permit(&busy), async {
+            tokio::time::sleep(HANDSHAKE_WAIT / 2).await;
+            permits.pop();
+        });
+        assert!(queued.is_some());
     }
 }

@@ -49,3 +49,39 @@ impl Job for ProveKeys {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Options, World, bytes};
+
+    /// Runs a step, and returns whether the next command would wake the job before [`INTERVAL`].
+    async fn wakes_early(job: &mut ProveKeys, turn: &mut Turn) -> bool {
+        job.step(turn).await.unwrap();
+        job.applied = None;
+        tokio::time::timeout(INTERVAL / 2, job.wait(&turn.shared))
+            .await
+            .is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_new_key_shortens_the_interval_for_one_burst() {
+        let world = World::empty(Options::default()).await;
+        let (_stop, stopped) = tokio::sync::watch::channel(false);
+        let mut turn = Turn::new(world.jobs.shared.clone(), stopped);
+        let mut job = ProveKeys {
+            seen: Some(world.keys.prove_pending(None).await.unwrap()),
+            ..ProveKeys::default()
+        };
+        world.create_bucket().await;
+        world.put("key", &bytes(1, 100)).await.unwrap();
+
+        tokio::time::pause();
+        assert!(wakes_early(&mut job, &mut turn).await);
+        tokio::time::advance(BURST).await;
+        assert!(!wakes_early(&mut job, &mut turn).await);
+        tokio::time::resume();
+        drop(turn);
+        world.finish().await;
+    }
+}

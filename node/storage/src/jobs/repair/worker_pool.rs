@@ -304,3 +304,31 @@ fn note_end(ended: Result<(), JoinError>) {
         tracing::error!(%error, "repair task panicked");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{World, bytes};
+
+    #[tokio::test]
+    async fn a_policy_is_reused_until_it_expires_or_the_state_changes() {
+        let world = World::new().await;
+        let before = world.metadata.local();
+        world.put("key", &bytes(1, 100)).await.unwrap();
+        let (_stop, stopped) = watch::channel(false);
+        let pool = WorkerPool::new(JobId::Repair, &world.jobs.shared, &Claims::default(), &stopped);
+        let is_reused = |read_at: Instant, view: &View| {
+            let first = pool.context.recent_policies(&before).unwrap();
+            pool.context.recent.lock().as_mut().unwrap().1 = read_at;
+            Arc::ptr_eq(&first, &pool.context.recent_policies(view).unwrap())
+        };
+        // A time in the future stays fresh however slowly the test runs.
+        let fresh = Instant::now() + Duration::from_hours(1);
+        let expired = Instant::now().checked_sub(POLICY_REUSE).unwrap();
+        assert!(is_reused(fresh, &before));
+        assert!(!is_reused(expired, &before));
+        assert!(!is_reused(fresh, &world.metadata.local()));
+        drop((pool, before));
+        world.finish().await;
+    }
+}
