@@ -70,10 +70,9 @@ fn take(view: &View) -> Result<Value, Failure> {
             "references": references(view, &rows, id)?,
         }));
     }
-    let violations = invariants::ALL.iter().flat_map(|invariant| {
-        let found = (invariant.check)(&rows).into_iter();
-        found.map(move |detail| format!("{}: {detail}", invariant.id))
-    });
+    let violations = invariants::violations(view)?
+        .into_iter()
+        .map(|violation| format!("{}: {}", violation.id, violation.detail));
     Ok(json!({
         "backends": backends,
         "garbage": rows.garbage.len(),

@@ -130,6 +130,7 @@ pub(super) fn destroy<T: ReadTables>(
     }
     if context.get(&HistoryKey { bucket })?.is_some() {
         context.delete(&HistoryKey { bucket });
+        context.changed(raft_types::current::Table::History);
         // The keyring lists deleted buckets that can be restored. Its index notices writes of this row.
         context.delete(&BucketKey { bucket });
     }

@@ -202,6 +202,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
 
     /// Forgets what a command gathered that was taken back.
     pub(super) fn forget(&mut self) {
+        self.unreferenced_since = self.now;
         self.deltas = Deltas::default();
         self.references = References::default();
         self.effects.clear();

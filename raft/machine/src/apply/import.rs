@@ -2,13 +2,14 @@
 
 use raft_types::commands::FoundOriginal;
 use raft_types::keys::CurrentKey;
-use raft_types::records::{Content, ObjectAttributes, ObjectRecord, Original};
+use raft_types::records::{Content, ObjectAttributes, ObjectRecord, Original, VersionEntry};
 use raft_types::{Record, TransferId, limits};
 
 use super::class;
 use super::commit::new_record;
 use super::context::Context;
 use super::counters::signed;
+use super::history::removed;
 use super::stop::Stop;
 use super::transfer::{count, let_go, put_original};
 use super::versions::{self, Place};
@@ -77,9 +78,14 @@ pub(super) fn import<T: ReadTables>(
             let key = place.key.clone();
             context.put(&CurrentKey { bucket, key }, &record);
             context.deltas.bucket(bucket).bytes += signed(size) - signed(stale.size);
-            class::leave(context, bucket, stale.placement);
             class::enter(context, bucket, record.placement)?;
             let_go(context, bucket, &stale)?;
+            if stale.version == record.version {
+                class::leave(context, bucket, stale.placement);
+            } else {
+                context.deltas.bucket(bucket).changes_entries = true;
+                removed::keep_or_drop(context, place, VersionEntry::Object(stale))?;
+            }
             count(context, bucket, transfer, |row| row.external.add(size))?;
         }
         // A noncurrent version keeps its tag, so that it is readable again once the original is restored.

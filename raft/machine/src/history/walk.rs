@@ -197,7 +197,7 @@ struct Entries<C, K> {
 }
 
 impl<C: Cursor, K: EntryKey> Entries<C, K> {
-    fn new<'a, T: ReadTables<Cursor<'a> = C>>(tables: &'a T, range: &KeyRange) -> Result<Self, Fault> {
+    fn new<'a, T: ReadTables<Cursor<'a> = C> + 'a>(tables: &'a T, range: &KeyRange) -> Result<Self, Fault> {
         let cursor = tables.cursor(&range.lower, &range.upper)?;
         let mut entries = Self {
             cursor,

@@ -6,6 +6,7 @@
 
 mod blobs;
 mod classes;
+mod history;
 mod names;
 mod objects;
 mod sessions;
@@ -35,7 +36,7 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// All invariants.
+/// The invariants over a [`World`], which lacks bucket history. Use [`violations`] for a state that may have any.
 pub const ALL: &[Invariant] = &[
     Invariant {
         id: "I1",
@@ -145,17 +146,29 @@ pub const ALL: &[Invariant] = &[
     },
 ];
 
+/// The invariants for which removed versions and restorable buckets count like live ones.
+const INCLUDING_HISTORY: [&str; 6] = ["I1", "I3", "I8", "I13", "I15", "I17"];
+
 /// Where invariants do not hold. A row that cannot be read is a fault.
 pub fn violations(tables: &impl ReadTables) -> Result<Vec<Violation>, Fault> {
     let world = World::read(tables)?;
+    let history = history::Rows::read(tables)?;
+    let merged = history.merged_with(&world);
     let mut violations = Vec::new();
     for invariant in ALL {
-        let found = (invariant.check)(&world).into_iter();
+        let rows = if INCLUDING_HISTORY.contains(&invariant.id) {
+            &*merged
+        } else {
+            &world
+        };
+        let found = (invariant.check)(rows).into_iter();
         violations.extend(found.map(|detail| Violation {
             id: invariant.id,
             detail,
         }));
     }
+    let found = history.i22_tables_agree(&world).into_iter();
+    violations.extend(found.map(|detail| Violation { id: "I22", detail }));
     Ok(violations)
 }
 

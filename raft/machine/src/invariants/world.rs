@@ -22,7 +22,7 @@ use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::{queries, rows};
 
-/// All rows of a state, in memory.
+/// All rows of a state, in memory, except those of bucket history.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "each field is the table of its name")]
 pub struct World {
@@ -65,11 +65,11 @@ pub struct World {
     pub origins: BTreeMap<OriginKey, OriginRecord>,
 }
 
-fn list<K: Row>(tables: &impl ReadTables) -> Result<Vec<(K, K::Record)>, Fault> {
+pub(super) fn list<K: Row>(tables: &impl ReadTables) -> Result<Vec<(K, K::Record)>, Fault> {
     rows::page(tables, &KeyRange::of_table(K::table()), None, usize::MAX)
 }
 
-fn map<K: Row + Ord>(tables: &impl ReadTables) -> Result<BTreeMap<K, K::Record>, Fault> {
+pub(super) fn map<K: Row + Ord>(tables: &impl ReadTables) -> Result<BTreeMap<K, K::Record>, Fault> {
     Ok(list(tables)?.into_iter().collect())
 }
 

@@ -2,6 +2,7 @@
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
 use raft_types::current::{Outcome, Rejection};
+use raft_types::keys::Table;
 use raft_types::records::{
     BucketCounters, BucketRecord, DeadUpload, ReleaseSubject, VersionEntry, Versioning,
 };
@@ -36,6 +37,7 @@ impl Model {
             lock: None,
         };
         self.buckets.insert(id, record);
+        self.follow_default_window(id);
         Ok(Outcome::BucketCreated(id))
     }
 
@@ -43,25 +45,34 @@ impl Model {
     /// not: they are released.
     pub(super) fn delete_bucket(&mut self, command: &DeleteBucket) -> Result<Outcome, No> {
         let id = command.bucket;
-        self.bucket_or_none(id)?;
+        let record = self.bucket_or_none(id)?.clone();
         let transfers = self.transfers_of(id);
         let reads_through = transfers
             .iter()
             .any(|(_, transfer)| transfer.progress.reads_through);
-        if reads_through || self.versions.keys().any(|(bucket, _)| *bucket == id) {
+        let has_snapshots = !self.history_mut(id).snapshots.is_empty();
+        if reads_through || has_snapshots || self.versions.keys().any(|(bucket, _)| *bucket == id) {
             return Err(Rejection::BucketNotEmpty.into());
         }
         self.buckets.remove(&id);
-        self.keys.retain(|(bucket, _), _| *bucket != id);
-        self.documents.retain(|(bucket, _), _| *bucket != id);
         self.transfers.retain(|(bucket, _), _| *bucket != id);
         if self.buckets.values().all(|bucket| bucket.lock.is_none()) {
             self.lock_clock = None;
         }
-        if !transfers.is_empty() || self.uploads.keys().any(|(bucket, ..)| *bucket == id) {
-            self.release_later(ReleaseSubject::Bucket(id));
+        if !self.keep_deleted(id, &record) {
+            self.destroy_bucket(id, &record);
         }
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn destroy_bucket(&mut self, id: BucketId, record: &BucketRecord) {
+        self.histories.remove(&id);
+        self.keys.retain(|(bucket, _), _| *bucket != id);
+        self.documents.retain(|(bucket, _), _| *bucket != id);
+        self.touch(Table::Buckets);
+        if record.transfers > 0 || self.uploads.keys().any(|(bucket, ..)| *bucket == id) {
+            self.release_later(ReleaseSubject::Bucket(id));
+        }
     }
 
     pub(super) fn set_versioning(&mut self, command: &SetVersioning) -> Result<Outcome, No> {
@@ -103,7 +114,7 @@ impl Model {
     /// What a bucket holds, summed up. Nothing is counted for one that is gone.
     pub fn bucket_counters(&self, bucket: BucketId) -> BucketCounters {
         let mut counters = BucketCounters::default();
-        if !self.buckets.contains_key(&bucket) {
+        if !self.is_live_or_restorable(bucket) {
             return counters;
         }
         for (_, entries) in self.versions.iter().filter(|((of, _), _)| *of == bucket) {

@@ -85,7 +85,7 @@ impl Model {
 
     /// The class of each version with this manifest.
     pub(super) fn manifest_holders(&self, upload: UploadId) -> Vec<ClassSet> {
-        self.objects()
+        self.stored_objects()
             .filter(|(.., object)| object.content == Content::Manifest(upload))
             .map(|(.., object)| ClassSet::of(object.placement))
             .collect()
@@ -138,7 +138,9 @@ impl Model {
     }
 
     pub(super) fn bucket_class_counts(&self, bucket: BucketId) -> Vec<ClassCount> {
-        let versions = self.objects().map(|(of, _, object)| (of, object.placement));
+        let versions = self
+            .stored_objects()
+            .map(|(of, _, object)| (of, object.placement));
         let uploads = self
             .uploads
             .iter()

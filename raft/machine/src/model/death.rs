@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::Release;
-use raft_types::current::{Outcome, Rejection};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{
     BlobList, ClassSet, Content, DeadUpload, PartRecord, Piece, ReleaseRecord, ReleaseSubject,
 };
@@ -29,7 +29,7 @@ impl Model {
     pub(super) fn references(&self) -> BTreeMap<BlobId, Vec<ClassSet>> {
         let mut counts: BTreeMap<BlobId, Vec<ClassSet>> = BTreeMap::new();
         let mut count = |blob: BlobId, classes: ClassSet| counts.entry(blob).or_default().push(classes);
-        for (.., object) in self.objects() {
+        for (.., object) in self.stored_objects() {
             let classes = ClassSet::of(object.placement);
             match &object.content {
                 Content::Blob(blob) => count(*blob, classes),
@@ -59,7 +59,7 @@ impl Model {
 
     /// How many versions hold a manifest.
     pub(super) fn objects_of_manifest(&self, upload: UploadId) -> usize {
-        self.objects()
+        self.stored_objects()
             .filter(|(.., object)| object.content == Content::Manifest(upload))
             .count()
     }
@@ -123,7 +123,7 @@ impl Model {
             row,
             ReleaseRecord {
                 subject,
-                since: self.now,
+                since: self.moment.backdated.unwrap_or(self.now),
                 after: 0,
             },
         );
@@ -136,6 +136,7 @@ impl Model {
         if release.after != command.after {
             return Err(Rejection::Changed.into());
         }
+        self.moment.backdated = self.has(Feature::History).then_some(release.since);
         let limit = command.limit.max(1) as usize;
         let after = release.after;
         let step = match &release.subject {

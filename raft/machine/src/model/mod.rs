@@ -12,7 +12,7 @@
 //!
 //! Deliberately not modelled: effects, which are only hints; the texts of malformed-command rejections and incidents;
 //! the size limits of the event queue and of the master key history; and the row limit per command (a reclaim step
-//! runs up to its own limit, and all keys of a bucket are destroyed with it).
+//! runs up to its own limit, history expires in one step, and all keys of a bucket are destroyed with it).
 //! If several rejections apply, the first in check order is returned.
 //!
 //! A command that only stores or adds to a row needs no model. The generator does not send it, and it is tested in
@@ -32,6 +32,7 @@ mod edit;
 mod event;
 mod expiry;
 mod generator;
+mod history;
 mod job;
 mod key;
 mod life;
@@ -52,6 +53,7 @@ mod session;
 mod shard;
 mod take_over;
 mod transfer;
+mod undelete;
 mod upload;
 mod write;
 
@@ -78,6 +80,7 @@ use raft_types::{
 
 use crate::apply::EntryContext;
 use blob::Blob;
+use history::BucketHistory;
 use session::Session;
 use upload::Manifest;
 
@@ -120,6 +123,8 @@ pub struct Model {
     cursors: BTreeMap<String, u64>,
     /// All versions and delete markers of a key, the oldest first.
     versions: BTreeMap<(BucketId, ObjectKey), Vec<VersionEntry>>,
+    /// Bucket 0 has the default window.
+    histories: BTreeMap<BucketId, BucketHistory>,
     uploads: BTreeMap<(BucketId, ObjectKey, UploadId), UploadRecord>,
     parts: BTreeMap<UploadId, BTreeMap<PartNumber, PartRecord>>,
     manifests: BTreeMap<UploadId, Manifest>,
@@ -158,6 +163,8 @@ struct Moment {
     /// Contents that versions and parts have let go, and those that versions took anew.
     lost: Vec<(Content, ClassSet)>,
     taken: Vec<Content>,
+    /// The date of its garbage and releases, if that is not the present.
+    backdated: Option<MillisUtc>,
     /// Live attempts that it would have deleted, and the incident of each.
     live: Vec<(BlobId, AttemptAddress, RowId)>,
 }
@@ -217,6 +224,7 @@ impl Model {
             events: Vec::new(),
             cursors: BTreeMap::new(),
             versions: BTreeMap::new(),
+            histories: BTreeMap::new(),
             uploads: BTreeMap::new(),
             parts: BTreeMap::new(),
             manifests: BTreeMap::new(),
@@ -512,6 +520,7 @@ impl Model {
             Command::ClearBucketKey(command) => self.clear_bucket_key(command.bucket),
             Command::SetBucketOwner(command) => self.set_bucket_owner(command),
             Command::PutPerson(command) => self.put_person(command),
+            Command::ChangeHistory(command) => self.change_history(command.bucket, &command.change),
             Command::IfUnchanged(command) => self.if_unchanged(seq, floor, command),
 
             Command::AddUsage(_)

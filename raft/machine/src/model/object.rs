@@ -169,6 +169,7 @@ impl Model {
 
     /// A new null version replaces the existing one, whether that is current or noncurrent.
     pub(super) fn add_entry(&mut self, bucket: BucketId, key: &ObjectKey, entry: VersionEntry) {
+        self.note_change(bucket);
         if entry.is_null() {
             self.remove_entry(bucket, key, VersionName::Null);
         }
@@ -178,7 +179,21 @@ impl Model {
             .push(entry);
     }
 
+    /// Moves an entry into the history, or drops it if nothing needs it.
     pub(super) fn remove_entry(
+        &mut self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        name: VersionName,
+    ) -> Option<VersionEntry> {
+        let entry = self.take_entry(bucket, key, name)?;
+        if !self.keep_removed(bucket, key, &entry) {
+            self.drop_content(&entry);
+        }
+        Some(entry)
+    }
+
+    pub(super) fn take_entry(
         &mut self,
         bucket: BucketId,
         key: &ObjectKey,
@@ -190,12 +205,16 @@ impl Model {
         if entries.is_empty() {
             self.versions.remove(&place);
         }
-        if let VersionEntry::Object(object) = &removed {
+        self.note_change(bucket);
+        Some(removed)
+    }
+
+    pub(super) fn drop_content(&mut self, entry: &VersionEntry) {
+        if let VersionEntry::Object(object) = entry {
             self.moment
                 .lost
                 .push((object.content.clone(), ClassSet::of(object.placement)));
         }
-        Some(removed)
     }
 
     /// Each target for itself.

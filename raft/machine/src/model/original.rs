@@ -71,6 +71,12 @@ impl Model {
         };
         if is_new_key || is_update {
             check_size(&new)?;
+            if own.as_ref().is_none_or(|old| old.version != new.version) {
+                self.note_change(bucket);
+                if let Some(old) = &own {
+                    self.remove_entry(bucket, &found.key, VersionName::of(old.version, old.is_null));
+                }
+            }
             new.is_null = own.map_or(new.is_null, |object| object.is_null);
             // An external version is the oldest of its key, so a current one is the only one.
             self.versions
@@ -125,7 +131,7 @@ impl Model {
             if self.is_locked(&object, false) {
                 return Err(Rejection::Locked.into());
             }
-            self.remove_entry(bucket, key, VersionName::of(object.version, object.is_null));
+            self.take_entry(bucket, key, VersionName::of(object.version, object.is_null));
             self.origins.remove(&(bucket, key.clone()));
         }
         Ok(Outcome::Done)

@@ -14,6 +14,7 @@ use super::{Model, No, malformed};
 const WAITING: &[&str] = &[
     "AbandonReplicas",
     "AbortUpload",
+    "ChangeHistory",
     "ChangeObject",
     "ChangeTransfer",
     "ClearBucketKey",
@@ -252,6 +253,7 @@ impl Model {
             },
         };
         self.buckets.insert(bucket, record);
+        self.follow_default_window(bucket);
         Ok(Outcome::Done)
     }
 

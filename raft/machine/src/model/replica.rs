@@ -206,6 +206,7 @@ impl Model {
         };
         let death = Death {
             index,
+            since: self.moment.backdated.unwrap_or(self.now),
             ..self.death_now(&blob, DeathCause::Unreferenced)
         };
         for replica in &mut blob.replicas {

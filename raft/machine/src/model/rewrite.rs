@@ -13,7 +13,7 @@ impl Model {
     pub(super) fn replace_blobs(&mut self, command: &ReplaceBlobs) -> Result<Outcome, No> {
         self.require(Feature::KeyRotation)?;
         let before = self
-            .version_mut(command.bucket, &command.key, command.version)?
+            .rewritable_mut(command.bucket, &command.key, command.version)?
             .clone();
         match (before.content, command.part) {
             (Content::Manifest(upload), Some(number)) => {
@@ -25,7 +25,7 @@ impl Model {
             (Content::Manifest(_), None) | (_, Some(_)) => return Err(Rejection::Changed.into()),
             (old, None) => {
                 let new = self.rewrite(command, old, ClassSet::of(before.placement), before.size)?;
-                let object = self.version_mut(command.bucket, &command.key, command.version)?;
+                let object = self.rewritable_mut(command.bucket, &command.key, command.version)?;
                 object.content = new;
                 object.etag = command.etag.unwrap_or(before.etag);
                 check_size(object)?;

@@ -6,6 +6,8 @@
 mod commands;
 mod keys;
 mod records;
+#[cfg(test)]
+mod tests;
 
 pub use crate::names::SnapshotName;
 pub use commands::{

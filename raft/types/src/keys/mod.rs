@@ -49,6 +49,11 @@
 //! | `transfers` | bucket u64, transfer u32 | [`TransferRecord`](crate::records::TransferRecord) |
 //! | `skipped` | bucket u64, transfer u32, number u64 | [`SkippedRecord`](crate::records::SkippedRecord) |
 //! | `origins` | bucket u64, key raw | [`OriginRecord`](crate::records::OriginRecord) |
+//! | `history` | bucket u64; 0 for the cluster's default | `HistoryRecord` |
+//! | `removed_versions` | bucket u64, key escaped, version inverted | `RemovedVersion` |
+//! | `removals` | bucket u64, time u64, position, version | the object key, derived |
+//! | `time_marks` | bucket u64, start of a second u64 | position of the first change in that second |
+//! | `snapshots` | bucket u64, name | `SnapshotRecord` |
 //!
 //! A layout never changes once released; a new meaning gets a new table.
 

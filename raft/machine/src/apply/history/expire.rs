@@ -20,8 +20,8 @@ use crate::{history, rows};
 /// Removals that one step reads in a bucket with snapshots, which may hold most of them.
 const EXAMINED_AT_ONCE: usize = 1_000;
 
-/// Time marks that one step deletes.
-const MARKS_AT_ONCE: usize = 200;
+/// Time marks that one step deletes. With six rows per version, this leaves over 200 rows for backend counters.
+const MARKS_AT_ONCE: usize = 100;
 
 pub(super) fn step<T: ReadTables>(
     context: &mut Context<'_, '_, T>,

@@ -74,7 +74,7 @@ fn prepare_copy<T: ReadTables>(
     match &source.content {
         Content::External(_) => return Err(Rejection::ExternalContent.into()),
         Content::Blobs(list) => {
-            *blobs_left = required(blobs_left.checked_sub(list.pieces.len()), Rejection::TooLarge)?
+            *blobs_left = required(blobs_left.checked_sub(list.pieces.len()), Rejection::TooLarge)?;
         }
         Content::Blob(_) | Content::Manifest(_) => {}
     }

@@ -17,7 +17,7 @@ use crate::transaction::Transaction;
 use crate::{EntryContext, queries};
 
 /// Rows that a command writes, its number and floor included.
-fn rows_of(machine: &Machine, command: Command) -> (usize, Outcome) {
+pub(super) fn rows_of(machine: &Machine, command: Command) -> (usize, Outcome) {
     let seq = machine.session.next;
     let envelope = Envelope::numbered(machine.session.id, seq, seq, command);
     let mut transaction = Transaction::new(&machine.tables);
@@ -147,7 +147,7 @@ fn put_parts(machine: &mut Machine, part: &CommitPart, count: u16) {
 }
 
 /// Applies many commands in one transaction, without looking at the invariants in between.
-fn apply_all(machine: &mut Machine, commands: impl Iterator<Item = Command>) {
+pub(super) fn apply_all(machine: &mut Machine, commands: impl Iterator<Item = Command>) {
     let mut log = Vec::new();
     let mut transaction = Transaction::new(&machine.tables);
     for command in commands {

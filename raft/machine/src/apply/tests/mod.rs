@@ -13,6 +13,7 @@ mod declarations;
 mod drains;
 mod epochs;
 mod fixture;
+mod history;
 mod keys;
 mod levels;
 mod lives;

@@ -12,7 +12,7 @@ use raft_types::current::{Command, DeleteResult, Outcome, Proposal};
 use super::coverage::variant;
 use super::{check, config};
 use crate::model::generator::dice::{Dice, WORDS};
-use crate::model::generator::features::feature_steps;
+use crate::model::generator::features::{FeatureStep, feature_steps};
 use crate::model::generator::history::History;
 
 /// Longer than any generated retention.
@@ -114,7 +114,7 @@ const GATED: &[&str] = &[
 
 impl History {
     /// Ends all declarations, legal holds, retentions and transfers, so that everything can be deleted.
-    fn unlock(&mut self) {
+    pub(super) fn unlock(&mut self) {
         // The history may have cancelled the next sequence numbers of its own sessions.
         self.reboot();
         let undeclare = Command::ProposeSettings(self.next_settings(u8::MAX));
@@ -156,6 +156,7 @@ impl History {
 fn command_names(command: &Command) -> Vec<String> {
     let name = command.name();
     let form = match command {
+        Command::ChangeHistory(command) => variant(&command.change),
         Command::ChangeObject(command) => variant(&command.change),
         Command::ChangeTransfer(command) => variant(&command.change),
         Command::IfUnchanged(command) => variant(&command.edit),
@@ -183,11 +184,15 @@ fn outcome_names(outcome: &Outcome) -> Vec<String> {
 }
 
 /// Runs a fixed sequence of histories until each pair of command and outcome has occurred.
-fn assert_reached(start: fn() -> History, mut missing: BTreeSet<(&str, &str)>) {
+pub(super) fn assert_reached(
+    start: fn() -> History,
+    steps: &impl Strategy<Value = Vec<FeatureStep>>,
+    mut missing: BTreeSet<(&str, &str)>,
+) {
     let mut runner = TestRunner::deterministic();
     for _ in 0..200 {
         let mut history = start();
-        history.run_features(feature_steps(120).new_tree(&mut runner).unwrap().current());
+        history.run_features(steps.new_tree(&mut runner).unwrap().current());
         for ((_, envelope), (_, outcome)) in history.log.iter().zip(&history.seen) {
             let Proposal::Numbered(numbered) = &envelope.proposal else {
                 continue;
@@ -223,11 +228,11 @@ fn histories_reach_every_case() {
     let cases = CASES
         .iter()
         .flat_map(|&(command, outcomes)| outcomes.iter().map(move |&outcome| (command, outcome)));
-    assert_reached(History::at_the_newest_level, cases.collect());
+    assert_reached(History::at_the_newest_level, &feature_steps(120), cases.collect());
 }
 
 #[test]
 fn commands_need_their_feature_level() {
     let cases = GATED.iter().map(|&command| (command, "Malformed"));
-    assert_reached(|| History::new(check), cases.collect());
+    assert_reached(|| History::new(check), &feature_steps(120), cases.collect());
 }

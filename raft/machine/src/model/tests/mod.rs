@@ -4,6 +4,7 @@ mod answers;
 mod coverage;
 mod ending;
 mod features;
+mod history;
 mod losses;
 mod rebuilds;
 mod reservations;

@@ -5,6 +5,7 @@ mod buckets;
 mod classes;
 mod declarations;
 mod edits;
+mod history;
 mod keys;
 mod shards;
 mod transfers;
@@ -17,6 +18,7 @@ use proptest::strategy::Union;
 use super::action::Action;
 use super::dice::{Dice, WORDS};
 use super::history::History;
+pub(crate) use history::history_steps;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FeatureAction {
@@ -43,6 +45,8 @@ pub(crate) enum FeatureAction {
     Relabel,
     CheckedEdit,
     PutPerson,
+    ChangeHistory,
+    RemoveBucket,
 }
 
 /// The actions and their weights.
@@ -92,7 +96,14 @@ const ACTIONS: &[(u32, FeatureAction)] = &[
 pub(crate) type FeatureStep = (FeatureAction, [u64; WORDS], [u64; WORDS]);
 
 pub(crate) fn feature_steps(number: impl Into<SizeRange>) -> impl Strategy<Value = Vec<FeatureStep>> {
-    let actions: Vec<_> = ACTIONS
+    weighted_steps(ACTIONS, number.into())
+}
+
+fn weighted_steps(
+    weights: &'static [(u32, FeatureAction)],
+    number: SizeRange,
+) -> impl Strategy<Value = Vec<FeatureStep>> {
+    let actions: Vec<_> = weights
         .iter()
         .map(|&(weight, action)| (weight, Just(action)))
         .collect();
@@ -121,6 +132,8 @@ impl History {
             FeatureAction::Core(action) => return self.act(action, *dice, *asking),
             FeatureAction::EnableLock => return self.lock_some_bucket(place, dice, asking),
             FeatureAction::ClassedUpload => return self.upload_in_some_class(dice, asking),
+            FeatureAction::RemoveBucket => return self.remove_some_bucket(place, dice, asking),
+            FeatureAction::ChangeHistory => self.some_history_change(dice),
             FeatureAction::ClassedWrite => self.some_classed_write(session, dice),
             FeatureAction::Transition => self.some_transition(dice),
             FeatureAction::Relabel => self.some_relabel(dice),

@@ -20,7 +20,7 @@ use crate::model::object::as_object;
 impl History {
     /// A version with content, occasionally under the wrong bucket or key.
     fn some_stored_version(&self, dice: &mut Dice) -> Option<(BucketId, ObjectKey, ObjectRecord)> {
-        let objects: Vec<_> = self.model.objects().collect();
+        let objects: Vec<_> = self.model.stored_objects().collect();
         let (bucket, key, object) = dice.pick(&objects)?;
         Some(match dice.below(16) {
             14 => (self.some_bucket(dice), key.clone(), object.clone()),

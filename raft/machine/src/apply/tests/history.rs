@@ -1,0 +1,274 @@
+//! Bucket history, snapshots and undelete.
+
+use bytes::Bytes;
+use raft_types::commands::{BucketTarget, ConfigureBucket, DeleteBucket, DeleteObjects, DeleteTarget};
+use raft_types::current::{Command, DeleteResult, Outcome, Rejection, Row};
+use raft_types::history::{
+    ExpireHistory, HistoryChange, HistoryKey, HistoryRecord, MAX_EXPIRED, MAX_TARGETS, RestoreTarget,
+    RestoreTargets, VersionTarget, VersionTargets, Window,
+};
+use raft_types::records::{BucketLock, DefaultRetention, RetentionMode, Versioning};
+use raft_types::{FeatureLevel, MillisUtc, Record, VersionId, limits};
+
+use super::bounds::{apply_all, rows_of};
+use super::fixture::{MIB, Machine, key, written_of};
+use crate::{history, invariants};
+
+const HOUR: u64 = 3_600_000;
+
+fn set_window(machine: &mut Machine, is_protected: bool) {
+    let window = Window {
+        millis: HOUR,
+        is_protected,
+    };
+    machine.done(Command::history(machine.bucket, HistoryChange::SetWindow(window)));
+    machine.now.0 += 1000;
+}
+
+fn with_window() -> Machine {
+    let mut machine = Machine::ready();
+    set_window(&mut machine, false);
+    machine
+}
+
+fn record(machine: &Machine) -> HistoryRecord {
+    history::record(&machine.tables, machine.bucket).unwrap()
+}
+
+fn expire(machine: &Machine, for_space: bool) -> Command {
+    let before = MillisUtc(u64::MAX);
+    Command::history(
+        machine.bucket,
+        HistoryChange::Expire(ExpireHistory { before, for_space }),
+    )
+}
+
+fn restore(machine: &Machine, versions: &[VersionTarget]) -> Command {
+    let targets = versions
+        .iter()
+        .map(|target| RestoreTarget {
+            key: target.key.clone(),
+            version: target.version,
+            replaces: machine.current(target.key.as_str()).map(|object| object.version),
+            drops_acl: false,
+        })
+        .collect();
+    Command::history(machine.bucket, HistoryChange::Restore(RestoreTargets { targets }))
+}
+
+fn purge(machine: &Machine, versions: &[VersionTarget]) -> Command {
+    let targets = versions.to_vec();
+    Command::history(machine.bucket, HistoryChange::Purge(VersionTargets { targets }))
+}
+
+fn target(name: &str, version: VersionId) -> VersionTarget {
+    VersionTarget {
+        key: key(name),
+        version,
+    }
+}
+
+#[test]
+fn history_needs_level_7() {
+    let mut machine = Machine::ready_at(FeatureLevel(6));
+    let command = Command::history(machine.bucket, HistoryChange::ResetWindow);
+    assert!(matches!(machine.rejection(command), Rejection::Malformed(_)));
+}
+
+/// Writes as many keys as one command deletes, one per second, with the most replicas that are collected inline.
+fn put_many(machine: &mut Machine) -> Vec<VersionTarget> {
+    let mut targets = Vec::new();
+    for number in 0..limits::DELETE_KEYS {
+        let name = number.to_string();
+        let blob = machine.new_blob(10, &[1, 2, 3]);
+        let commit = machine.commit(&name, written_of(vec![blob]));
+        machine.now.0 += 1000;
+        apply_all(machine, std::iter::once(Command::CommitObject(Box::new(commit))));
+        targets.push(target(&name, machine.current(&name).unwrap().version));
+    }
+    targets
+}
+
+fn assert_fits(machine: &Machine, command: Command) {
+    let (rows, outcome) = rows_of(machine, command);
+    assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    if let Outcome::Deleted(deleted) = outcome {
+        assert!(
+            deleted
+                .results
+                .iter()
+                .all(|result| matches!(result, DeleteResult::Gone(_)))
+        );
+    }
+    // Each node's disk may add a row of counters.
+    assert!(
+        rows + limits::NODES + limits::ROWS_OF_NUMBER <= limits::ROWS_WRITTEN,
+        "{rows} rows"
+    );
+}
+
+#[test]
+fn the_largest_commands_stay_within_the_row_limit() {
+    let mut machine = Machine::ready();
+    machine.attach_active("three");
+    put_many(&mut machine);
+    machine.set_versioning(Versioning::Enabled);
+    let newest = put_many(&mut machine);
+    machine.set_versioning(Versioning::Suspended);
+    // Without a window, each restore also turns a null version into garbage.
+    assert_fits(&machine, restore(&machine, &newest[..MAX_TARGETS]));
+    set_window(&mut machine, false);
+    assert_fits(&machine, purge(&machine, &newest[..MAX_TARGETS]));
+    let too_many = purge(&machine, &newest[..=MAX_TARGETS]);
+    assert!(matches!(machine.rejection(too_many), Rejection::Malformed(_)));
+    let targets = newest.into_iter().map(|target| DeleteTarget {
+        key: target.key,
+        version: None,
+        conditions: None,
+    });
+    let delete = DeleteObjects {
+        bucket: machine.bucket,
+        targets: targets.collect(),
+        owner: None,
+    };
+    assert_fits(&machine, Command::DeleteObjects(delete));
+
+    put_many(&mut machine);
+    put_many(&mut machine);
+    machine.now.0 += 2 * HOUR;
+    assert_fits(&machine, expire(&machine, false));
+    for (left, finished) in [(MAX_EXPIRED as u64, false), (0, true)] {
+        let outcome = machine.command(expire(&machine, false));
+        assert!(matches!(outcome, Outcome::Released(step) if step.finished == finished));
+        assert_eq!(record(&machine).versions, left);
+    }
+}
+
+#[test]
+fn lack_of_space_shortens_only_an_unprotected_window() {
+    let mut machine = with_window();
+    machine.put("k");
+    machine.delete("k", None);
+    for (is_protected, for_space, left) in [(false, false, 1), (true, true, 1), (false, true, 0)] {
+        set_window(&mut machine, is_protected);
+        machine.command(expire(&machine, for_space));
+        assert_eq!(record(&machine).versions, left);
+        assert_eq!(record(&machine).shortened.is_some(), left == 0);
+    }
+}
+
+#[test]
+fn restore_keeps_a_lock_and_adds_none() {
+    let mut machine = Machine::with_versioning(Versioning::Enabled);
+    machine.put("free");
+    let default = Some(DefaultRetention {
+        mode: RetentionMode::Compliance,
+        days: 1,
+        years: 0,
+    });
+    machine.done(Command::ConfigureBucket(Box::new(ConfigureBucket {
+        bucket: BucketTarget::Existing(machine.bucket),
+        documents: Vec::new(),
+        lock: Some(BucketLock { default }),
+    })));
+    machine.put("locked");
+    machine.now.0 += HOUR;
+    for (name, purged) in [
+        ("free", Outcome::Done),
+        ("locked", Outcome::Rejected(Rejection::Locked)),
+    ] {
+        let source = machine.current(name).unwrap();
+        machine.delete(name, None);
+        machine.command(restore(&machine, &[target(name, source.version)]));
+        let copy = machine.current(name).unwrap();
+        assert_eq!(copy.attributes(), source.attributes());
+        assert_eq!(
+            machine.command(purge(&machine, &[target(name, copy.version)])),
+            purged
+        );
+    }
+}
+
+#[test]
+fn garbage_dates_from_the_removal() {
+    let mut machine = with_window();
+    machine.put("k");
+    let upload = machine.create_upload("k");
+    machine.put_part(&upload, 1, 5 * MIB);
+    machine.committed(Command::CompleteUpload(Box::new(machine.complete(&upload, &[1]))));
+    machine.delete("k", None);
+    let removed = machine.now;
+    machine.now.0 += 2 * HOUR;
+    assert!(machine.garbage(1).is_empty());
+    machine.command(expire(&machine, false));
+    machine.release_all(10);
+    let dates: Vec<_> = machine.garbage(1).iter().map(|(_, row)| row.since).collect();
+    assert_eq!(dates, [removed, removed]);
+}
+
+#[test]
+fn history_does_not_follow_a_reused_name() {
+    let mut machine = with_window();
+    let bucket = machine.bucket;
+    let versions = [target("k", machine.put("k").1.version)];
+    machine.delete("k", None);
+    machine.done(Command::DeleteBucket(DeleteBucket { bucket }));
+    machine.bucket = machine.create_bucket("bucket");
+    machine.command(restore(&machine, &versions));
+    assert_eq!(machine.current("k"), None);
+
+    let restore_as =
+        |name: &str| Command::history(bucket, HistoryChange::RestoreBucket(name.parse().unwrap()));
+    assert!(matches!(
+        machine.rejection(restore_as("bucket")),
+        Rejection::BucketExists(_)
+    ));
+    machine.done(restore_as("other"));
+    machine.bucket = bucket;
+    machine.command(restore(&machine, &versions));
+    assert!(machine.current("k").is_some());
+}
+
+#[test]
+fn an_often_overwritten_key_is_found_at_each_second() {
+    let mut machine = with_window();
+    let mut written = Vec::new();
+    for _ in 0..12 {
+        let version = machine.put("k").1.version;
+        machine.now.0 += 1000;
+        written.push((machine.now, version));
+    }
+    for (time, version) in written {
+        let at = history::position_at(&machine.tables, machine.bucket, time)
+            .unwrap()
+            .unwrap();
+        let mut walk = history::Walk::new(&machine.tables, machine.bucket, b"", at).unwrap();
+        let found = walk.next_key().unwrap().unwrap();
+        assert_eq!(found.then.unwrap().record.version, version);
+        assert_eq!(walk.next_key().unwrap(), None);
+    }
+}
+
+#[test]
+fn i22_finds_a_wrong_history_record() {
+    let mut machine = with_window();
+    machine.put("k");
+    machine.put("k");
+    let edits: [fn(&mut HistoryRecord); 5] = [
+        |record| record.versions += 1,
+        |record| record.bytes += 1,
+        |record| record.newest_mark = None,
+        |record| record.newest_snapshot = Some(history::PRESENT),
+        |record| record.cursor = Bytes::from_static(&[0xff]),
+    ];
+    let row = HistoryKey {
+        bucket: machine.bucket,
+    };
+    for edit in edits {
+        let mut wrong = record(&machine);
+        edit(&mut wrong);
+        let mut tables = machine.tables.clone();
+        tables.write([(row.encode_key(), Some(wrong.encode()))]);
+        assert_eq!(invariants::violations(&tables).unwrap()[0].id, "I22");
+    }
+}
