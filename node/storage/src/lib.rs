@@ -4,6 +4,7 @@
 
 #![allow(missing_docs, reason = "items are public only for the node crate")]
 
+mod bucket_lookup;
 mod disk_gauge;
 mod event_cursors;
 pub mod jobs;

@@ -20,30 +20,35 @@ macro_rules! permissions {
         #[non_exhaustive]
         pub enum Permission {
             $(#[doc = concat!("`s3:", stringify!($name), "`")] $name,)+
+            /// `holdfast:ReadHistory`, which a read of a bucket's past needs besides its usual permission.
+            ReadHistory,
         }
 
         impl Permission {
-            /// Every permission.
+            /// Every `s3:` permission. No wildcard grants [`ReadHistory`](Self::ReadHistory), so it is not listed.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
             /// Its name in a policy.
             pub const fn name(self) -> &'static str {
-                match self { $(Self::$name => concat!("s3:", stringify!($name))),+ }
+                match self { $(Self::$name => concat!("s3:", stringify!($name)),)+ Self::ReadHistory => "holdfast:ReadHistory" }
             }
 
             /// Who has it.
             pub const fn audience(self) -> Audience {
-                match self { $(Self::$name => Audience::$audience),+ }
+                match self { $(Self::$name => Audience::$audience,)+ Self::ReadHistory => Audience::Owners }
             }
 
             /// What a restricted access key must be allowed to do.
             pub const fn key_actions(self) -> &'static [Action] {
-                match self { $(Self::$name => &[$(Action::$action),*]),+ }
+                match self { $(Self::$name => &[$(Action::$action),*],)+ Self::ReadHistory => &[] }
             }
 
             /// The permission that grants it in the bucket's ACL, and in the object's.
             pub const fn acl(self) -> (Option<AclPermission>, Option<AclPermission>) {
-                match self { $(Self::$name => (permissions!(@ $bucket), permissions!(@ $object))),+ }
+                match self {
+                    $(Self::$name => (permissions!(@ $bucket), permissions!(@ $object)),)+
+                    Self::ReadHistory => (None, None),
+                }
             }
         }
     };
@@ -114,6 +119,11 @@ permissions! {
 }
 
 impl Permission {
+    /// [`ALL`](Self::ALL), and Holdfast's own permissions.
+    pub fn with_extensions() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().chain([Self::ReadHistory])
+    }
+
     /// Whether its resource is an object. Otherwise it is the bucket, and a listing's prefix is only a condition key.
     pub fn is_on_object(self) -> bool {
         (self as u8) < Self::ListBucket as u8 || self.granted_by() != self
@@ -131,7 +141,7 @@ impl Permission {
     /// Whether it reads or changes the configuration of a bucket.
     #[must_use]
     pub fn is_on_configuration(self) -> bool {
-        !self.is_on_object() && !self.is_listing() && self != Self::DeleteBucket
+        !self.is_on_object() && !self.is_listing() && !matches!(self, Self::DeleteBucket | Self::ReadHistory)
     }
 
     /// The permission that an Allow must name for it. A Deny of either one holds.

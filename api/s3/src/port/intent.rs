@@ -65,6 +65,12 @@ impl OperationFacts {
 }
 
 impl RequestContext {
+    /// Replaces the source of a copy, and keeps the other facts.
+    #[doc(hidden)]
+    pub fn set_copy_source(&mut self, source: &CopySource) {
+        self.operation.set_source(Some(source));
+    }
+
     /// Replaces the facts of the operation.
     pub fn set_intent(&mut self, intent: Intent<'_>) {
         let mut facts = OperationFacts::default();

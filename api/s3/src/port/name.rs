@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// The name of a bucket that obeys the rules of S3 for general purpose buckets.
+/// The name of a bucket that obeys the rules of S3 for general purpose buckets, or an [alias](Self::or_alias).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BucketName(Arc<str>);
 
@@ -64,6 +64,30 @@ impl BucketName {
         }
     }
 
+    /// Like [`new`](Self::new), but also accepts `BUCKET--POINT-s3alias`, a read-only alias for a bucket's past.
+    /// `BUCKET` is a name, or an id followed by a hyphen.
+    ///
+    /// # Errors
+    /// [`InvalidName::Bucket`].
+    pub fn or_alias(name: &str) -> Result<Self, InvalidName> {
+        let Some((bucket, point)) = split_alias(name) else {
+            return Self::new(name);
+        };
+        let is_id = |id: &str| !id.starts_with(['+', '0']) && id.parse::<u64>().is_ok();
+        let is_valid = name.len() <= Self::MAX_BYTES
+            && (Self::is_valid(bucket) || bucket.strip_suffix('-').is_some_and(is_id))
+            && point
+                .bytes()
+                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
+        is_valid.then(|| Self(name.into())).ok_or(InvalidName::Bucket)
+    }
+
+    /// The `BUCKET` and `POINT` of an [alias](Self::or_alias).
+    #[must_use]
+    pub fn alias(&self) -> Option<(&str, &str)> {
+        split_alias(&self.0)
+    }
+
     /// The name.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -96,6 +120,10 @@ impl BucketName {
                 .iter()
                 .any(|suffix| name.ends_with(suffix))
     }
+}
+
+fn split_alias(name: &str) -> Option<(&str, &str)> {
+    name.strip_suffix("-s3alias")?.rsplit_once("--")
 }
 
 /// Whether the name is four groups of digits, even if not a valid IP address (`999.1.1.1`).
@@ -267,6 +295,31 @@ mod tests {
         ];
         for bad in bad {
             assert_eq!(BucketName::new(bad), Err(InvalidName::Bucket), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn an_alias_splits_at_its_last_double_hyphen() {
+        for bucket in ["abc", "a--b", "a.b", "sthree", "7-"] {
+            let name = format!("{bucket}--day-1-s3alias");
+            assert_eq!(
+                BucketName::or_alias(&name).unwrap().alias(),
+                Some((bucket, "day-1"))
+            );
+            assert!(BucketName::new(&name).is_err());
+        }
+        let long = format!("abc--{}", "a".repeat(51));
+        for bad in [
+            "abc",
+            "--a",
+            "abc---a",
+            "+7---a",
+            "07---a",
+            "abc--a/b",
+            "a-s3alias--a",
+            &long,
+        ] {
+            assert!(BucketName::or_alias(&format!("{bad}-s3alias")).is_err(), "{bad}");
         }
     }
 

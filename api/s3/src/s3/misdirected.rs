@@ -49,7 +49,7 @@ fn first_label(parts: &Parts) -> Option<BucketName> {
     let (label, _) = host
         .split_once('.')
         .filter(|_| host.parse::<Ipv4Addr>().is_err())?;
-    BucketName::new(label).ok()
+    BucketName::or_alias(label).ok()
 }
 
 /// Whether the request would succeed by path, but looks like a listing of objects, an empty upload or a deletion of one.

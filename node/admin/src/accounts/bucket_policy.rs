@@ -12,6 +12,7 @@ const MAX_BYTES: usize = 20 << 10;
 pub(crate) struct PolicyReview {
     pub(crate) users: HashSet<String>,
     pub(crate) has_level_6: bool,
+    pub(crate) has_history: bool,
 }
 
 impl PolicyReview {
@@ -20,6 +21,12 @@ impl PolicyReview {
         policy
             .review(|name| self.users.contains(name))
             .map_err(|error| error.message)?;
+        if policy.names_history() && !self.has_history {
+            return Err(
+                "holdfast:ReadHistory requires feature level 7; see `holdfast admin cluster upgrade`"
+                    .to_owned(),
+            );
+        }
         if policy.needs_level_6() && !self.has_level_6 {
             return Err(
                 "a condition requires feature level 6; see `holdfast admin cluster upgrade`".to_owned(),

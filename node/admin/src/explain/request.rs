@@ -59,7 +59,7 @@ pub(super) fn parse(request: &ExplainAccessRequest) -> Result<SimulatedRequest, 
     }
     Ok(SimulatedRequest {
         permission: permission.map(|permission| permission.of_version(request.version.is_some())),
-        bucket: BucketName::new(request.bucket.as_str()).map_err(invalid)?,
+        bucket: BucketName::or_alias(request.bucket.as_str()).map_err(invalid)?,
         key: request.key.clone(),
         version: request.version.as_deref().map(VersionId::new),
         size,
@@ -70,10 +70,7 @@ pub(super) fn parse(request: &ExplainAccessRequest) -> Result<SimulatedRequest, 
 fn permission(action: &str) -> Result<Option<Permission>, Error> {
     let prefixed = format!("s3:{action}");
     let is_named = |name: &str| name.eq_ignore_ascii_case(action) || name.eq_ignore_ascii_case(&prefixed);
-    let found = Permission::ALL
-        .iter()
-        .copied()
-        .find(|permission| is_named(permission.name()));
+    let found = Permission::with_extensions().find(|permission| is_named(permission.name()));
     if found.is_none() && !is_named(CREATE_BUCKET) {
         return Err(invalid(format!(
             "unknown action {action:?}; name a policy action such as GetObject, PutObject, DeleteObject or ListBucket"
@@ -116,7 +113,12 @@ pub(super) fn assumptions(
         | Key::VersionId => false,
         _ => true,
     };
-    let missing = policy.tested_keys(permission).filter(is_missing);
+    let is_alias = BucketName::or_alias(&request.bucket).is_ok_and(|name| name.alias().is_some());
+    let of_history = policy.tested_keys(Permission::ReadHistory).filter(|_| is_alias);
+    let missing = policy
+        .tested_keys(permission)
+        .chain(of_history)
+        .filter(is_missing);
     let names = Vec::from_iter(BTreeSet::from_iter(
         missing.map(|key| key.name().trim_end_matches('/')),
     ));

@@ -111,6 +111,7 @@ impl AdminService {
             let managed = queries::users(tables).map_err(fault)?;
             Ok(PolicyReview {
                 users: managed.iter().map(|(name, _)| name.to_string()).collect(),
+                has_history: queries::has_feature(tables, Feature::History).map_err(fault)?,
                 has_level_6: queries::has_feature(tables, Feature::Tenants).map_err(fault)?,
             })
         });

@@ -53,6 +53,18 @@ impl Agreement {
 
 /// Without `users`, the policy is not checked.
 fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Result<Option<String>, Fault> {
+    let names_history = |document: &BucketDocument| {
+        document.kind == DocumentKind::Policy
+            && Policy::parse(&document.text, bucket.name.as_str()).is_ok_and(|policy| policy.names_history())
+    };
+    if users.is_some()
+        && bucket.documents.iter().any(names_history)
+        && !queries::has_feature(view, Feature::History)?
+    {
+        return Ok(Some(
+            "holdfast:ReadHistory requires feature level 7; see `holdfast admin cluster upgrade`".to_owned(),
+        ));
+    }
     let mut stored = Vec::new();
     if let Some((id, record)) = queries::bucket_by_name(view, &bucket.name)? {
         if record.lock.is_some() && bucket.versioning == Some(Versioning::Suspended) {

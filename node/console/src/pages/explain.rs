@@ -89,10 +89,7 @@ fn verdict(decision: &AccessDecision) -> Markup {
 
 /// The common actions, then the others in alphabetical order.
 fn actions() -> Vec<(&'static str, &'static str)> {
-    let mut others: Vec<_> = Permission::ALL
-        .iter()
-        .map(|permission| permission.name())
-        .collect();
+    let mut others: Vec<_> = Permission::with_extensions().map(Permission::name).collect();
     others.retain(|action| !COMMON_ACTIONS.contains(action));
     others.sort_unstable();
     COMMON_ACTIONS

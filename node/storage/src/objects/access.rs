@@ -8,6 +8,7 @@ use raft_machine::{ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::records::{Action, AdminRole, BucketRecord};
 
+use super::alias::read_only;
 use super::errors::state_fault;
 use super::sessions::{SessionIssuer, reveals_bucket, service_effect};
 use super::translate;
@@ -169,8 +170,11 @@ pub fn owned_bucket(
     }
 }
 
-/// The error for a bucket that does not exist.
+/// The error for a bucket that does not exist, or an alias where none is supported.
 pub(super) fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
+    if bucket.alias().is_some() {
+        return read_only();
+    }
     // This leaks nothing: CreateBucket already tells such a user which names are free.
     let creates = |id: &str| {
         policy.create_buckets(id) == CreateBuckets::Allowed && policy.is_in_scope(id, bucket.as_str(), None)

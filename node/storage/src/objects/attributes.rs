@@ -21,7 +21,7 @@ use super::errors::{rejected, state_fault};
 use super::gateway::Gateway;
 use super::read::Seen;
 use super::rewrite::StoredBody;
-use super::{customer_key, translate};
+use super::{alias, customer_key, translate};
 use crate::metadata::RequestView;
 
 /// How often a change starts over because its version was replaced before the commit.
@@ -148,7 +148,11 @@ impl Gateway {
             .retention
             .filter(|_| may(Permission::GetObjectRetention));
         attributes.legal_hold = attributes.legal_hold && may(Permission::GetObjectLegalHold);
-        let rules = guarded.documents.lifecycle.as_ref().filter(|_| is_current);
+        let rules = guarded
+            .documents
+            .lifecycle
+            .as_ref()
+            .filter(|_| is_current && !guarded.is_past);
         let expiration =
             rules.and_then(|rules| rules.expiry(key, object.size, object.tags(), object.modified.0));
         ObjectDetails {
@@ -235,6 +239,9 @@ impl Gateway {
         resource: Resource,
         mut change: ObjectChange,
     ) -> Result<Option<VersionId>, Error> {
+        if resource.bucket.alias().is_some() {
+            return Err(alias::read_only());
+        }
         let key = resource
             .key
             .as_ref()

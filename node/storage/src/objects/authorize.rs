@@ -21,6 +21,8 @@ pub(super) struct Guarded {
     pub(super) documents: Arc<BucketDocuments>,
     /// Found by the first decision.
     pub(super) statements: OnceLock<ClientStatements>,
+    /// Whether it was opened through an alias.
+    pub(super) is_past: bool,
 }
 
 impl Gateway {
@@ -42,6 +44,7 @@ impl Gateway {
             documents: self.documents.get(tables, id, &record)?,
             bucket: UsableBucket { id, record },
             statements: OnceLock::new(),
+            is_past: false,
         })
     }
 

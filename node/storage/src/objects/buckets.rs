@@ -6,7 +6,7 @@ use api_s3::port::{
     WriteConditions,
 };
 use api_s3::s3::ErrorCode;
-use raft_machine::queries;
+use raft_machine::{history, queries};
 use raft_types::PrincipalName;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
 use raft_types::current::{Command, Outcome, Rejection};
@@ -19,7 +19,7 @@ use super::decision::session_allows;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::sessions::service_effect;
-use super::translate;
+use super::{alias, translate};
 use crate::metadata::RequestView;
 
 /// Buckets that are read at a time while looking for those of one user.
@@ -98,6 +98,9 @@ impl Gateway {
         caller: Caller,
         request: CreateBucket,
     ) -> Result<(), Error> {
+        if request.name.alias().is_some() {
+            return Err(alias::read_only());
+        }
         let policy = self.policy();
         let denied = !may_create(&*policy, &caller, request.name.as_str());
         let reserved = &self.parts.limits.reserved_buckets;
@@ -204,6 +207,15 @@ impl Gateway {
             ));
         }
         let UsableBucket { id, record } = owned_bucket(&*self.policy(), &caller, usable)?;
+        let kept = view.decide(id, |view, id| {
+            history::record(view.tables(), *id).map_err(state_fault)
+        });
+        if kept.await?.1.newest_snapshot.is_some() {
+            return Err(Error::refused(
+                ErrorCode::BucketNotEmpty,
+                "The bucket has snapshots. An admin can list and delete them with `holdfast admin snapshots`.",
+            ));
+        }
         self.remember_bucket_name(&view, &caller, &record).await?;
         drop(view);
         self.execute(Command::DeleteBucket(DeleteBucket { bucket: id }))
@@ -217,7 +229,7 @@ impl Gateway {
         bucket: BucketName,
         operation: Operation,
     ) -> Result<BucketInfo, Error> {
-        let guarded = self.open_guarded(&view, &caller, &bucket).await?;
+        let guarded = self.open_readable(&view, &caller, &bucket).await?;
         if operation == Operation::GetBucketLocation
             && self.is_denied(&caller, &guarded, Permission::GetBucketLocation, "")
         {

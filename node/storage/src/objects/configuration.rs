@@ -24,6 +24,7 @@ use super::decision::is_admin;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::translate;
+use crate::bucket_lookup::{bucket_part, by_name_or_id};
 use crate::metadata::RequestView;
 
 /// Bytes of document text that are cached. Beyond them the cache starts afresh.
@@ -199,18 +200,12 @@ impl Gateway {
         bucket: &BucketName,
     ) -> Result<Arc<BucketDocuments>, Error> {
         let documents = view.decide(
-            (Arc::clone(&self.documents), translate::bucket_name(bucket)),
+            (Arc::clone(&self.documents), bucket.clone()),
             |view, (cache, name)| {
-                let found = name
-                    .as_ref()
-                    .map(|name| queries::bucket_by_name(view.tables(), name))
-                    .transpose()
-                    .map_err(state_fault)?;
-                found
-                    .flatten()
-                    .map_or(Ok(Arc::clone(&cache.none)), |(id, record)| {
-                        cache.get(view.tables(), id, &record)
-                    })
+                let found = by_name_or_id(view.tables(), bucket_part(name)).map_err(state_fault)?;
+                found.map_or(Ok(Arc::clone(&cache.none)), |(id, record)| {
+                    cache.get(view.tables(), id, &record)
+                })
             },
         );
         Ok(documents.await?.1)
@@ -307,6 +302,9 @@ impl Gateway {
         }
         let users = self.policy();
         change.review(name, old.policy.as_ref(), policy, |user| users.has_user(user))?;
+        if policy.names_history() && !has_feature(view, Feature::History).await? {
+            return Err(not_finalized());
+        }
         if policy.needs_level_6() && !has_feature(view, Feature::Tenants).await? {
             return Err(not_finalized());
         }

@@ -39,7 +39,36 @@ fn with_copied_tags(caller: &Caller, source: Option<&Found<ObjectHandle>>) -> Ca
     caller.clone().with_context(context)
 }
 
+/// The caller in the context of the read of the source.
+fn source_reader(caller: &Caller) -> Caller {
+    let context = caller.context();
+    caller
+        .clone()
+        .with_context(context.source.as_deref().unwrap_or(context).clone())
+}
+
 impl Gateway {
+    /// Conditions on the source of a copy see the bucket's own name, so that an alias evades no Deny.
+    async fn with_real_source(
+        &self,
+        view: &RequestView,
+        caller: Caller,
+        source: &CopySource,
+    ) -> Result<Caller, Error> {
+        if source.bucket.alias().is_none() {
+            return Ok(caller);
+        }
+        let reader = source_reader(&caller);
+        let guarded = Box::pin(self.open_readable(view, &reader, &source.bucket))
+            .await
+            .map_err(of_source)?;
+        let mut source = source.clone();
+        source.bucket = translate::port_bucket_name(&guarded.bucket.record.name).ok_or(Error::Internal)?;
+        let mut context = caller.context().clone();
+        context.set_copy_source(&source);
+        Ok(caller.with_context(context))
+    }
+
     pub(super) async fn do_copy_object(
         &self,
         mut view: RequestView,
@@ -47,6 +76,7 @@ impl Gateway {
         request: CopyObject,
     ) -> Result<Copied<StoredObject>, Error> {
         let source = &request.source;
+        let caller = self.with_real_source(&view, caller, source).await?;
         // An update in place must not undo a write that commits in between.
         let pins_source = (&source.bucket, &source.key, &source.version)
             == (&request.bucket, &request.key, &None)
@@ -106,6 +136,7 @@ impl Gateway {
         caller: Caller,
         request: CopyPart,
     ) -> Result<Copied<StoredPart>, Error> {
+        let caller = self.with_real_source(&view, caller, &request.source).await?;
         let upload = &request.part.upload;
         self.authorized(
             &view,
@@ -150,21 +181,11 @@ impl Gateway {
             key: source.key.clone(),
             part: None,
         };
-        let reader = caller.clone().with_context(
-            caller
-                .context()
-                .source
-                .as_deref()
-                .unwrap_or(caller.context())
-                .clone(),
-        );
+        let reader = source_reader(caller);
         let found = self
             .do_find_object(view.clone(), reader, request, source.version.clone())
             .await;
-        let found = found.map_err(|error| match error {
-            Error::NoSuchBucket | Error::NoSuchKey { .. } => Error::CopySource(Box::new(error)),
-            other => other,
-        })?;
+        let found = found.map_err(of_source)?;
         let failed = match source
             .conditions
             .evaluate(&found.info.etag, found.info.last_modified)
@@ -276,6 +297,13 @@ impl Gateway {
         let read = stream::once(handle.open(range)).try_flatten();
         let (pieces, failure) = copy_source(read, None);
         (self.body_from(pieces, range.length, checksum), failure)
+    }
+}
+
+fn of_source(error: Error) -> Error {
+    match error {
+        Error::NoSuchBucket | Error::NoSuchKey { .. } => Error::CopySource(Box::new(error)),
+        other => other,
     }
 }
 

@@ -1,11 +1,12 @@
 //! The one decision on access to buckets and objects. Its steps are those of `docs/reference/access.md`.
 
 use api_s3::documents::{Audience, BucketDocuments, Effect, Facts, Permission, Policy, PublicAccessBlock};
-use api_s3::port::{Caller, Error};
-use raft_types::records::{AclGrant, AclPermission, AdminRole, Grantee, ObjectRecord};
+use api_s3::port::{Caller, Error, Intent};
+use raft_types::records::{AclGrant, AclPermission, Action, AdminRole, Grantee, ObjectRecord, VersionName};
 
 use super::access::AccessPolicy;
 use super::authorize::Guarded;
+use super::translate;
 
 /// What has allowed a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +24,7 @@ pub(super) enum Step {
     KeyLimits,
     ExpectedOwner,
     SessionPolicy,
+    NoHistoryGrant,
     NoGrant,
     /// The public access block voids the grant that matches.
     AclIgnored,
@@ -67,6 +69,7 @@ impl Verdict {
             Step::KeyLimits
             | Step::ExpectedOwner
             | Step::SessionPolicy
+            | Step::NoHistoryGrant
             | Step::NoGrant
             | Step::AclIgnored
             | Step::PolicyRestricted
@@ -155,10 +158,52 @@ impl Decision<'_> {
         if let Some(denial) = self.session_denial() {
             return denial;
         }
-        let verdicts = self.caller.grant_ids().map(|grant| self.verdict_for(grant));
+        let verdicts = self.caller.grant_ids().map(|grant| {
+            if self.guarded.is_past {
+                self.past_verdict_for(grant)
+            } else {
+                self.verdict_for(grant)
+            }
+        });
         verdicts
             .max_by_key(|verdict| verdict.step)
             .unwrap_or(Verdict::of(Step::NoGrant))
+    }
+
+    /// The past also needs `ReadHistory`, and obeys a Deny of the same request for versions.
+    fn past_verdict_for(&self, grant: &str) -> Verdict {
+        let history = Decision {
+            permission: Permission::ReadHistory,
+            key: "",
+            object: None,
+            ..*self
+        };
+        let verdict = history
+            .session_denial()
+            .unwrap_or_else(|| history.verdict_for(grant));
+        if verdict.basis().is_none() {
+            return verdict;
+        }
+        let mut caller = self.caller.clone();
+        if let Some(object) = self.object {
+            let version = translate::port_version(VersionName::of(object.version, object.is_null));
+            caller = caller.intending(Intent::Read(Some(&version)));
+        }
+        let permission = match self.permission {
+            Permission::ListBucket => Permission::ListBucketVersions,
+            other => other.of_version(true),
+        };
+        let of_version = Decision {
+            users: self.users,
+            caller: &caller,
+            guarded: self.guarded,
+            permission,
+            key: self.key,
+            object: self.object,
+        };
+        of_version
+            .policy_denial()
+            .unwrap_or_else(|| self.verdict_for(grant))
     }
 
     /// The first step that applies decides.
@@ -183,6 +228,7 @@ impl Decision<'_> {
             }
             Some((Effect::Allow, index)) => Verdict::by_statement(Step::PolicyRestricted, index),
             None if self.is_allowed_by_acl(PublicAccessBlock::default()) => Verdict::of(Step::AclIgnored),
+            None if self.permission == Permission::ReadHistory => Verdict::of(Step::NoHistoryGrant),
             None => Verdict::of(Step::NoGrant),
         }
     }
@@ -208,17 +254,19 @@ impl Decision<'_> {
 
     /// Whether a Deny of the session policy or the bucket policy applies.
     pub(super) fn is_denied_by_policy(&self) -> bool {
-        if self
-            .session_denial()
-            .is_some_and(|denial| denial.statement.is_some())
-        {
-            return true;
+        self.policy_denial().is_some()
+    }
+
+    fn policy_denial(&self) -> Option<Verdict> {
+        if let Some(denial) = self.session_denial().filter(|denial| denial.statement.is_some()) {
+            return Some(denial);
         }
         let is_exempt = self
             .caller
             .grant_ids()
             .any(|grant| self.is_exempt_from_policy(grant));
-        !is_exempt && matches!(self.policy_effect(), Some((Effect::Deny, _)))
+        let (effect, index) = self.policy_effect()?;
+        (!is_exempt && effect == Effect::Deny).then_some(Verdict::by_statement(Step::PolicyDeny, index))
     }
 
     fn session_denial(&self) -> Option<Verdict> {
@@ -255,15 +303,33 @@ impl Decision<'_> {
         let policy = self.guarded.documents.policy.as_ref()?;
         let resource = resource(self.permission, self.bucket(), self.key);
         let facts = facts(self.caller, self.permission, self.key, self.object);
-        let statements = self.guarded.statements.get_or_init(|| policy.for_client(&facts));
+        let statements = self.guarded.statements.get_or_init(|| {
+            if self.guarded.is_past {
+                policy.private_for_client(&facts)
+            } else {
+                policy.for_client(&facts)
+            }
+        });
         policy.deciding_statement(statements, self.permission, &resource, &facts)
     }
 
     fn is_allowed_as_member(&self, grant: &str) -> bool {
+        if self.permission == Permission::ReadHistory {
+            return is_admin_grant(self.users, grant) || self.is_unrestricted_owner(grant);
+        }
         match self.permission.audience() {
             Audience::Owners => self.is_owner(grant),
             Audience::Users | Audience::Anyone => self.is_member(grant),
         }
+    }
+
+    /// Unlike [`is_owner`](Self::is_owner), this excludes the members of a declared bucket.
+    fn is_unrestricted_owner(&self, grant: &str) -> bool {
+        let may = |action| self.users.is_in_scope(grant, self.bucket(), Some((action, "")));
+        self.user() == Some(self.owner())
+            && [Action::Read, Action::Write, Action::Delete, Action::List]
+                .into_iter()
+                .all(may)
     }
 
     fn is_policy_restricted(&self) -> bool {
@@ -277,7 +343,8 @@ impl Decision<'_> {
         let (on_bucket, on_object) = self.permission.acl();
         let attributes = self.object.and_then(ObjectRecord::attributes);
         let object_acl = attributes.map_or(&[][..], |attributes| &attributes.grants);
-        documents.uses_acls()
+        !self.guarded.is_past
+            && documents.uses_acls()
             && (self.acl_grants(&documents.grants, on_bucket, block)
                 || self.acl_grants(object_acl, on_object, block))
     }

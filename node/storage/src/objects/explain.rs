@@ -6,8 +6,8 @@ use api_s3::documents::{Audience, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions};
 use api_s3::s3::ErrorCode;
 use raft::View;
-use raft_machine::ReadTables;
 use raft_machine::queries::{self, Lookup};
+use raft_machine::{ReadTables, history};
 use raft_types::records::{DocumentKind, ObjectRecord};
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ use super::authorize::Guarded;
 use super::decision::{Decision, Step};
 use super::errors::state_fault;
 use super::gateway::Gateway;
-use super::translate;
+use super::{alias, past, translate};
 use crate::metadata::RequestView;
 
 /// The page size of a listing that states none.
@@ -83,6 +83,10 @@ impl Gateway {
                 "this bucket is passed through, so its provider decides; check the policy there",
             ));
         }
+        let is_plain_read = request.version.is_none() && request.permission.is_some_and(past::supports);
+        if request.bucket.alias().is_some() && !is_plain_read {
+            return Ok(Explanation::denied("read_only", alias::READ_ONLY));
+        }
         let Some(permission) = request.permission else {
             return self.explain_creation(view, &caller, &request.bucket).await;
         };
@@ -134,7 +138,11 @@ impl Gateway {
         permission: Permission,
         request: &SimulatedRequest,
     ) -> Result<Explanation, Error> {
-        let guarded = match self.guarded(tables, caller, &request.bucket) {
+        let found = match request.bucket.alias() {
+            Some((bucket, _)) => self.guarded_past(tables, caller, bucket),
+            None => self.guarded(tables, caller, &request.bucket),
+        };
+        let guarded = match found {
             Err(Error::NoSuchBucket | Error::AccessDenied) => {
                 return Ok(Explanation::denied(
                     "no_such_bucket",
@@ -143,7 +151,10 @@ impl Gateway {
             }
             other => other?,
         };
-        let object = find_object(tables, &guarded, request)?;
+        let object = match find_object(tables, &guarded, request) {
+            Err(Error::Refused(refusal)) => return Ok(Explanation::denied("not_kept", refusal.message)),
+            other => other?,
+        };
         let users = self.policy();
         let mut decision = Decision {
             users: &*users,
@@ -216,15 +227,28 @@ fn find_object(
     guarded: &Guarded,
     request: &SimulatedRequest,
 ) -> Result<Option<Box<ObjectRecord>>, Error> {
+    let id = guarded.bucket.id;
+    let at = request
+        .bucket
+        .alias()
+        .map(|(_, point)| past::position(tables, id, point))
+        .transpose()?;
     let Some(key) = stored_key(&request.key) else {
         return Ok(None);
     };
+    if let Some(at) = at {
+        let found = history::object_at(tables, id, &key, at).map_err(state_fault)?;
+        let read = found.filter(|_| request.permission.is_some_and(needs_object));
+        return read
+            .map(|object| past::check_content(&object).map(|()| object.record))
+            .transpose();
+    }
     let version = request
         .version
         .as_ref()
         .map(translate::version_name)
         .transpose()?;
-    match queries::lookup(tables, guarded.bucket.id, &key, version.as_ref()).map_err(state_fault)? {
+    match queries::lookup(tables, id, &key, version.as_ref()).map_err(state_fault)? {
         Lookup::Object(object) => Ok(Some(object)),
         Lookup::DeleteMarker(_) | Lookup::Nothing => Ok(None),
     }
@@ -281,6 +305,7 @@ fn describe(decision: &Decision<'_>) -> Explanation {
             "acl",
             "The ACL of the bucket or of the object grants it.".to_owned(),
         ),
+        Step::NoHistoryGrant => ("no_grant", past::NEEDS_PERMISSION.to_owned()),
         Step::NoGrant => ("no_grant", without_grant(decision)),
     };
     Explanation {
@@ -294,6 +319,12 @@ fn describe(decision: &Decision<'_>) -> Explanation {
 fn outside_limits(decision: &Decision<'_>) -> (&'static str, String) {
     let name = decision.permission.name();
     if decision.caller.is_anonymous() {
+        if decision.guarded.is_past {
+            return (
+                "anonymous",
+                "Reading a bucket's past needs a signed request.".to_owned(),
+            );
+        }
         return if decision.permission.audience() == Audience::Anyone {
             let reason = "The cluster setting `block_public_access` denies all anonymous requests.";
             ("public_access_block", reason.to_owned())
@@ -337,6 +368,9 @@ fn without_grant(decision: &Decision<'_>) -> String {
         Some(_) => "No Allow of the bucket policy matches this caller, action, resource and connection",
         None => "The bucket has no policy",
     };
+    if decision.guarded.is_past {
+        return format!("{lacks}. {policy}. ACLs and public statements do not count for a bucket's past.");
+    }
     format!("{lacks}. {policy}, and no ACL in force grants it.")
 }
 

@@ -166,6 +166,8 @@ pub(super) struct External {
     pub(super) source: Source,
     pub(super) key: ObjectKey,
     pub(super) tag: String,
+    /// False for a read of the past, which must not change the bucket.
+    pub(super) imports_changes: bool,
 }
 
 impl External {
@@ -201,6 +203,7 @@ impl External {
             },
             key: key.clone(),
             tag,
+            imports_changes: true,
         })))
     }
 
@@ -216,9 +219,10 @@ impl External {
         let store = self.source.store().await?;
         let key = self.source.spec.store_key(self.key.as_str());
         let body = store.get(&key, &self.tag, range).await;
-        if body
-            .as_ref()
-            .is_err_and(|error| matches!(error.kind(), ErrorKind::NotFound))
+        if self.imports_changes
+            && body
+                .as_ref()
+                .is_err_and(|error| matches!(error.kind(), ErrorKind::NotFound))
         {
             // The read's own error is the one to report.
             let _ = self.source.import(&self.key).await;

@@ -3,8 +3,8 @@
 use api_s3::port::{Caller, Error, Intent, ListCursor, ListEntry, ListObjects, ListPage, StorageClasses};
 use bytes::Bytes;
 use raft_machine::queries::{self, ListQuery, ListStart};
-use raft_types::ObjectKey;
 use raft_types::records::ObjectRecord;
+use raft_types::{ObjectKey, VersionId};
 
 use super::access::UsableBucket;
 use super::errors::state_fault;
@@ -24,14 +24,12 @@ impl Gateway {
         let mut context = (self.clone(), caller, request);
         loop {
             let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListObjects)| {
-                let bucket = gateway.authorize(
-                    view.tables(),
-                    caller,
-                    &request.bucket,
-                    Permission::ListBucket,
-                    &request.prefix,
-                )?;
-                Ok((Self::list_stored(view, &bucket, request)?, bucket))
+                let (guarded, at) = gateway.readable(view.tables(), caller, &request.bucket)?;
+                gateway.decide(caller, &guarded, Permission::ListBucket, &request.prefix, None)?;
+                Ok((
+                    Self::list_stored(view, &guarded.bucket, at, request)?,
+                    guarded.bucket,
+                ))
             };
             let (page, classes, bucket);
             (context, ((page, classes), bucket)) = view.decide_on_disk(context, query).await?;
@@ -50,6 +48,7 @@ impl Gateway {
     fn list_stored(
         view: &RequestView,
         bucket: &UsableBucket,
+        at: Option<VersionId>,
         request: &ListObjects,
     ) -> Result<(ListPage, StorageClasses), Error> {
         let &UsableBucket { id, ref record } = bucket;
@@ -77,7 +76,11 @@ impl Gateway {
             start,
             limit: request.limit as usize,
         };
-        let found = queries::list_objects(view.tables(), &query).map_err(state_fault)?;
+        let found = match at {
+            None => queries::list_objects(view.tables(), &query),
+            Some(at) => queries::list_objects_at(view.tables(), &query, at),
+        };
+        let found = found.map_err(state_fault)?;
         if found.next.is_some() {
             page.next = found.entries.last().map(|last| cursor(last.name())).transpose()?;
         }

@@ -11,6 +11,7 @@
 //!   the tickets of the written data.
 
 mod access;
+pub mod alias;
 mod attributes;
 mod authorize;
 mod body;
@@ -44,6 +45,7 @@ mod memory;
 mod multipart;
 mod old_versions;
 mod owners;
+mod past;
 mod put;
 mod read;
 mod read_only;

@@ -6,6 +6,7 @@ use api_s3::port::{
     ByteRange, Caller, Error, FindObject, Found, Intent, ObjectDetails, ObjectInfo, PartNumber, PartSpan,
     VersionId,
 };
+use raft_machine::history;
 use raft_machine::queries::{self, Lookup};
 use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName};
 use raft_types::{BlobId, BucketId, ObjectKey};
@@ -20,7 +21,7 @@ use super::external::External;
 use super::gateway::Gateway;
 use super::rewrite::StoredBody;
 use super::sealed::{self, Shown};
-use super::translate;
+use super::{alias, past, translate};
 use crate::metadata::RequestView;
 use api_s3::documents::Permission;
 
@@ -235,7 +236,10 @@ impl Gateway {
         version: Option<&VersionId>,
         permission: Permission,
     ) -> Result<Sought, Error> {
-        let guarded = self.guarded(view.tables(), caller, &request.bucket)?;
+        if request.bucket.alias().is_some() && (version.is_some() || !past::supports(permission)) {
+            return Err(alias::read_only());
+        }
+        let (guarded, at) = self.readable(view.tables(), caller, &request.bucket)?;
         let &UsableBucket {
             id,
             record: ref bucket,
@@ -261,7 +265,17 @@ impl Gateway {
         let key =
             translate::object_key(&request.key).ok_or_else(|| absent(Error::NoSuchKey { marker: None }))?;
         let name = version.map(translate::version_name).transpose().map_err(absent)?;
-        let found = queries::lookup(view.tables(), id, &key, name.as_ref()).map_err(state_fault)?;
+        let mut content = Ok(());
+        let found = match at {
+            None => queries::lookup(view.tables(), id, &key, name.as_ref()).map_err(state_fault)?,
+            Some(at) => match history::object_at(view.tables(), id, &key, at).map_err(state_fault)? {
+                Some(object) => {
+                    content = past::check_content(&object);
+                    Lookup::Object(object.record)
+                }
+                None => Lookup::Nothing,
+            },
+        };
         let object = match (found, version) {
             (Lookup::Object(object), _) => *object,
             (Lookup::DeleteMarker(marker), None) => {
@@ -290,6 +304,7 @@ impl Gateway {
             }
         };
         decide(permission, Some(&object))?;
+        content?;
         let part = match request.part {
             Some(number) => Some(part_span(view, &object, number)?),
             None => None,
@@ -298,8 +313,12 @@ impl Gateway {
             encryption,
             looked_at: known,
         } = sealed::shown(view.tables(), bucket, &object.content, object.size)?;
+        let mut external = External::of(self, view.tables(), (id, &key, &object)).map_err(state_fault)?;
+        if let Some(external) = &mut external {
+            external.imports_changes = at.is_none();
+        }
         Ok(Sought::Seen(Seen {
-            external: External::of(self, view.tables(), (id, &key, &object)).map_err(state_fault)?,
+            external,
             info: translate::object_info(&object, bucket.versioning, encryption, part),
             details: self.details(caller, &guarded, key.as_str(), &object, version.is_none()),
             record: object,

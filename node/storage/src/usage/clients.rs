@@ -7,8 +7,6 @@ use api_s3::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
 use raft::{Clock, ExecuteError, SystemClock};
-use raft_machine::queries;
-use raft_types::BucketName;
 use raft_types::commands::{AddUsage, UsageEntry};
 use raft_types::current::{Command, Outcome};
 use raft_types::limits::USAGE_ENTRIES;
@@ -16,6 +14,7 @@ use raft_types::records::{Counts, Resource, Subject};
 use sha2::{Digest, Sha256};
 
 use super::ReportError;
+use crate::bucket_lookup::{bucket_part, by_name_or_id};
 use crate::metadata::Metadata;
 
 /// Buckets, and users, that are counted between two reports.
@@ -72,8 +71,11 @@ impl ClientUsage {
             record.error,
             Some(ErrorCode::NoSuchBucket | ErrorCode::AccessDenied)
         );
-        if let Some(bucket) = record.bucket.as_ref().filter(|_| is_of_bucket) {
-            self.add(Subject::Bucket, bucket.as_str(), counts);
+        // Unsupported operations on an alias are refused before authorization.
+        if let Some(bucket) = record.bucket.as_ref().filter(|_| is_of_bucket)
+            && (bucket.alias().is_none() || record.error != Some(ErrorCode::MethodNotAllowed))
+        {
+            self.add(Subject::Bucket, bucket_part(bucket), counts);
         }
     }
 
@@ -98,20 +100,20 @@ impl ClientUsage {
     pub(crate) async fn flush(&self, metadata: &Metadata) -> Result<(), ReportError> {
         let mut entries = Vec::new();
         for subject in [Subject::Bucket, Subject::User] {
-            let taken = std::mem::take(&mut *self.of(subject).lock());
+            let mut taken = std::mem::take(&mut *self.of(subject).lock());
+            if subject == Subject::Bucket {
+                taken = of_existing_buckets(metadata, taken)?;
+            }
             for (name, counts) in taken {
-                // Clients can name any bucket, so only those that exist get a row.
-                if subject == Subject::User || exists(metadata, &name)? {
-                    let id = Sha256::digest(&name)
-                        .first_chunk()
-                        .map_or(0, |bytes| u64::from_be_bytes(*bytes));
-                    entries.push(UsageEntry {
-                        subject,
-                        id,
-                        name,
-                        counts,
-                    });
-                }
+                let id = Sha256::digest(&name)
+                    .first_chunk()
+                    .map_or(0, |bytes| u64::from_be_bytes(*bytes));
+                entries.push(UsageEntry {
+                    subject,
+                    id,
+                    name,
+                    counts,
+                });
             }
         }
         let month = Billing::default().month_at(SystemClock.now().0);
@@ -140,9 +142,17 @@ impl ClientUsage {
     }
 }
 
-fn exists(metadata: &Metadata, bucket: &str) -> Result<bool, ReportError> {
-    let Ok(name) = BucketName::new(bucket) else {
-        return Ok(false);
-    };
-    Ok(queries::bucket_by_name(&metadata.local(), &name)?.is_some())
+/// Merges the counts under a bucket's id and name. Clients can name any bucket, so only those that exist are kept.
+fn of_existing_buckets(
+    metadata: &Metadata,
+    counted: HashMap<String, Counts>,
+) -> Result<HashMap<String, Counts>, ReportError> {
+    let mut merged = HashMap::<String, Counts>::new();
+    for (part, counts) in counted {
+        if let Some((_, record)) = by_name_or_id(&metadata.local(), &part)? {
+            let total = merged.entry(record.name.to_string()).or_default();
+            *total = *total + counts;
+        }
+    }
+    Ok(merged)
 }

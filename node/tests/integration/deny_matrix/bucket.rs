@@ -69,6 +69,9 @@ impl<'a> Bucket<'a> {
                 .prepare("PUT /$BUCKET/new?uploadId=$UPLOAD&partNumber=1", &[], CONTENT)
                 .await?;
         }
+        if row.fixture == Fixture::Snapshot {
+            server.create_snapshot(&bucket.expand("$BUCKET"), "one").await?;
+        }
         if let Some(document) = &row.stored {
             let (_, target) = row.request.split_once(' ').unwrap();
             let target = row.watch.as_deref().unwrap_or(target);
@@ -101,7 +104,7 @@ impl<'a> Bucket<'a> {
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.as_str()))
                 .collect(),
-            Fixture::Empty | Fixture::Object | Fixture::Upload => Vec::new(),
+            Fixture::Empty | Fixture::Object | Fixture::Upload | Fixture::Snapshot => Vec::new(),
         };
         headers.push(("x-amz-tagging", "team=blue"));
         let stored = self.prepare("PUT /$BUCKET/f/a", &headers, CONTENT).await?;

@@ -45,6 +45,9 @@ fn describe(bucket: &Bucket<'_>, case: &Case, permission: Permission) -> Explain
     request.user = Some(case.caller.user.clone());
     request.action = permission.name().to_owned();
     request.bucket = bucket.expand("$BUCKET");
+    if needed.contains(&Permission::ReadHistory) {
+        request.bucket.push_str("--one-s3alias");
+    }
     request.source_ip = Some("127.0.0.1".to_owned());
     request.bypass_governance = needed.contains(&Permission::BypassGovernanceRetention);
     if permission.is_on_object() {

@@ -63,11 +63,7 @@ fn coverage_gaps(table: &Table, cases: &[Case]) -> Vec<String> {
             .iter()
             .map(|operation| operation.name().to_owned()),
     );
-    existing.extend(
-        Permission::ALL
-            .iter()
-            .map(|permission| permission.name().to_owned()),
-    );
+    existing.extend(Permission::with_extensions().map(|permission| permission.name().to_owned()));
     existing.extend(ConditionKey::ALL.iter().map(|key| format!("{key:?}")));
 
     let mut gaps = Vec::new();

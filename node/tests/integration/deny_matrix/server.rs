@@ -170,6 +170,27 @@ impl Server {
         AdminClient::over(stream).await.unwrap()
     }
 
+    pub(super) async fn create_snapshot(&self, bucket: &str, name: &str) -> Result<(), String> {
+        let data_dir = self.folder.path().join("metadata");
+        let mut command = holdfast(&[
+            "admin",
+            "--data-dir",
+            data_dir.to_str().unwrap(),
+            "snapshots",
+            "create",
+            bucket,
+            name,
+        ]);
+        let output = tokio::task::spawn_blocking(move || command.output())
+            .await
+            .unwrap()
+            .unwrap();
+        if !output.status.success() {
+            return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+        }
+        Ok(())
+    }
+
     async fn log_in(&self, user: &str) -> Result<HeaderMap, String> {
         let form = format!("access_key={user}&secret_key={SECRET}");
         let login = self

@@ -60,7 +60,7 @@ async fn check_session_policy(server: &Server, table: &Table, case: &Case) -> Re
     for group in cells.chunk_by(|one, next| one.permission == next.permission) {
         let mut deny = cells::deny_matching(group);
         deny.as_object_mut().unwrap().remove("Principal");
-        let allow = json!({"Effect": "Allow", "Action": "s3:*", "Resource": "*"});
+        let allow = json!({"Effect": "Allow", "Action": ["s3:*", "holdfast:ReadHistory"], "Resource": "*"});
         let policy = json!({"Version": "2012-10-17", "Statement": [allow, deny]});
         let policy = bucket.expand(&policy.to_string());
         let session = server
@@ -74,7 +74,8 @@ async fn check_session_policy(server: &Server, table: &Table, case: &Case) -> Re
 
 #[tokio::test]
 async fn a_session_policy_deny_holds() {
-    const ALLOW_ALL: &str = r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}"#;
+    const ALLOW_ALL: &str =
+        r#"{"Statement": {"Effect": "Allow", "Action": ["s3:*", "holdfast:ReadHistory"], "Resource": "*"}}"#;
     let table = Table::load();
     let server = Server::start().await;
     let mut cases = table.cases();
@@ -90,7 +91,7 @@ async fn a_session_policy_deny_holds() {
 async fn check_confined(server: &Server, case: &Case, callers: &[(&str, Caller)]) -> Result<(), String> {
     let bucket = Bucket::create(server, case).await?;
     let users: Vec<_> = callers.iter().map(|(_, caller)| &caller.user).collect();
-    let allow = json!({"Effect": "Allow", "Principal": {"AWS": users}, "Action": "s3:*", "Resource": "*"});
+    let allow = json!({"Effect": "Allow", "Principal": {"AWS": users}, "Action": ["s3:*", "holdfast:ReadHistory"], "Resource": "*"});
     bucket.set_policy(vec![allow]).await?;
     for (kind, caller) in callers {
         if case.entry != Entry::Console || server.is_logged_in(caller) {

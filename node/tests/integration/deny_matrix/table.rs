@@ -84,6 +84,8 @@ pub(super) enum Fixture {
     CustomerKey,
     /// An upload to `new` has one part with the same content.
     Upload,
+    /// The bucket has the snapshot `one`.
+    Snapshot,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,9 +180,7 @@ impl Row {
 
     pub(super) fn permissions(&self) -> Vec<Permission> {
         let parse = |name: &String| {
-            let found = Permission::ALL
-                .iter()
-                .find(|permission| format!("{permission:?}") == *name);
+            let found = Permission::with_extensions().find(|permission| format!("{permission:?}") == *name);
             let permission = found.unwrap_or_else(|| panic!("{name} is not a permission"));
             permission.of_version(self.facts.contains_key("VersionId"))
         };

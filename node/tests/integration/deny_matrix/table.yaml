@@ -172,6 +172,20 @@ rows:
   - {name: CopyObject, request: "PUT /$BUCKET/f/a", needs: [PutObject], headers: *replace, facts: *replaced, variants: [*if-match]}
   - {name: CopyObject, request: "PUT /$BUCKET/new", needs: [GetObject], variants: [*source, *source-version]}
 
+  # The past
+  - {name: GetObject, request: "GET /$BUCKET--one-s3alias/f/a", needs: [GetObject, ReadHistory], fixture: Snapshot, shows: secret-content}
+  - name: ListObjectsV2
+    request: "GET /$BUCKET--one-s3alias?list-type=2&max-keys=7&prefix=f%2F&delimiter=%2F"
+    needs: [ListBucket, ReadHistory]
+    fixture: Snapshot
+    facts: *listed
+  - name: CopyObject
+    request: "PUT /$BUCKET/new"
+    needs: [GetObject, ReadHistory]
+    fixture: Snapshot
+    headers: &from-snapshot {x-amz-copy-source: $BUCKET--one-s3alias/f/a}
+  - {name: CopyObject, request: "PUT /$BUCKET/new", needs: [PutObject], fixture: Snapshot, headers: *from-snapshot, facts: *copied}
+
   # Multipart uploads. The keys that describe the new object are decided at the creation.
   - name: CreateMultipartUpload
     request: "POST /$BUCKET/new?uploads"

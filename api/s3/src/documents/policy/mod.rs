@@ -60,6 +60,7 @@ struct Statement {
     /// Empty in a bucket policy.
     service_actions: Vec<ServiceAction>,
     has_unimplemented_action: bool,
+    names_history: bool,
     /// Without the `arn:aws:s3:::`.
     resources: Selector,
     /// The compiled resources.
@@ -81,6 +82,12 @@ impl Selector {
 }
 
 impl Statement {
+    fn is_public(&self) -> bool {
+        self.effect == Effect::Allow
+            && self.principals.selects(|name| name == "*")
+            && !self.conditions.iter().any(Condition::confines)
+    }
+
     fn applies_to_client(&self, facts: &Facts<'_>) -> bool {
         let mut conditions = self
             .conditions
@@ -175,6 +182,17 @@ impl Policy {
         )
     }
 
+    /// Like [`for_client`](Self::for_client), without the public Allows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn private_for_client(&self, facts: &Facts<'_>) -> ClientStatements {
+        let mut client = self.for_client(facts);
+        client
+            .0
+            .retain(|index| !self.statements.get(*index).is_some_and(Statement::is_public));
+        client
+    }
+
     /// The second half of [`evaluate`](Self::evaluate). `client` must come from this policy.
     #[must_use]
     pub fn evaluate_for(
@@ -215,10 +233,6 @@ impl Policy {
 
     /// Whether it allows something to everyone, from anywhere.
     pub fn is_public(&self) -> bool {
-        self.statements.iter().any(|statement| {
-            statement.effect == Effect::Allow
-                && statement.principals.selects(|name| name == "*")
-                && !statement.conditions.iter().any(Condition::confines)
-        })
+        self.statements.iter().any(Statement::is_public)
     }
 }

@@ -169,6 +169,21 @@ fn is_foreign(name: &str, kind: Kind<'_>) -> bool {
     kind == Kind::Session && is_name && !service.eq_ignore_ascii_case("s3")
 }
 
+fn is_read_history(action: &str) -> bool {
+    action.eq_ignore_ascii_case(Permission::ReadHistory.name())
+}
+
+/// An Allow must name the action, so that no wildcard opens deleted objects.
+fn selects_history(actions: &Selector, effect: Effect) -> bool {
+    let name = Permission::ReadHistory.name().to_ascii_lowercase();
+    match effect {
+        Effect::Allow => !actions.is_negated && actions.selects(is_read_history),
+        Effect::Deny => {
+            actions.selects(|action| Pattern::new(&action.to_ascii_lowercase()).matches(&name, None))
+        }
+    }
+}
+
 fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
     let implemented = Permission::ALL.iter().map(|permission| permission.name());
     let names = implemented
@@ -181,7 +196,7 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
             .iter_mut()
             .filter(|(name, _)| pattern.matches(name, None))
             .peekable();
-        if matching.peek().is_none() && !is_foreign(action, kind) {
+        if matching.peek().is_none() && !is_foreign(action, kind) && !is_read_history(action) {
             return Err(format!("the action {action} is not supported"));
         }
         matching.for_each(|(_, is_named)| *is_named = true);
@@ -234,7 +249,19 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         return Err("NotPrincipal is allowed only with Deny".to_owned());
     }
     let actions = Selector::parse("Action", (raw.action, raw.not_action), texts)?;
-    let actions = selected_actions(&actions, kind)?;
+    let names_history = actions.items.iter().any(|action| is_read_history(action));
+    let covers_history = selects_history(&actions, raw.effect);
+    if covers_history
+        && raw.effect == Effect::Allow
+        && kind != Kind::Session
+        && principals.selects(|name| name == "*")
+    {
+        return Err("holdfast:ReadHistory cannot be allowed to \"*\"; name the users".to_owned());
+    }
+    let mut actions = selected_actions(&actions, kind)?;
+    actions
+        .permissions
+        .extend(covers_history.then_some(Permission::ReadHistory));
     let mut resources = Selector::parse("Resource", (raw.resource, raw.not_resource), texts)?;
     resources.items.retain(|resource| {
         !resource
@@ -264,6 +291,7 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         permissions: actions.permissions,
         service_actions: actions.service,
         has_unimplemented_action: actions.has_unimplemented,
+        names_history,
         patterns: resources
             .items
             .iter()

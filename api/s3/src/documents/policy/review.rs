@@ -36,6 +36,12 @@ impl Policy {
         self.conditions().any(Condition::needs_level_6)
     }
 
+    /// Whether it names `holdfast:ReadHistory`, which a node at feature level 6 cannot parse.
+    #[must_use]
+    pub fn names_history(&self) -> bool {
+        self.statements.iter().any(|statement| statement.names_history)
+    }
+
     /// Whether it names this user in an Allow, or as an exception from a Deny.
     #[must_use]
     pub fn favors_user(&self, name: &str) -> bool {

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use super::document::{MALFORMED, elements, root};
 use super::headers::{is_forwarded, is_unambiguous};
 use super::{Failure, Forward};
-use crate::port::ChecksumAlgorithm;
+use crate::port::{BucketName, ChecksumAlgorithm};
 use crate::s3::ErrorCode;
 use crate::s3::body::stored_content_encoding;
 use crate::s3::error::S3Error;
@@ -139,6 +139,7 @@ pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Resu
     }
     if let Some(source) = headers.amz(COPY_SOURCE)? {
         let (bucket, key, version) = copy_source_target(source)?;
+        refuse_alias(&bucket)?;
         let mut source = Forward::new(Method::GET, bucket.as_str(), key.as_str());
         source
             .query
@@ -146,6 +147,15 @@ pub(super) fn forward(parts: &Parts, target: &Target, query: &Query<'_>) -> Resu
         forward.source = Some(Box::new(source));
     }
     Ok(forward)
+}
+
+/// The provider could take such a name for an access point of any of its buckets.
+pub(super) fn refuse_alias(bucket: &BucketName) -> Result<(), S3Error> {
+    if bucket.alias().is_some() {
+        let message = "Pass-through buckets have no snapshots or history, and cannot copy from them.";
+        return Err(S3Error::with_message(ErrorCode::InvalidBucketName, message));
+    }
+    Ok(())
 }
 
 /// A CORS preflight. It is not authenticated, so only its path and its CORS headers are kept.

@@ -136,6 +136,7 @@ impl ProxyService {
     {
         guard(parts)?;
         let target = Target::parse(parts.uri.path(), host(parts)?, self.config.domain.as_deref())?;
+        target.bucket().map_or(Ok(()), access::refuse_alias)?;
         (record.bucket, record.key) = (target.bucket().cloned(), target.key().cloned());
         let query = Query::parse(parts.uri.query())?;
         record.operation = route(

@@ -76,7 +76,8 @@ impl Target {
 }
 
 fn bucket_name(name: &str) -> Result<BucketName, S3Error> {
-    BucketName::new(name).map_err(|_| S3Error::new(ErrorCode::InvalidBucketName).detail("BucketName", name))
+    BucketName::or_alias(name)
+        .map_err(|_| S3Error::new(ErrorCode::InvalidBucketName).detail("BucketName", name))
 }
 
 /// The part of the host before `.domain`, ignoring the port.

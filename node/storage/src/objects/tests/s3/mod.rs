@@ -1,6 +1,7 @@
 //! S3 protocol tests: signed HTTP requests to the front end, served by the real gateway.
 
 mod access;
+mod aliases;
 mod attributes;
 mod browsers;
 mod buckets;
