@@ -17,7 +17,7 @@ use node_storage::jobs::{JobId, Progress};
 use node_storage::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use node_storage::node_report::{About, LIVE_WITHIN};
 use raft::{Clock, SystemClock};
-use raft_machine::{ReadTables, queries};
+use raft_machine::{ReadTables, history, queries};
 use raft_types::current::Feature;
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName};
@@ -132,6 +132,7 @@ impl Keys for Administrator {
             for (bucket, _) in queries::buckets_after(tables, None, usize::MAX).map_err(fault)? {
                 let counters = queries::bucket_counters(tables, bucket).map_err(fault)?;
                 total += counters.objects + counters.versions;
+                total += history::record(tables, bucket).map_err(fault)?.versions;
             }
             let progress = Progress::of(&record);
             let running = progress.is_active(&record);

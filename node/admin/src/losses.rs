@@ -2,10 +2,10 @@
 
 use api_admin::port::{Error, ListLosses, Loss, LossPage, Problem};
 use api_admin::proto::VersionLocks;
-use raft_machine::ReadTables;
 use raft_machine::queries::{self, Lookup, LostContent};
-use raft_types::BackendId;
-use raft_types::records::{BackendRecord, BackendState, WorkKind};
+use raft_machine::{Fault, ReadTables, history};
+use raft_types::records::{BackendRecord, BackendState, VersionName, WorkKind};
+use raft_types::{BackendId, BucketId, ObjectKey};
 
 use crate::holders::Holders;
 use crate::service::{AdminService, backend_named, by_node, fault, no_leader};
@@ -43,6 +43,10 @@ pub(crate) fn locks(tables: &impl ReadTables, request: VersionLocks) -> Result<V
     }
     let mut found = VersionLocks::default();
     for mut named in request.versions {
+        // See `describe_version`. No lock protects a removed version.
+        if named.version.ends_with(')') {
+            continue;
+        }
         let (Ok(bucket), Ok(key), Ok(version)) =
             (named.bucket.parse(), named.key.parse(), named.version.parse())
         else {
@@ -142,18 +146,20 @@ fn page(
     if gone.is_empty() && !has_work(tables, WorkKind::Lost)? && !has_work(tables, WorkKind::Suspect)? {
         return Ok(LossPage::default());
     }
-    let page = queries::losses(tables, &gone, &from, ROWS_PER_RESPONSE).map_err(fault)?;
+    let page = queries::losses_with_history(tables, &gone, &from, ROWS_PER_RESPONSE).map_err(fault)?;
     let mut losses = Vec::new();
     for loss in page.losses {
-        // Skip uploads of deleted buckets.
-        let Some(bucket) = queries::bucket(tables, loss.bucket).map_err(fault)? else {
+        // Skip uploads of buckets that are gone for good.
+        let Some(bucket) = history::live_or_deleted_bucket(tables, loss.bucket).map_err(fault)? else {
             continue;
         };
         losses.push(Loss {
             bucket: bucket.name.to_string(),
             key: String::from_utf8_lossy(loss.key.as_bytes()).into_owned(),
             version: match loss.content {
-                LostContent::Version(version) => Some(version.to_string()),
+                LostContent::Version(version) => {
+                    Some(describe_version(tables, loss.bucket, &loss.key, version).map_err(fault)?)
+                }
                 LostContent::Upload(_) => None,
             },
             bytes: loss.bytes,
@@ -162,5 +168,29 @@ fn page(
     Ok(LossPage {
         losses,
         next: page.next.map(hex::encode),
+    })
+}
+
+/// The version id. That of a removed version is followed by what holds it, in parentheses.
+fn describe_version(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    version: VersionName,
+) -> Result<String, Fault> {
+    let VersionName::Id(id) = version else {
+        return Ok(version.to_string());
+    };
+    let Some(row) = history::removed_version(tables, bucket, key, id)? else {
+        return Ok(version.to_string());
+    };
+    let snapshots = history::snapshots(tables, bucket)?;
+    let holder = snapshots
+        .iter()
+        .find(|(_, snapshot)| snapshot.holds(id, row.removed.position));
+    Ok(match holder {
+        Some((name, _)) => format!("{version} (snapshot {name})"),
+        None if queries::bucket(tables, bucket)?.is_none() => format!("{version} (deleted bucket)"),
+        None => format!("{version} (history)"),
     })
 }

@@ -252,7 +252,15 @@ fn show_losses(losses: &[Loss]) -> String {
         let key = loss.key.escape_debug().to_string();
         table.add_row([loss.bucket.clone(), key, version.to_owned(), bytes(loss.bytes)]);
     }
-    text(&table)
+    let mut shown = text(&table);
+    let mut versions = losses.iter().filter_map(|loss| loss.version.as_deref());
+    if versions.any(|version| version.ends_with(')')) {
+        shown.push_str(
+            "\nVersions with a note were deleted or overwritten, and are listed until they expire. \
+             `holdfast admin history purge BUCKET KEY` clears them now; check what else of the key it erases.",
+);
+    }
+    shown
 }
 
 fn show_drains(drains: &[Drain]) -> String {

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use raft::View;
-use raft_machine::Fault;
 use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
-use raft_types::keys::{GarbageKey, OriginKey};
-use raft_types::records::{BlobRecord, GarbageRecord, OriginRecord, VersionEntry};
+use raft_machine::{Fault, history};
+use raft_types::history::{Point, RemovedVersion, RemovedVersionKey, SnapshotName, SnapshotRecord};
+use raft_types::keys::{GarbageKey, KeyRange, OriginKey};
+use raft_types::records::{BlobRecord, Content, GarbageRecord, ObjectRecord, OriginRecord, VersionEntry};
 use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId};
 
 const PAGE: usize = 100;
@@ -85,6 +86,51 @@ pub fn versions(
         });
         Ok((rows.collect(), page.next))
     })
+}
+
+/// A removed version whose bytes are kept.
+#[derive(Debug)]
+pub struct RemovedObject {
+    pub key: ObjectKey,
+    pub object: Box<ObjectRecord>,
+    pub removed: Point,
+}
+
+impl RemovedObject {
+    /// `None` for a delete marker or external content.
+    pub(crate) fn of((key, row): (RemovedVersionKey, RemovedVersion)) -> Option<Self> {
+        match row.entry {
+            VersionEntry::Object(object) if !matches!(object.content, Content::External(_)) => Some(Self {
+                key: key.0.key,
+                object,
+                removed: row.removed,
+            }),
+            _ => None,
+        }
+    }
+
+    /// The first of its bucket's snapshots that holds it.
+    pub fn held_by<'a>(&self, snapshots: &'a [(SnapshotName, SnapshotRecord)]) -> Option<&'a SnapshotName> {
+        let found = snapshots
+            .iter()
+            .find(|(_, snapshot)| snapshot.holds(self.object.version, self.removed.position));
+        found.map(|(name, _)| name)
+    }
+}
+
+/// By key, and then newest first.
+pub fn removed_objects(view: &View, bucket: BucketId) -> impl Iterator<Item = Result<RemovedObject, Fault>> {
+    removed_objects_in(view, RemovedVersionKey::with_prefix(bucket, b""))
+}
+
+pub fn removed_objects_in(
+    view: &View,
+    range: KeyRange,
+) -> impl Iterator<Item = Result<RemovedObject, Fault>> {
+    by_key(move |after: Option<RemovedVersionKey>| {
+        history::removed_versions(view, &range, after.as_ref(), PAGE)
+    })
+    .filter_map(|row| row.map(RemovedObject::of).transpose())
 }
 
 pub fn uploads(view: &View, bucket: BucketId) -> impl Iterator<Item = Result<(ObjectKey, UploadId), Fault>> {

@@ -78,7 +78,8 @@ pub struct Loss {
     pub bucket: String,
     /// Its key.
     pub key: String,
-    /// S3 version id; absent for an incomplete upload.
+    /// S3 version id; absent for an incomplete upload. The id of a removed version is followed by ` (history)`,
+    /// ` (snapshot NAME)` or ` (deleted bucket)`.
     pub version: Option<String>,
     /// Bytes of it that are missing.
     pub bytes: u64,

@@ -148,7 +148,7 @@ impl Basis {
             class_counts: Vec::new(),
             next_relabel: queries::next_relabel(tables, None)?,
         };
-        for (id, _) in queries::buckets_after(tables, None, usize::MAX)? {
+        for (id, _) in queries::live_and_deleted_buckets(tables)? {
             let counters = queries::bucket_counters(tables, id)?;
             basis.class_counts.extend(counters.class_counts);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api_admin::port::Error;
 use api_admin::proto::{ClassList, ClassSummary};
 use node_storage::replicas::StoragePolicy;
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::records::{BackendState, StorageClass};
 
 use crate::census::Caller;
@@ -42,9 +42,9 @@ impl AdminService {
 
 fn totals(tables: &impl ReadTables) -> Result<ClassList, Fault> {
     let mut list = ClassList::default();
-    for (id, _) in queries::buckets_after(tables, None, usize::MAX)? {
+    for (id, _) in queries::live_and_deleted_buckets(tables)? {
         let counters = queries::bucket_counters(tables, id)?;
-        list.logical_bytes += counters.bytes + counters.part_bytes;
+        list.logical_bytes += counters.bytes + counters.part_bytes + history::record(tables, id)?.bytes;
     }
     for (id, _) in queries::backends(tables)? {
         let counters = queries::backend_counters(tables, id)?;

@@ -18,7 +18,7 @@ pub(super) fn check(
     if present.classes.defined.is_empty() || is_unchanged {
         return Ok(());
     }
-    for (id, bucket) in queries::buckets_after(tables, None, usize::MAX)? {
+    for (id, bucket) in queries::live_and_deleted_buckets(tables)? {
         for class in queries::bucket_classes(tables, id)?.iter() {
             if offers(present, &bucket.name, class) && !offers(new, &bucket.name, class) {
                 return Err(InvalidSettings::ClassInUse(class, bucket.name).into());

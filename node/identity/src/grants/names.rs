@@ -11,7 +11,7 @@ use node_crypto::ClusterSecret;
 use node_storage::metadata::Metadata;
 use node_storage::objects::AccessPolicy;
 use raft::{ExecuteError, View};
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::commands::PutFormerName;
 use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
@@ -235,11 +235,13 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
             was_used.insert(name, former.is_some());
         }
     }
-    for (id, bucket) in queries::buckets_after(view, None, usize::MAX)? {
+    for (id, bucket) in queries::live_and_deleted_buckets(view)? {
         let documents = access_documents(view, id, &bucket)?;
         for (name, was_used) in &was_used {
             if let Some(right) = right_on_bucket(&bucket, &documents, name, *was_used) {
-                return Ok(Some((name.clone(), format!("{right} bucket {}", bucket.name))));
+                let kind =
+                    queries::bucket(view, id)?.map_or("the deleted but restorable bucket", |_| "bucket");
+                return Ok(Some((name.clone(), format!("{right} {kind} {}", bucket.name))));
             }
         }
     }
@@ -249,12 +251,17 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
     }
     for (name, (bucket, key)) in queries::object_grantees(view)? {
         if was_used.contains_key(&name) {
-            let bucket = queries::bucket(view, bucket)?
+            let has_history = history::record(view, bucket)?.versions > 0;
+            let or_history = if has_history { " or its history" } else { "" };
+            let bucket = history::live_or_deleted_bucket(view, bucket)?
                 .map(|bucket| bucket.name.to_string())
                 .unwrap_or_default();
             return Ok(Some((
                 name,
-                format!("it is named in the ACL of {:?} in bucket {bucket}", key.as_str()),
+                format!(
+                    "it is named in the ACL of {:?} in bucket {bucket}{or_history}",
+                    key.as_str()
+                ),
             )));
         }
     }

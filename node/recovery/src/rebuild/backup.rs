@@ -6,7 +6,7 @@ use node_storage::rows;
 use raft::View;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, EpochState, Lookup};
-use raft_machine::{Fault, ReadTables};
+use raft_machine::{Fault, ReadTables, history};
 use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica, NewShard};
 use raft_types::current::Rejection;
 use raft_types::keys::Table;
@@ -68,7 +68,7 @@ impl Backup {
     }
 
     pub(crate) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
-        Ok(queries::bucket(&self.view, bucket)?.is_some())
+        Ok(history::live_or_deleted_bucket(&self.view, bucket)?.is_some())
     }
 
     pub(crate) fn has_blob(&self, blob: BlobId) -> Result<bool, Fault> {
@@ -125,7 +125,17 @@ impl Backup {
                 (object.version, blobs_of(&self.view, &object)?.first().copied())
             }
             Lookup::DeleteMarker(marker) => (marker.version, None),
-            Lookup::Object(_) | Lookup::Nothing => return Ok(None),
+            Lookup::Object(_) => return Ok(None),
+            // `--until` may have brought a version back from the history.
+            Lookup::Nothing => match queries::current(now, slot.bucket, &slot.key)? {
+                Some(object)
+                    if history::removed_version(&self.view, slot.bucket, &slot.key, object.version)?
+                        .is_some() =>
+                {
+                    (object.version, blobs_of(now, &object)?.first().copied())
+                }
+                _ => return Ok(None),
+            },
         };
         let wins = began < (u64::from(version.incarnation.0), version.index);
         Ok(wins.then_some(Rival { write }))

@@ -1,16 +1,20 @@
 //! Rebuilds buckets and their keys from the keyring, or from blob footers for unencrypted data.
 
+use std::collections::BTreeSet;
+
 use node_config::OPERATOR;
 use node_crypto::keys::{BucketEntry, KeyState, Keyring, KeyringContents, Versioning as StoredVersioning};
 use node_server::lifecycle::chain;
-use node_storage::keys::{WrappedBucketKey, read_contents};
-use raft_machine::{Fault, ReadTables, queries};
+use node_storage::keys::{WrappedBucketKey, deleted_bucket_name, read_contents};
+use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::commands::{Adopt, AdoptBucket};
+use raft_types::history::HistoryChange;
 use raft_types::records::{FindingKind, FindingRecord, Versioning};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::backup::Backup;
 use super::draft::Draft;
+use super::history::note_bucket;
 use super::{Choices, LoadMaster, RebuildError};
 
 /// Adds the keyring's buckets and keys that the backup lacks.
@@ -24,8 +28,19 @@ pub(super) fn adopt_keyring(
         // Use creation order: the state rejects an id lower than one it has seen.
         let mut buckets: Vec<_> = keyring.buckets.iter().collect();
         buckets.sort_by_key(|entry| entry.bucket);
+        let known: BTreeSet<_> = keys_of(&draft.view())?
+            .keys
+            .iter()
+            .map(|entry| entry.key)
+            .collect();
+        let shared = keyring.keys.iter().filter(|entry| known.contains(&entry.key));
+        let with_same_key: BTreeSet<_> = shared.map(|entry| entry.bucket).collect();
+        let is_same_incarnation = keyring.incarnation == u64::from(backup.incarnation.0);
         for entry in buckets {
-            adopt_bucket(draft, entry, choices)?;
+            let has_history = history::record(&backup.view, BucketId(entry.bucket.0))?.window_millis > 0;
+            let may_be_renamed =
+                with_same_key.contains(&entry.bucket) || (is_same_incarnation && has_history);
+            adopt_bucket(draft, entry, may_be_renamed, choices)?;
         }
         adopt_keys(draft, keyring)?;
     }
@@ -76,7 +91,31 @@ pub fn keys_of(tables: &impl ReadTables) -> Result<KeyringContents, RebuildError
     read_contents(tables, &identity).map_err(|error| RebuildError::Keys(chain(&error)))
 }
 
-fn adopt_bucket(draft: &mut Draft, entry: &BucketEntry, choices: &Choices) -> Result<(), RebuildError> {
+/// Restores a bucket that is deleted in the backup, if it is, because later data belongs to it.
+pub(super) fn restore_deleted(draft: &mut Draft, bucket: BucketId, name: &str) -> Result<(), RebuildError> {
+    let view = draft.view();
+    let Some(deleted) = history::record(&view, bucket)?.deleted else {
+        return Ok(());
+    };
+    let mut name = BucketName::new(name)?;
+    if queries::bucket_by_name(&view, &name)?.is_some() {
+        name = name_aside(bucket)?;
+    }
+    draft.change_history(bucket, HistoryChange::RestoreBucket(name.clone()))?;
+    let detail = format!(
+        "it is the deleted {} of the backup, which may have been restored since",
+        deleted.record.name
+    );
+    note_bucket(draft, &name, detail)
+}
+
+/// Another name for a known id means another history, unless the bucket may have been restored under that name.
+fn adopt_bucket(
+    draft: &mut Draft,
+    entry: &BucketEntry,
+    may_be_renamed: bool,
+    choices: &Choices,
+) -> Result<(), RebuildError> {
     let bucket = BucketId(entry.bucket.0);
     let name = BucketName::new(entry.name.as_str())?;
     let versioning = match entry.versioning {
@@ -84,13 +123,20 @@ fn adopt_bucket(draft: &mut Draft, entry: &BucketEntry, choices: &Choices) -> Re
         StoredVersioning::Enabled => Versioning::Enabled,
         StoredVersioning::Suspended => Versioning::Suspended,
     };
-    let Some(known) = queries::bucket(&draft.view(), bucket)? else {
+    let Some(known) = history::live_or_deleted_bucket(&draft.view(), bucket)? else {
         set_aside(draft, &name)?;
         return enter_new(draft, bucket, &name, versioning, choices);
     };
-    if name != known.name && name != name_aside(bucket)? {
+    if entry.name == deleted_bucket_name(bucket) {
+        return Ok(());
+    }
+    if name != known.name && name != name_aside(bucket)? && !may_be_renamed {
         return Err(RebuildError::OtherHistory(entry.name.clone()));
     }
+    if queries::bucket_by_name(&draft.view(), &name)?.is_some_and(|(other, _)| other != bucket) {
+        set_aside(draft, &name)?;
+    }
+    restore_deleted(draft, bucket, &entry.name)?;
     let step = AdoptBucket {
         bucket,
         name,
@@ -150,14 +196,9 @@ pub(super) fn name_aside(bucket: BucketId) -> Result<BucketName, RebuildError> {
 }
 
 fn enter(draft: &mut Draft, step: AdoptBucket, detail: String) -> Result<(), RebuildError> {
-    let name = step.name.to_string();
+    let name = step.name.clone();
     draft.adopt(Adopt::Bucket(step), format_args!("bucket {name}"))?;
-    let finding = FindingRecord {
-        bucket: Some(name),
-        detail,
-        ..FindingRecord::default()
-    };
-    draft.note(FindingKind::Bucket, finding)
+    note_bucket(draft, &name, detail)
 }
 
 fn adopt_keys(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), RebuildError> {

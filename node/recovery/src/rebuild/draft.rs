@@ -6,10 +6,11 @@ use node_storage::rows;
 use raft::{NewLife, Rebuilding, View};
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
-use raft_types::commands::{Adopt, NewFinding};
+use raft_types::commands::{Adopt, NewFinding, Release};
 use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::history::{ChangeHistory, HistoryChange};
 use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
-use raft_types::{BackendId, Incarnation};
+use raft_types::{BackendId, BucketId, Incarnation};
 
 use super::{RebuildError, Remains};
 
@@ -48,6 +49,51 @@ impl Draft {
             what: what.to_string(),
             rejection,
         })
+    }
+
+    /// Like [`apply`](Self::apply), for a step that does a part of its work at a time.
+    pub(super) fn repeat(
+        &mut self,
+        step: impl Fn() -> RecoveryStep,
+        what: impl Display,
+    ) -> Result<(), RebuildError> {
+        loop {
+            match self.0.recover(step())? {
+                Outcome::Released(progress) if !progress.finished => {}
+                Outcome::Rejected(rejection) => {
+                    let what = what.to_string();
+                    return Err(RebuildError::Rejected { what, rejection });
+                }
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    pub(super) fn change_history(
+        &mut self,
+        bucket: BucketId,
+        change: HistoryChange,
+    ) -> Result<(), RebuildError> {
+        let command = Box::new(ChangeHistory { bucket, change });
+        self.repeat(
+            || RecoveryStep::History(command.clone()),
+            format_args!("the history of bucket {bucket}"),
+        )
+    }
+
+    /// Reclaims the rows of all deleted content.
+    pub(super) fn reclaim_all(&mut self) -> Result<(), RebuildError> {
+        while let Some((row, record)) = queries::release(&self.view(), u64::MAX, 1)?.pop() {
+            self.apply(
+                RecoveryStep::Release(Release {
+                    row,
+                    after: record.after,
+                    limit: 100,
+                }),
+                "deleted content",
+            )?;
+        }
+        Ok(())
     }
 
     /// Raises the feature level, because stored data shows that the cluster finalized an upgrade after the backup.

@@ -15,6 +15,7 @@ pub(crate) mod catalog;
 pub(crate) mod classes;
 pub mod draft;
 mod error;
+pub(crate) mod history;
 mod inspect;
 mod keyrings;
 pub mod later_writes;
@@ -238,6 +239,7 @@ impl Rebuild<'_> {
             });
         }
         salvage::mark_suspects(draft, &catalog)?;
+        history::note_losses(draft, &backup, self.remains)?;
         (self.amend)(draft)?;
         Ok(Summary {
             undeleted,

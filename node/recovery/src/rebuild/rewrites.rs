@@ -9,6 +9,7 @@ use raft_machine::Fault;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, VersionStart};
 use raft_types::commands::ReplaceBlobs;
+use raft_types::history::RemovedVersionKey;
 use raft_types::keys::PartKey;
 use raft_types::records::{Content, FindingKind, Frame, ObjectRecord, VersionEntry, VersionName};
 use raft_types::{BlobId, VersionId};
@@ -116,17 +117,30 @@ fn rewritten_version(view: &View, write: &Write) -> Result<Option<ObjectRecord>,
         let VersionEntry::Object(object) = entry else {
             continue;
         };
-        // The ETag of an imported object need not be the MD5 of its bytes.
-        let may_be_same = match object.content {
-            Content::Manifest(_) => false,
-            Content::External(_) => true,
-            Content::Blob(_) | Content::Blobs(_) => {
-                object.etag == write.object.etag || object.etag.parts.is_some()
-            }
-        };
-        if may_be_same && (object.modified, object.size) == (write.order.time, write.object.size) {
+        if is_same_content(&object, write) {
+            return Ok(Some(*object));
+        }
+    }
+    for row in rows::removed_objects_in(
+        view,
+        RemovedVersionKey::of_object(write.slot.bucket, &write.slot.key),
+    ) {
+        let object = row?.object;
+        if candidates.contains(&object.version) && is_same_content(&object, write) {
             return Ok(Some(*object));
         }
     }
     Ok(None)
+}
+
+fn is_same_content(object: &ObjectRecord, write: &Write) -> bool {
+    // The ETag of an imported object need not be the MD5 of its bytes.
+    let may_be_same = match object.content {
+        Content::Manifest(_) => false,
+        Content::External(_) => true,
+        Content::Blob(_) | Content::Blobs(_) => {
+            object.etag == write.object.etag || object.etag.parts.is_some()
+        }
+    };
+    may_be_same && (object.modified, object.size) == (write.order.time, write.object.size)
 }

@@ -8,8 +8,9 @@ use node_crypto::frame::Protection;
 use node_crypto::keys::Keyring;
 use node_crypto::shard::ShardTrailer;
 use node_server::lifecycle::chain;
+use node_storage::keys::deleted_bucket_name;
 use node_storage::replicas::StoragePolicy;
-use raft_machine::queries;
+use raft_machine::{history, queries};
 use raft_types::checksum::Crc64;
 use raft_types::commands::{NewBlob, NewReplica, NewShard};
 use raft_types::current::Feature;
@@ -264,20 +265,35 @@ impl Scan<'_> {
         footer: &Footer,
     ) -> Result<Option<BucketId>, RebuildError> {
         let facts = footer.facts();
+        let id = BucketId(facts.bucket.0);
         if *footer.trailer().protection() != Protection::Clear {
-            return Ok(Some(BucketId(facts.bucket.0)));
+            buckets::restore_deleted(draft, id, &facts.bucket_name)?;
+            return Ok(Some(id));
         }
         let Ok(name) = BucketName::new(facts.bucket_name.as_str()) else {
             return Ok(None);
         };
-        let known = queries::bucket_by_name(&draft.view(), &name)?;
-        let has_key = known.is_some_and(|(_, bucket)| bucket.key_version.is_some());
+        let view = draft.view();
+        // The data of a deleted bucket must not enter a later one of its name.
+        let by_id = history::live_or_deleted_bucket(&view, id)?
+            .filter(|record| record.name == name || record.name.as_str() == deleted_bucket_name(id));
+        let by_name = queries::bucket_by_name(&view, &name)?.map(|(_, record)| record);
+        let has_key = by_id
+            .iter()
+            .chain(&by_name)
+            .any(|bucket| bucket.key_version.is_some());
         if has_key || matches!(self.rebuild.encryption, EncryptionMode::On) {
             match self.rebuild.choices.unencrypted {
                 None => return Err(RebuildError::Unencrypted(seen.place())),
                 Some(Unencrypted::Skip) => return Ok(None),
                 Some(Unencrypted::Adopt) => {}
             }
+        }
+        if by_id.is_some() {
+            // If its name is taken, it returns under the one by which its other blobs find it.
+            let free = by_name.map_or_else(|| name.to_string(), |_| deleted_bucket_name(id));
+            buckets::restore_deleted(draft, id, &free)?;
+            return Ok(Some(id));
         }
         buckets::named(draft, &name, self.rebuild.choices).map(Some)
     }

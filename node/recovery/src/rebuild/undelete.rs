@@ -8,19 +8,19 @@ use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_machine::{Fault, listed};
-use raft_types::commands::{NewReplica, NewShard, Release};
+use raft_types::commands::{NewReplica, NewShard};
 use raft_types::keys::{PartKey, TransferKey};
 use raft_types::records::{
     BlobContent, BucketRecord, Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
 };
 use raft_types::{AttemptAddress, BlobId, BucketId, ObjectKey, TransferId};
 
-use super::backup::{Backup, later_replicas, later_shards, listed_replica};
+use super::backup::{Backup, have_replicas, is_readable, later_replicas, later_shards, listed_replica};
 use super::buckets::name_aside;
 use super::catalog::Catalog;
 use super::draft::Draft;
 use super::scan::Scan;
-use super::{RebuildError, keys_of, shards};
+use super::{RebuildError, history, keys_of, shards};
 
 fn put_back(draft: &mut Draft, row: Undelete) -> Result<(), RebuildError> {
     draft.apply(
@@ -32,16 +32,7 @@ fn put_back(draft: &mut Draft, row: Undelete) -> Result<(), RebuildError> {
 /// Brings back buckets and keys, which the scan needs.
 pub(super) fn prepare(draft: &mut Draft, catalog: &Catalog, earlier: &View) -> Result<(), RebuildError> {
     // Otherwise these would later reclaim what is brought back.
-    while let Some((row, record)) = queries::release(&draft.view(), u64::MAX, 1)?.pop() {
-        draft.apply(
-            RecoveryStep::Release(Release {
-                row,
-                after: record.after,
-                limit: 100,
-            }),
-            "deleted content",
-        )?;
-    }
+    draft.reclaim_all()?;
     let view = draft.view();
     for (backend, _) in queries::backends(&view)? {
         for row in rows::garbage(&view, backend) {
@@ -60,6 +51,8 @@ pub(super) fn prepare(draft: &mut Draft, catalog: &Catalog, earlier: &View) -> R
         match queries::bucket(&view, id)? {
             None => bring_back_bucket(draft, earlier, id, record)?,
             Some(now) if now.name == record.name || now.name == name_aside(id)? => {}
+            // It was deleted, and restored under another name.
+            Some(now) if now.created == record.created => {}
             Some(_) => return Err(RebuildError::LeftHistory(record.name.to_string())),
         }
         for (key, row) in queries::bucket_keys(earlier, Some(id))? {
@@ -111,7 +104,8 @@ fn bring_back_bucket(
     if documents.is_empty() {
         record.documents_revision = 0;
     }
-    put_back(draft, Undelete::Bucket(bucket, record.clone(), documents))?;
+    let row = || Undelete::Bucket(bucket, record.clone(), documents.clone());
+    draft.repeat(|| RecoveryStep::Undelete(Box::new(row())), &record.name)?;
     for (transfer, row) in queries::transfers_of(earlier, bucket, &record)? {
         put_back(draft, Undelete::Transfer(TransferKey { bucket, transfer }, row))?;
     }
@@ -134,6 +128,7 @@ pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Resul
     let mut count = 0;
 
     for (bucket, record) in queries::buckets_after(&draft.view(), None, usize::MAX)? {
+        let before = count;
         let mut walk = Walk {
             scan,
             draft,
@@ -143,7 +138,11 @@ pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Resul
             count: &mut count,
         };
         walk.remove_markers()?;
+        *walk.count += history::undelete_later_writes(scan, walk.draft, earlier, bucket, &record.name)?;
         walk.bring_back_versions()?;
+        if count > before {
+            history::note_changed_snapshots(draft, earlier, bucket, &record.name)?;
+        }
     }
 
     Ok(count)
@@ -238,26 +237,26 @@ impl Walk<'_> {
                     continue;
                 }
             };
-            let Some(content) = self.content_rows(&key, object)? else {
+            let row = if history::has_readable(&self.draft.view(), self.bucket, &key, object.version)? {
+                Undelete::Removed(self.bucket, key.clone(), object.version)
+            } else if let Some(content) = self.content_rows(&key, object)? {
+                for blob in content.blobs {
+                    self.put_back_blob(blob)?;
+                }
+                // A part passes its storage classes on to its blobs, so these come first.
+                for row in content.rows {
+                    put_back(self.draft, row)?;
+                }
+                Undelete::Version(self.bucket, key.clone(), entry.clone())
+            } else {
                 self.note(FindingKind::Missing, &key, &entry, "cannot undelete version")?;
                 continue;
             };
-            for blob in content.blobs {
-                self.put_back_blob(blob)?;
-            }
-            // A part passes its storage classes on to its blobs, so these come first.
-            for row in content.rows {
-                put_back(self.draft, row)?;
-            }
             self.note(FindingKind::Object, &key, &entry, "undeleted version")?;
-            for (key, entry) in marker
-                .take()
-                .filter(|(hidden, _)| *hidden == key)
-                .into_iter()
-                .chain([(key, entry)])
-            {
+            if let Some((key, entry)) = marker.take().filter(|(hidden, _)| *hidden == key) {
                 put_back(self.draft, Undelete::Version(self.bucket, key, entry))?;
             }
+            put_back(self.draft, row)?;
             *self.count += 1;
         }
         Ok(())
@@ -295,6 +294,8 @@ impl Walk<'_> {
                         blobs.extend(part.pieces.iter().map(|piece| piece.blob));
                         rows.push(Undelete::Part(PartKey { upload, number }, part));
                     }
+                } else if !is_readable(&self.draft.view(), object, |_| true)? {
+                    return Ok(None);
                 }
                 rows.push(Undelete::Manifest(upload, manifest));
             }
@@ -332,7 +333,9 @@ impl Walk<'_> {
         if let Some(shared) = queries::blob(&self.draft.view(), blob)?
             && shared.is_live()
         {
-            return Ok(shared.has_copy().then_some(row));
+            // The newest state may keep it for a history whose bytes were collected since.
+            let is_found = have_replicas(&self.draft.view(), [blob], |_| true)?;
+            return Ok(is_found.then_some(row));
         }
         let catalog = self.scan.catalog;
         let later = later_replicas(catalog, blob, &record)?;

@@ -116,6 +116,10 @@ impl Walk<'_> {
         if rewrites::merge(self.scan, self.draft, &write)? {
             return Ok(());
         }
+        if write.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_removed) {
+            let finding = write.finding("it is the conversion of a version that was deleted or overwritten");
+            return self.draft.note(FindingKind::Skipped, finding);
+        }
         let order = &write.last.facts().order;
         if let Some(rival) = self.scan.backup.rival(&write.slot, order, &self.draft.view())?
             && !rival.write.is_some_and(|rival| skip.contains(&rival))

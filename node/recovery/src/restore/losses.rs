@@ -11,6 +11,7 @@ use node_server::lifecycle::chain;
 use node_storage::lock_text::lock_of;
 use node_storage::rows;
 use raft::View;
+use raft_machine::history;
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_types::keys::TransferKey;
 use raft_types::records::{
@@ -18,7 +19,7 @@ use raft_types::records::{
 };
 use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
 
-use super::Report;
+use super::{Report, later_history};
 use crate::rebuild::backup::blobs_of;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::source::retried;
@@ -146,6 +147,9 @@ pub(super) async fn list(
             }
         }
     }
+    for (bucket, record) in queries::live_and_deleted_buckets(view)? {
+        totals.lost_versions += check.removed_versions(bucket, &record.name, report)?;
+    }
     Ok(totals)
 }
 
@@ -156,6 +160,7 @@ pub fn list_absent(
     is_expected: &dyn Fn(&ObjectRecord) -> bool,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
+    later_history::warn_of_snapshots(newer, restored, report)?;
     let mut count = 0;
     for (bucket, record) in queries::buckets_after(newer, None, usize::MAX)? {
         for row in rows::versions(newer, bucket, VersionStart::Beginning) {
@@ -184,6 +189,42 @@ pub fn list_absent(
 }
 
 impl Check<'_> {
+    /// Returns how many versions the snapshots have lost. The rest of the history only causes a warning.
+    fn removed_versions(
+        &self,
+        bucket: BucketId,
+        name: &BucketName,
+        report: &Report<'_>,
+    ) -> Result<u64, RebuildError> {
+        let snapshots = history::snapshots(self.view, bucket)?;
+        let mut lost = 0;
+        let mut unreadable = 0_u64;
+        for row in rows::removed_objects(self.view, bucket) {
+            let row = row?;
+            let Some(cause) = self.version(bucket, &row.key, &row.object)? else {
+                continue;
+            };
+            let Some(snapshot) = row.held_by(&snapshots) else {
+                unreadable += 1;
+                continue;
+            };
+            lost += 1;
+            let what = format!("version {} in snapshot {snapshot}", row.object.version);
+            (report.lost)(Loss {
+                bucket: name.clone(),
+                key: row.key,
+                what,
+                cause,
+            });
+        }
+        if unreadable > 0 {
+            (report.warn)(format!(
+                "bucket {name}: {unreadable} versions in its history cannot be read"
+            ));
+        }
+        Ok(lost)
+    }
+
     fn version(
         &self,
         bucket: BucketId,

@@ -3,6 +3,7 @@
 //! Backends are never changed, so this can run beside a cluster. Listings are kept on the disk.
 
 mod backends;
+mod later_history;
 mod losses;
 mod replicas;
 mod shards;
@@ -15,6 +16,7 @@ use node_config::Config;
 use node_server::lifecycle::chain;
 use raft::{NewLife, Store, View};
 use raft_machine::queries;
+use raft_types::MillisUtc;
 use raft_types::records::ObjectRecord;
 
 use crate::incarnation::{Restore, beginning, newest_incarnation};
@@ -23,6 +25,7 @@ use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::classes::{add_later_classes, repeat_transitions};
 use crate::rebuild::draft::Draft;
+use crate::rebuild::history;
 
 /// Receives findings as they are made.
 pub struct Report<'a> {
@@ -38,6 +41,8 @@ pub struct Staged {
     pub moved: u64,
     /// Replicas of writes that came after the backup.
     pub later: u64,
+    /// The cluster time of the backup.
+    taken: MillisUtc,
 }
 
 impl Staged {
@@ -59,12 +64,16 @@ impl Staged {
         let listing = replicas::list(&sources, &backup, &catalog, &mut draft, report).await?;
         let moved = replicas::update(&listing.backends, &catalog, &mut draft)?;
         update_classes(config, file, &backup, &mut draft, report)?;
+        for (bucket, message) in history::shorten(&mut draft, &backup)? {
+            (report.warn)(format!("bucket {bucket}: {message}"));
+        }
         let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report).await?;
         Ok(Self {
             draft,
             totals,
             moved,
             later: listing.later,
+            taken: queries::clock(&backup.view)?,
         })
     }
 
@@ -76,6 +85,7 @@ impl Staged {
         report: &Report<'_>,
     ) -> Result<(), RebuildError> {
         self.totals.lost_versions += losses::list_absent(newer, &self.draft.view(), is_expected, report)?;
+        later_history::warn_of_purges(newer, &self.draft.view(), self.taken, report)?;
         Ok(())
     }
 

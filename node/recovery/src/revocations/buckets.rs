@@ -2,14 +2,16 @@
 
 use node_storage::rows;
 use raft_machine::apply::Revocation;
-use raft_machine::queries::{self, Lookup, VersionStart};
+use raft_machine::history;
+use raft_machine::queries::{self, VersionStart};
 use raft_types::commands::{Acl, ChangeObject, ObjectChange};
 use raft_types::current::Feature;
-use raft_types::records::{AclGrant, BucketDocument, DocumentKind, ObjectRecord, VersionEntry, VersionName};
+use raft_types::records::{AclGrant, BucketDocument, DocumentKind, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName};
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
+use crate::rebuild::history::same_version;
 
 fn grants(object: &ObjectRecord) -> &[AclGrant] {
     object.attributes().map_or(&[], |attributes| &attributes.grants)
@@ -23,10 +25,10 @@ fn decides_access(document: &BucketDocument) -> bool {
 impl Comparison<'_> {
     pub(super) fn bucket_access(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
-        for (bucket, mut record) in queries::buckets_after(&view, None, usize::MAX)? {
+        for (bucket, mut record) in queries::live_and_deleted_buckets(&view)? {
             let name = &record.name;
             // Two branches of history can give one id to different buckets.
-            let later = queries::bucket(&self.later, bucket)?
+            let later = history::live_or_deleted_bucket(&self.later, bucket)?
                 .filter(|later| later.name == *name && later.created == record.created);
             let Some(later) = later else {
                 if queries::bucket_documents(&view, bucket)?
@@ -74,22 +76,20 @@ impl Comparison<'_> {
 
     fn object_access(&mut self, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {
         let view = self.draft.view();
-        for row in rows::versions(&view, bucket, VersionStart::Beginning) {
+        let removed = rows::removed_objects(&view, bucket)
+            .map(|row| row.map(|row| (row.key, VersionEntry::Object(row.object))));
+        for row in rows::versions(&view, bucket, VersionStart::Beginning).chain(removed) {
             let (key, VersionEntry::Object(object)) = row? else {
                 continue;
             };
             if grants(&object).is_empty() {
                 continue;
             }
-            let version = VersionName::of(object.version, object.is_null);
             let mut kept = grants(&object).to_vec();
-            match queries::lookup(&self.later, bucket, &key, Some(&version))? {
-                Lookup::Object(later) if later.version == object.version => {
-                    kept.retain(|grant| grants(&later).contains(grant));
-                }
-                _ => {
-                    self.report.warnings.insert(format!("deleted or overwritten objects of bucket {name} return with their earlier ACLs; check them"));
-                }
+            if let Some(later) = same_version(&self.later, bucket, &key, &object)? {
+                kept.retain(|grant| grants(&later).contains(grant));
+            } else if history::removed_version(&view, bucket, &key, object.version)?.is_none() {
+                self.report.warnings.insert(format!("deleted or overwritten objects of bucket {name} return with their earlier ACLs; check them"));
             }
             if kept != grants(&object) {
                 self.report

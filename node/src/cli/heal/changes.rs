@@ -4,6 +4,7 @@ use raft::View;
 use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, PutUser};
 use raft_types::current::{Command, Proposal};
+use raft_types::history::{HistoryChange, HistoryKey};
 use raft_types::{BucketId, ObjectKey};
 
 /// One line per change. Housekeeping has none.
@@ -34,6 +35,10 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
                 format!("delete  {}{version}", object(delete.bucket, &target.key))
             });
             return lines.collect();
+        }
+        // The default window follows the settings, whose changes are listed.
+        Command::ChangeHistory(history) if history.bucket != HistoryKey::DEFAULT.bucket => {
+            return history_change(&bucket(history.bucket), history.change);
         }
         Command::ChangeObject(change) => (
             "change",
@@ -82,6 +87,41 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         _ => return Vec::new(),
     };
     vec![format!("{kind:<6}  {subject}")]
+}
+
+fn history_change(bucket: &str, change: HistoryChange) -> Vec<String> {
+    let object = |kind: &str, key: &ObjectKey| format!("{kind:<6}  {bucket} {:?}", key.as_str());
+    let line = match change {
+        HistoryChange::Restore(list) => {
+            return list
+                .targets
+                .iter()
+                .map(|target| object("write", &target.key))
+                .collect();
+        }
+        HistoryChange::DeleteCurrent(list) => {
+            return list
+                .targets
+                .iter()
+                .map(|target| object("delete", &target.key))
+                .collect();
+        }
+        HistoryChange::Purge(list) => {
+            return list
+                .targets
+                .iter()
+                .map(|target| object("purge", &target.key))
+                .collect();
+        }
+        HistoryChange::CreateSnapshot(create) => format!("create  snapshot {} of {bucket}", create.name),
+        HistoryChange::DeleteSnapshot(delete) => format!("delete  snapshot {} of {bucket}", delete.name),
+        HistoryChange::RestoreBucket(name) => format!("create  bucket {name}: undeleted"),
+        HistoryChange::SetWindow(window) => format!("change  bucket {bucket}: history {window:?}"),
+        HistoryChange::ResetWindow => format!("change  bucket {bucket}: default history window"),
+        HistoryChange::SetSchedule(schedule) => format!("change  bucket {bucket}: snapshot {schedule:?}"),
+        HistoryChange::FollowDefault | HistoryChange::Expire(_) => return Vec::new(),
+    };
+    vec![line]
 }
 
 fn documents(configure: &ConfigureBucket) -> String {

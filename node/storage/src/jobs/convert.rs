@@ -1,5 +1,5 @@
-//! The `encrypt-existing` and `decrypt-existing` jobs: walk every version of every bucket and rewrite those that are
-//! stored in the other form.
+//! The `encrypt-existing` and `decrypt-existing` jobs: walk the live and removed versions of every bucket and rewrite
+//! those that are stored in the other form.
 //!
 //! Writes that were in flight can land behind the walk, so a run repeats it until it neither rewrites nor defers
 //! anything.
@@ -13,9 +13,11 @@ use node_common::{chain, names};
 use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
+use raft_machine::{Fault, history};
 use raft_trace::Instrument;
 use raft_types::commands::ClearBucketKey;
 use raft_types::current::Command;
+use raft_types::history::RemovedVersionKey;
 use raft_types::records::{Content, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName, ObjectKey};
 use tokio::time::sleep;
@@ -23,6 +25,7 @@ use tokio::time::sleep;
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared};
 use crate::objects::{RewriteError, StoredBody};
+use crate::rows::{self, RemovedObject};
 
 const CONCURRENCY: usize = 4;
 const PAGE: usize = 100;
@@ -122,6 +125,10 @@ impl Run<'_> {
         loop {
             let after = BucketName::new(progress.walk.after_bucket.as_str()).ok();
             let next = queries::buckets_after(&self.shared.metadata.local(), after.as_ref(), 1)?.pop();
+            // At both ends, because a bucket can be restored or deleted during the walk.
+            if after.is_none() || next.is_none() {
+                progress.walk.failed = progress.walk.failed.max(self.count_in_deleted_buckets().await?);
+            }
             let Some((bucket, record)) = next else {
                 if progress.walk.has_deferred {
                     progress.walk = Default::default();
@@ -155,6 +162,7 @@ impl Run<'_> {
                 progress.walk.after_key.clear();
             }
             self.walk_bucket(bucket, &record.name, progress).await?;
+            self.walk_history(bucket, &record.name, progress).await?;
             progress.walk.failed += self.count_open_uploads(bucket, &record.name).await?;
             progress.walk.after_bucket = record.name.to_string();
         }
@@ -169,11 +177,6 @@ impl Run<'_> {
         let resumed = Some(progress.walk.after_key.clone()).filter(|key| !key.is_empty());
         let mut next = Some(resumed.map_or(VersionStart::Beginning, VersionStart::AfterKey));
         let mut saved = Instant::now();
-        let metric = if self.encrypts {
-            names::ENCRYPTED_EXISTING
-        } else {
-            names::DECRYPTED_EXISTING
-        };
         while let Some(start) = next {
             let query = VersionsQuery {
                 bucket,
@@ -198,38 +201,10 @@ impl Run<'_> {
                 .collect();
             let mut converted = stream::iter(converting).buffered(CONCURRENCY);
             while let Some((outcome, key, object)) = converted.next().await {
-                match outcome {
-                    Ok(false) => {}
-                    Ok(true) => {
-                        metrics::counter!(metric, "status" => "success").increment(1);
-                        self.pass.advance(1, object.size);
-                        (progress.replicas, progress.bytes) =
-                            (progress.replicas + 1, progress.bytes + object.size);
-                        progress.walk.has_rewritten = true;
-                    }
-                    Err(wait @ RewriteError::Wait(_)) => {
-                        self.pass.hold(wait, 1);
-                        progress.walk.has_deferred = true;
-                    }
-                    Err(RewriteError::Store(error)) if error.is_over_budget() => {
-                        self.pass.hold("waiting: a monthly budget is spent", 1);
-                        progress.walk.has_deferred = true;
-                    }
-                    Err(error) => {
-                        metrics::counter!(metric, "status" => "error").increment(1);
-                        let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
-                        let version = object.version;
-                        let error = chain(&error);
-                        tracing::warn!(bucket = %name, key, %version, error, "cannot convert an object");
-                        self.pass
-                            .hold("skipped: the object cannot be rewritten; see the leader's log", 1);
-                        progress.walk.failed += 1;
-                    }
-                }
+                self.count(outcome, (name, &key, object.as_ref()), progress);
                 // A proper prefix sorts before the key, so a resumed walk sees the key's other versions too.
                 let key = key.as_str().as_bytes();
                 progress.walk.after_key = Bytes::copy_from_slice(&key[..POSITION_BYTES.min(key.len() - 1)]);
-                progress.walk.checked += 1;
                 if saved.elapsed() >= SAVE_INTERVAL {
                     progress.save(self.shared, self.job).await?;
                     saved = Instant::now();
@@ -237,6 +212,98 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Follows the live versions, so that it sees those that were removed meanwhile. A resumed walk starts it again.
+    async fn walk_history(
+        &self,
+        bucket: BucketId,
+        name: &BucketName,
+        progress: &mut Progress,
+    ) -> Result<(), JobError> {
+        let mut after: Option<RemovedVersionKey> = None;
+        let mut saved = Instant::now();
+        loop {
+            let view = self.shared.metadata.local();
+            let range = RemovedVersionKey::with_prefix(bucket, b"");
+            let read = move || history::removed_versions(&view, &range, after.as_ref(), PAGE);
+            let page = tokio::task::spawn_blocking(read).await??;
+            after = page.last().map(|(key, _)| key.clone());
+            if after.is_none() {
+                return Ok(());
+            }
+            let converting: Vec<_> = page
+                .into_iter()
+                .filter_map(RemovedObject::of)
+                .map(|row| async move { (self.convert(bucket, &row.key, &row.object).await, row) })
+                .collect();
+            let mut converted = stream::iter(converting).buffered(CONCURRENCY);
+            while let Some((outcome, row)) = converted.next().await {
+                self.count(outcome, (name, &row.key, row.object.as_ref()), progress);
+                if saved.elapsed() >= SAVE_INTERVAL {
+                    progress.save(self.shared, self.job).await?;
+                    saved = Instant::now();
+                }
+            }
+        }
+    }
+
+    fn count(
+        &self,
+        outcome: Result<bool, RewriteError>,
+        (name, key, object): (&BucketName, &ObjectKey, &ObjectRecord),
+        progress: &mut Progress,
+    ) {
+        let metric = if self.encrypts {
+            names::ENCRYPTED_EXISTING
+        } else {
+            names::DECRYPTED_EXISTING
+        };
+        progress.walk.checked += 1;
+        match outcome {
+            Ok(false) => {}
+            Ok(true) => {
+                metrics::counter!(metric, "status" => "success").increment(1);
+                self.pass.advance(1, object.size);
+                (progress.replicas, progress.bytes) = (progress.replicas + 1, progress.bytes + object.size);
+                progress.walk.has_rewritten = true;
+            }
+            Err(wait @ RewriteError::Wait(_)) => {
+                self.pass.hold(wait, 1);
+                progress.walk.has_deferred = true;
+            }
+            Err(RewriteError::Store(error)) if error.is_over_budget() => {
+                self.pass.hold("waiting: a monthly budget is spent", 1);
+                progress.walk.has_deferred = true;
+            }
+            Err(error) => {
+                metrics::counter!(metric, "status" => "error").increment(1);
+                let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
+                let version = object.version;
+                let error = chain(&error);
+                tracing::warn!(bucket = %name, key, %version, error, "cannot convert an object");
+                self.pass
+                    .hold("skipped: the object cannot be rewritten; see the leader's log", 1);
+                progress.walk.failed += 1;
+            }
+        }
+    }
+
+    /// Counts the versions and uploads in the wrong form. A deleted bucket can neither get nor lose a key.
+    async fn count_in_deleted_buckets(&self) -> Result<u64, JobError> {
+        let view = self.shared.metadata.local();
+        let encrypts = self.encrypts;
+        let mut total = 0;
+        for (bucket, record) in tokio::task::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
+            let view = self.shared.metadata.local();
+            let versions =
+                tokio::task::spawn_blocking(move || count_unconverted(&view, bucket, encrypts)).await??;
+            if versions > 0 {
+                tracing::warn!(bucket = %record.name, versions, "cannot convert a deleted bucket; undelete it or let its history expire");
+            }
+            total += versions + self.count_open_uploads(bucket, &record.name).await?;
+        }
+        Ok(total)
     }
 
     /// Counts the open uploads that would become objects in the wrong form.
@@ -307,6 +374,20 @@ impl Run<'_> {
         }
         Ok(has_rewritten)
     }
+}
+
+/// Counts the removed versions that are stored in the wrong form.
+fn count_unconverted(view: &raft::View, bucket: BucketId, encrypts: bool) -> Result<u64, Fault> {
+    let mut count = 0;
+    for row in rows::removed_objects(view, bucket) {
+        for body in StoredBody::all_of(view, &row?.object)? {
+            if body.is_encrypted(view)? == Some(!encrypts) {
+                count += 1;
+                break;
+            }
+        }
+    }
+    Ok(count)
 }
 
 async fn clear_key(shared: &Shared, bucket: BucketId) -> Result<(), JobError> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use node_common::chain;
-use raft_machine::queries;
+use raft_machine::{history, queries};
 use raft_types::BlobId;
 use raft_types::commands::RewrapDataKeys;
 use raft_types::current::{Command, Feature, Outcome};
@@ -179,6 +179,10 @@ async fn check_buckets(shared: &Shared) -> Result<u64, JobError> {
             }
         }
         tokio::task::yield_now().await;
+    }
+    let view = shared.metadata.local();
+    for (bucket, record) in tokio::task::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
+        stale += BucketKeyState::read(&shared.metadata.local(), bucket, &record)?.map_or(0, |key| key.stale);
     }
     if let Some(error) = failure {
         JobError::from(error).report(JobId::Rewrap.name());

@@ -6,7 +6,7 @@ use node_crypto::keys::{
     BucketEntry, KeyEntry, KeyringContents, MasterEntry, Versioning as CryptoVersioning,
 };
 use node_crypto::{BucketId, ClusterId, DomainId, KeyRef, KeyVersion, MasterVersion};
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::keys::{KeyVersionKey, Table};
 use raft_types::records::{BucketRecord, Identity, KeyRecord, Versioning};
 
@@ -53,14 +53,19 @@ pub(super) fn read_buckets(
 ) -> Result<KeyringContents, ContentsError> {
     let mut rows = Vec::new();
     let mut records = Vec::new();
+    let mut deleted = Vec::new();
     for id in wanted {
         rows.extend(queries::bucket_keys(tables, Some(id))?);
-        records.extend(queries::bucket(tables, id)?.map(|record| (id, record)));
+        match queries::bucket(tables, id)? {
+            Some(record) => records.push((id, record)),
+            None => deleted.extend(history::record(tables, id)?.deleted.map(|row| (id, row.record))),
+        }
     }
     assemble(tables, identity, rows, |ids| {
         Ok(records
             .iter()
             .map(|(id, record)| bucket_entry(*id, record, ids))
+            .chain(deleted.iter().map(|(id, record)| deleted_entry(*id, record, ids)))
             .collect())
     })
 }
@@ -126,8 +131,22 @@ fn buckets(tables: &impl ReadTables, ids: &KeyRefs) -> Result<Vec<BucketEntry>, 
         after = page.last().map(|(_, record)| record.name.clone());
         entries.extend(page.iter().map(|(id, record)| bucket_entry(*id, record, ids)));
         if last {
+            let deleted = history::deleted_buckets(tables)?;
+            entries.extend(deleted.iter().map(|(id, record)| deleted_entry(*id, record, ids)));
             return Ok(entries);
         }
+    }
+}
+
+/// What the keyring calls a deleted bucket that can be restored. Its own name may belong to another bucket now.
+pub fn deleted_bucket_name(id: raft_types::BucketId) -> String {
+    format!("holdfast-deleted-{}", id.0)
+}
+
+fn deleted_entry(id: raft_types::BucketId, record: &BucketRecord, ids: &KeyRefs) -> BucketEntry {
+    BucketEntry {
+        name: deleted_bucket_name(id),
+        ..bucket_entry(id, record, ids)
     }
 }
 

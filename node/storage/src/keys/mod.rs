@@ -21,6 +21,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
+pub use contents::deleted_bucket_name;
 pub use contents::read as read_contents;
 pub use delta::apply as apply_keyring_delta;
 pub use key_set::KeySet;

@@ -17,6 +17,7 @@ const OWNER: &str = "x-holdfast-owner";
 const LOCK: &str = "x-holdfast-lock";
 const REWRITTEN: &str = "x-holdfast-rewritten";
 const REPLACES: &str = "x-holdfast-replaces";
+const REMOVED: &str = "x-holdfast-removed";
 const ETAG: &str = "x-holdfast-etag";
 const CHECKSUM: &str = "x-holdfast-checksum";
 
@@ -44,6 +45,8 @@ pub struct Rewrite {
     /// The version's ETag, if that is not the MD5 of the bytes.
     pub etag: Option<ETag>,
     pub checksum: Option<Checksum>,
+    /// Whether the version had been deleted or overwritten, and only the history held it.
+    pub is_removed: bool,
 }
 
 impl WriteFacts {
@@ -53,6 +56,7 @@ impl WriteFacts {
         is_part: bool,
         index: u64,
         replaces: Option<BlobId>,
+        is_removed: bool,
     ) -> Self {
         let ObjectRecord {
             is_null,
@@ -87,6 +91,8 @@ impl WriteFacts {
                 replaces,
                 etag: (!is_part && etag.parts.is_some()).then_some(etag),
                 checksum: checksums.into_iter().next().filter(|_| !is_part),
+                // A live copy may share a part.
+                is_removed: is_removed && !is_part,
             }),
         }
     }
@@ -123,11 +129,13 @@ impl WriteFacts {
             replaces,
             etag,
             checksum,
+            is_removed,
         }) = rewrite
         {
             entries.extend([
                 (REWRITTEN, Some(index.to_string())),
                 (REPLACES, replaces.map(|blob| blob.to_string())),
+                (REMOVED, is_removed.then(|| true.to_string())),
                 (ETAG, etag.map(|etag| etag.to_string())),
                 (CHECKSUM, checksum.as_ref().map(encode)),
             ]);
@@ -141,6 +149,7 @@ impl WriteFacts {
             replaces: parse(entries, REPLACES),
             etag: parse(entries, ETAG),
             checksum: decode(entries, CHECKSUM),
+            is_removed: parse(entries, REMOVED).unwrap_or(false),
         });
         Self {
             headers: headers_of_footer(entries),

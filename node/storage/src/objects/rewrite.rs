@@ -4,7 +4,7 @@ use api_s3::port::{ChecksumAlgorithm, Error, VerifiedBody};
 use futures_util::future::ready;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
-use raft_machine::{Fault, ReadTables, listed, queries};
+use raft_machine::{Fault, ReadTables, history, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece, StorageClass};
@@ -234,7 +234,10 @@ impl Gateway {
         };
         // The footer describes the original write, so that a rebuild keeps the order and the times of the versions.
         let index = self.parts.metadata.applied_index();
-        let headers = WriteFacts::of_rewrite(object, record, part.is_some(), index, replaces).entries();
+        let is_removed =
+            history::removed_version(&self.parts.metadata.local(), bucket, key, object.version)?.is_some();
+        let headers =
+            WriteFacts::of_rewrite(object, record, part.is_some(), index, replaces, is_removed).entries();
         let user_metadata = translate::port_metadata(None, &object.metadata).user;
         // The copy of external content is ordered after its import.
         let read_index = object.version.index.saturating_sub(replaces.is_some().into());

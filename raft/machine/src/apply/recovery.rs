@@ -152,6 +152,6 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
         RecoveryStep::SetClass(command) => class::set_class(context, &command),
         RecoveryStep::Release(command) => release::release(context, &command),
         RecoveryStep::ControlJob(command) => job::control(context, command),
-        RecoveryStep::Undelete(row) => undelete::apply(context, *row).map(|()| Outcome::Done),
+        RecoveryStep::Undelete(row) => undelete::apply(context, *row),
     }
 }

@@ -1,18 +1,19 @@
 //! Carries revocations into a restored state. Rows keep their revisions, which tell later restores their history.
 
-use raft_types::commands::ChangeObject;
+use raft_types::commands::{ChangeObject, ObjectChange};
+use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{
     BucketDocumentsKey, BucketKey, FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey,
 };
 use raft_types::records::{
     BucketDocument, BucketDocumentsRecord, BucketRecord, FormerNameRecord, LogoutRecord, SettingsRecord,
-    UserRecord,
+    UserRecord, VersionEntry,
 };
 use raft_types::{BucketId, PrincipalName, TokenId};
 
 use super::context::Context;
 use super::stop::Stop;
-use crate::ReadTables;
+use crate::{ReadTables, history};
 
 /// A row that takes access away.
 #[derive(Debug)]
@@ -24,9 +25,9 @@ pub enum Revocation {
     Settings(SettingsRecord),
     /// Reserves the name of a user that the settings have lost.
     FormerName(FormerNameKey, FormerNameRecord),
-    /// Replaces the documents of a bucket that has this record.
+    /// Replaces the documents of a live or deleted bucket that has this record.
     Documents(BucketId, BucketRecord, Vec<BucketDocument>),
-    /// Narrows the ACL of a version.
+    /// Narrows the ACL of a live or removed version.
     Object(ChangeObject),
     /// Ends a console session.
     Logout(LogoutKey),
@@ -57,11 +58,27 @@ pub(super) fn apply<T: ReadTables>(
                 record.documents_revision = record.documents_revision.max(1);
                 context.put(&key, &BucketDocumentsRecord { documents });
             }
-            context.put(&BucketKey { bucket }, &record);
+            if let Some(mut deleted) = history::record(&*context.tx, bucket)?.deleted {
+                deleted.record = record;
+                super::history::configure(context, bucket, |history| history.deleted = Some(deleted))?;
+            } else {
+                context.put(&BucketKey { bucket }, &record);
+            }
             context.changed(Table::Buckets);
         }
         Revocation::Object(change) => {
-            super::configuration::change_object(context, change)?;
+            let key = RemovedVersionKey::new(change.bucket, &change.key, change.version);
+            if let Some(mut row) = context.get(&key)?
+                && let VersionEntry::Object(object) = &mut row.entry
+                && let ObjectChange::Acl(acl) = &change.change
+            {
+                let mut attributes = object.attributes().cloned().unwrap_or_default();
+                attributes.grants.clone_from(&acl.grants);
+                object.set_attributes(attributes);
+                context.put(&key, &row);
+            } else {
+                super::configuration::change_object(context, change)?;
+            }
         }
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),

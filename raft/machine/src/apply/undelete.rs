@@ -1,7 +1,7 @@
 //! Puts whole rows of an earlier state back. The caller adds what a row refers to before the row itself.
 
 use raft_types::commands::NewReplica;
-use raft_types::current::{Feature, Rejection};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{
     BlobKey, BucketDocumentsKey, BucketKey, BucketNameKey, KeyVersionKey, ManifestKey, OriginKey, PartKey,
     Table, TransferKey,
@@ -11,20 +11,22 @@ use raft_types::records::{
     Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry,
     VersionName,
 };
-use raft_types::{BlobId, BucketId, ObjectKey, UploadId};
+use raft_types::{BlobId, BucketId, ObjectKey, Released, UploadId, VersionId, limits};
 
 use super::context::Context;
 use super::counters::signed;
+use super::numbered::required;
 use super::stop::Stop;
 use super::versions::{self, Found, Place};
 use super::{adopt, attempts, bucket, class, lock, transfer, written};
+use crate::history;
 use crate::port::ReadTables;
 
 /// A row to put back.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Undelete {
-    /// A bucket whose id and name are free.
+    /// A bucket whose id and name are free. Repeat it while the outcome is an unfinished `Released`.
     Bucket(BucketId, BucketRecord, Vec<BucketDocument>),
     /// A version of a bucket key.
     Key(KeyVersionKey, KeyRecord),
@@ -42,11 +44,13 @@ pub enum Undelete {
     Version(BucketId, ObjectKey, VersionEntry),
     /// Removes a delete marker.
     Unmark(BucketId, ObjectKey, VersionName),
+    /// A version in the history whose name is free.
+    Removed(BucketId, ObjectKey, VersionId),
 }
 
-pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undelete) -> Result<(), Stop> {
+pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undelete) -> Result<Outcome, Stop> {
     match row {
-        Undelete::Bucket(id, record, documents) => put_bucket(context, id, &record, documents)?,
+        Undelete::Bucket(id, record, documents) => return put_bucket(context, id, record, documents),
         Undelete::Key(key, record) => {
             context.put(&key, &record);
             context.changed(Table::Keys);
@@ -76,6 +80,16 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undele
             let place = Place::new(id, &bucket::open(context, id)?, &key);
             versions::put_back(context, &place, entry)?;
         }
+        Undelete::Removed(id, key, version) => {
+            let row = required(
+                history::removed_version(&*context.tx, id, &key, version)?,
+                Rejection::NoSuchRow,
+            )?;
+            if let VersionEntry::Object(object) = &row.entry {
+                context.references.take(&object.content);
+            }
+            return apply(context, Undelete::Version(id, key, row.entry));
+        }
         Undelete::Unmark(id, key, name) => {
             let place = Place::new(id, &bucket::open(context, id)?, &key);
             let Some(marker @ Found::Noncurrent(VersionEntry::DeleteMarker(_))) =
@@ -86,7 +100,7 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undele
             versions::remove(context, &place, marker, false)?;
         }
     }
-    Ok(())
+    Ok(Outcome::Done)
 }
 
 /// The new reference is `STANDARD` until its version is put back.
@@ -113,15 +127,31 @@ fn put_manifest<T: ReadTables>(
 fn put_bucket<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
-    record: &BucketRecord,
+    mut record: BucketRecord,
     documents: Vec<BucketDocument>,
-) -> Result<(), Stop> {
+) -> Result<Outcome, Stop> {
     let name = BucketNameKey {
         name: record.name.clone(),
     };
     if context.get(&name)?.is_some() || context.get(&BucketKey { bucket })?.is_some() {
         return Err(Rejection::Changed.into());
     }
+    if let Some(deleted) = history::record(&*context.tx, bucket)?.deleted {
+        if transfer::reclaim(context, bucket, limits::ROWS_WRITTEN / 2)? {
+            return Ok(Outcome::Released(Released {
+                finished: false,
+                after: 0,
+            }));
+        }
+        // Its keys and removed versions are those of the newest state.
+        record.key_version = deleted.record.key_version;
+        record.deleted_key_version = deleted.record.deleted_key_version;
+        record.versioning = deleted.record.versioning;
+        record.lock = record.lock.or(deleted.record.lock);
+        context.delete(&BucketDocumentsKey { bucket });
+        super::history::configure(context, bucket, |history| history.deleted = None)?;
+    }
+    super::history::follow_default(context, bucket)?;
     adopt::raise(context, |given| given.bucket = given.bucket.max(bucket))?;
     if record.lock.is_some() {
         lock::add_bucket(context)?;
@@ -133,9 +163,9 @@ fn put_bucket<T: ReadTables>(
         );
     }
     context.put(&name, &BucketNameRecord { bucket });
-    context.put(&BucketKey { bucket }, record);
+    context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
-    Ok(())
+    Ok(Outcome::Done)
 }
 
 fn put_blob<T: ReadTables>(

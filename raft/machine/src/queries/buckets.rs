@@ -46,6 +46,14 @@ pub fn buckets_after(
     Ok(buckets)
 }
 
+/// All buckets by name, then the deleted ones that can be restored. Names can repeat.
+#[doc(hidden)]
+pub fn live_and_deleted_buckets(tables: &impl ReadTables) -> Result<Vec<(BucketId, BucketRecord)>, Fault> {
+    let mut buckets = buckets_after(tables, None, usize::MAX)?;
+    buckets.extend(crate::history::deleted_buckets(tables)?);
+    Ok(buckets)
+}
+
 /// What a bucket holds; zeros where it has held nothing.
 pub fn bucket_counters(tables: &impl ReadTables, bucket: BucketId) -> Result<BucketCounters, Fault> {
     Ok(rows::get(tables, &BucketCountersKey { bucket })?.unwrap_or_default())

@@ -4,6 +4,8 @@
 //! per page.
 
 use bytes::Bytes;
+use raft_types::current::Row;
+use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{BucketKey, KeyRange, Table, TableKey, UploadKey, VersionKey};
 use raft_types::records::{Content, ObjectRecord, ReplicaState, VersionEntry, VersionName};
 use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId, limits};
@@ -69,6 +71,46 @@ pub fn losses(
     }
     if walk.page.next.is_none() {
         walk.versions(VersionKey::parse(from).ok())?;
+    }
+    Ok(walk.page)
+}
+
+/// Like [`losses`], followed by the removed versions, which are named by id even if they were `null`.
+#[doc(hidden)]
+pub fn losses_with_history(
+    tables: &impl ReadTables,
+    gone: &[BackendId],
+    from: &[u8],
+    budget: usize,
+) -> Result<LossPage, Fault> {
+    let range = KeyRange::of_table(RemovedVersionKey::table());
+    let mut removed = rows::scan::<_, RemovedVersionKey>(tables, &range)?;
+    if !from.starts_with(&range.lower) {
+        let mut page = losses(tables, gone, from, budget)?;
+        if page.next.is_none() && removed.peek()?.is_some() {
+            page.next = Some(range.lower.clone());
+        }
+        return Ok(page);
+    }
+    let mut walk = Walk {
+        tables,
+        gone,
+        budget: budget.max(1),
+        page: LossPage::default(),
+    };
+    removed.seek(from)?;
+    while let Some((key, row)) = removed.take()? {
+        if walk.budget == 0 {
+            walk.page.next = Some(key.encode_key());
+            break;
+        }
+        walk.budget -= 1;
+        if let VersionEntry::Object(mut object) = row.entry
+            && !matches!(object.content, Content::External(_))
+        {
+            object.is_null = false;
+            walk.object(key.0.bucket, key.0.key, &object)?;
+        }
     }
     Ok(walk.page)
 }

@@ -32,7 +32,7 @@ mod versions_listing;
 
 pub use backends::{backend, backend_by_name, backend_counters, backends};
 pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
-pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after};
+pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after, live_and_deleted_buckets};
 pub use classes::{bucket_classes, class_in_use, next_relabel};
 pub use cluster::{
     backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
@@ -47,7 +47,7 @@ pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
 pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects, list_objects_at};
-pub use losses::{Loss, LossPage, LostContent, losses};
+pub use losses::{Loss, LossPage, LostContent, losses, losses_with_history};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};
 pub use objects::{Lookup, current, lookup};
 pub use queues::{garbage, job, release, release_row, work, work_row};

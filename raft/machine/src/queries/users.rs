@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_types::current::{PersonKey, Row};
+use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{
     CurrentKey, FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table, UploadKey, VersionKey,
 };
@@ -57,7 +58,7 @@ pub fn former_name(
     )
 }
 
-/// Each user that the ACL of a version or an upload names, with one such object. Reads every version.
+/// Each user that the ACL of a live or removed version or an upload names, with one such object. Reads every version.
 pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (BucketId, ObjectKey)>, Fault> {
     let mut found = BTreeMap::new();
     let mut note = |bucket, key: ObjectKey, attributes: Option<&ObjectAttributes>| {
@@ -74,6 +75,13 @@ pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (Buc
     let mut versions = rows::scan::<_, VersionKey>(tables, &KeyRange::of_table(Table::Versions))?;
     while let Some((row, entry)) = versions.take()? {
         if let VersionEntry::Object(object) = entry {
+            note(row.bucket, row.key, object.attributes());
+        }
+    }
+    let mut removed =
+        rows::scan::<_, RemovedVersionKey>(tables, &KeyRange::of_table(RemovedVersionKey::table()))?;
+    while let Some((RemovedVersionKey(row), version)) = removed.take()? {
+        if let VersionEntry::Object(object) = version.entry {
             note(row.bucket, row.key, object.attributes());
         }
     }

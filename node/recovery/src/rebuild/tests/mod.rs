@@ -1,6 +1,7 @@
 //! Rebuild tests: one test cluster writes, and another is rebuilt from its backends.
 
 mod faults;
+mod history;
 mod keyrings;
 mod removal;
 pub(crate) mod shards;
@@ -41,6 +42,8 @@ struct Site {
     choices: Choices,
     /// The feature level of an empty state to start from.
     level: Option<FeatureLevel>,
+    /// The state at the time of `--until`.
+    earlier: std::sync::Mutex<Option<raft::View>>,
 }
 
 impl Site {
@@ -58,6 +61,7 @@ impl Site {
             backup: None,
             choices: Choices::default(),
             level: None,
+            earlier: None.into(),
         }
     }
 
@@ -109,6 +113,7 @@ impl Site {
                 self.master.map(|key| MasterKey::new(&key).unwrap()),
             ))
         };
+        let earlier = self.earlier.lock().unwrap().take();
         let rebuild = Rebuild {
             amend: &|_| Ok(()),
             remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
@@ -123,7 +128,7 @@ impl Site {
             open_settings: &|_| panic!("a world has no settings"),
             configured: self.configured.clone(),
             choices: &self.choices,
-            earlier: None,
+            earlier,
             address: String::new(),
             progress: &|_| {},
         };

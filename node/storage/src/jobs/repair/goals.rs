@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use node_planner::repair::{Erasure, Goals, Policies, Policy};
 use node_planner::{Availability, Candidate};
 use raft::View;
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, history, queries};
 use raft_types::current::Feature;
 use raft_types::limits::BLOB_SIZE;
-use raft_types::records::{BackendRecord, BackendState, StorageClass};
-use raft_types::{BackendId, BackendName};
+use raft_types::records::{BackendRecord, BackendState, BucketRecord, StorageClass};
+use raft_types::{BackendId, BackendName, BucketId};
 
 use crate::replicas::{Backends, StoragePolicy, spans_domains};
 
@@ -40,8 +40,8 @@ pub(super) fn goals_for(
         buckets: BTreeMap::new(),
     });
     let mut scopes = vec![(None, None)];
-    for (name, own) in &settings.buckets {
-        let Some((bucket, _)) = queries::bucket_by_name(view, name)? else {
+    for (bucket, record) in configured_buckets(view, settings)? {
+        let Some((name, own)) = settings.buckets.get_key_value(&record.name) else {
             continue;
         };
         let mut policy = restricted(&goals.policies.default, &rows, |backend| own.allows(backend));
@@ -71,6 +71,18 @@ pub(super) fn goals_for(
         avoid_cold(policy, &rows, settings);
     }
     Ok(goals)
+}
+
+/// The buckets that may have their own policy. A deleted one keeps that of its name, so its history stays in place.
+fn configured_buckets(view: &View, settings: &StoragePolicy) -> Result<Vec<(BucketId, BucketRecord)>, Fault> {
+    if settings.buckets.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut buckets = history::deleted_buckets(view)?;
+    for name in settings.buckets.keys() {
+        buckets.extend(queries::bucket_by_name(view, name)?);
+    }
+    Ok(buckets)
 }
 
 /// While `STANDARD` is not defined, its replicas stay on cold backends, but new ones go elsewhere if any blob fits there.

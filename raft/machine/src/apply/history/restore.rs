@@ -151,6 +151,10 @@ pub(super) fn deleted_bucket<T: ReadTables>(
     context.put(&BucketNameKey { name }, &BucketNameRecord { bucket });
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
+    if record.key_version.is_some() {
+        // A rebuild takes the bucket's name from the keyring.
+        context.changed(Table::Keys);
+    }
     configure(context, bucket, |history| history.deleted = None)?;
     Ok(Outcome::Done)
 }

@@ -1,0 +1,106 @@
+//! Rebuilds of clusters whose buckets have a history.
+
+use node_storage::rows;
+use raft_types::BucketId;
+use raft_types::history::{CreateSnapshot, HistoryChange, Window};
+
+use super::*;
+
+const BUCKET: BucketId = BucketId(1);
+
+async fn change(site: &Site, change: HistoryChange) {
+    let outcome = site.old.metadata.execute(Command::history(BUCKET, change)).await;
+    assert_eq!(outcome, Ok(Outcome::Done));
+}
+
+/// Its bucket has the object `old`.
+async fn site() -> Site {
+    let site = Site::new(Options::default()).await;
+    let window = Window {
+        millis: 3_600_000,
+        is_protected: false,
+    };
+    change(&site, HistoryChange::SetWindow(window)).await;
+    site.put("old", 1).await;
+    site
+}
+
+async fn reuse_name(site: &Site) {
+    site.old.delete("old").await.unwrap();
+    site.old.delete_bucket().await.unwrap();
+    site.old.create_bucket().await;
+    site.put("new", 2).await;
+}
+
+fn name(world: &World) -> String {
+    let record = queries::bucket(&world.metadata.local(), BUCKET).unwrap();
+    record.unwrap().name.to_string()
+}
+
+#[tokio::test]
+async fn a_deleted_bucket_stays_apart_from_its_successor() {
+    let site = site().await;
+    reuse_name(&site).await;
+    let world = site.rebuild().await;
+    assert_absent(&world, "old").await;
+    assert_holds(&world, "new", 2).await;
+    assert_eq!(name(&world), "holdfast-deleted-1");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_bucket_restored_after_the_backup_has_its_new_name() {
+    let mut site = site().await;
+    reuse_name(&site).await;
+    site.back_up().await;
+    change(&site, HistoryChange::RestoreBucket("renamed".parse().unwrap())).await;
+    site.old.keys.keep_keyring().await.unwrap();
+    let world = site.rebuild().await;
+    assert_eq!(name(&world), "renamed");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn until_takes_versions_from_the_history_of_a_deleted_bucket() {
+    let mut site = site().await;
+    site.earlier = Some(site.old.metadata.local()).into();
+    site.put("later", 2).await;
+    site.put("later", 3).await;
+    for key in ["old", "later"] {
+        site.old.delete(key).await.unwrap();
+    }
+    site.old.delete_bucket().await.unwrap();
+    site.back_up().await;
+    let world = site.rebuild().await;
+    assert_holds(&world, "old", 1).await;
+    assert_holds(&world, "later", 3).await;
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn missing_bytes_shorten_the_history_but_are_a_loss_in_a_snapshot() {
+    let mut site = site().await;
+    let create = CreateSnapshot {
+        name: "first".parse().unwrap(),
+        at: None,
+        expires: None,
+        is_scheduled: false,
+    };
+    change(&site, HistoryChange::CreateSnapshot(create)).await;
+    site.put("later", 2).await;
+    for key in ["old", "later"] {
+        let attempt = site.attempt(key, 0);
+        site.old.delete(key).await.unwrap();
+        assert!(site.old.backends[0].memory.lose(&attempt));
+    }
+    site.back_up().await;
+    let world = site.rebuild().await;
+    assert_eq!(found(&world, FindingKind::Missing), ["old"]);
+    let view = world.metadata.local();
+    assert_eq!(rows::removed_objects(&view, BUCKET).count(), 1);
+    let live = queries::losses_with_history(&view, &[], &[], 100).unwrap();
+    let removed = queries::losses_with_history(&view, &[], &live.next.unwrap(), 100).unwrap();
+    assert_eq!((live.losses.len(), removed.losses.len()), (0, 1));
+    drop(view);
+    world.shutdown().await;
+}
