@@ -234,6 +234,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="HoldfastGarbageStuck",backend="x"}', value: 1}
 
+  - name: history is shortened and becomes whole again
+    interval: 1m
+    input_series:
+      - *up
+      - *quorum
+      - {series: 'holdfast_history_shortened_buckets{job="holdfast",instance="a"}', values: 0x4 2x4 0x4}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="HoldfastHistoryShortened"}', value: 1}
+      - {expr: *firing, eval_time: 11m, exp_samples: []}
+
   - name: backups lag by 300 s, then fail, then catch up
     interval: 1m
     input_series:

@@ -181,6 +181,14 @@ groups:
           summary: Garbage cannot be deleted from backend {{ $labels.backend }}
           runbook: docs/reference/alerts.md#holdfastgarbagestuck
 
+      - alert: HoldfastHistoryShortened
+        expr: max by (job) (holdfast_history_shortened_buckets{job="holdfast"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: History was shortened because writes lacked space
+          runbook: docs/reference/alerts.md#holdfasthistoryshortened
+
       # Not based on the age of the last backup, which grows while nothing changes. Followers report 0.
       - alert: HoldfastBackupLate
         expr: max by (job) (s3o_backup_lag_seconds{job="holdfast"}) > 300

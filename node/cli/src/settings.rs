@@ -120,7 +120,7 @@ impl Apply {
             && std::io::stderr().is_terminal()
             && !matches!(form, OutputFormat::Json);
         if lowers && mode == ApplyMode::Replace && is_interactive && !yes {
-            crate::consent::obtain("lower the redundancy").await?;
+            crate::consent::obtain("apply these settings").await?;
         }
         let (applied, metadata) = node.apply_settings_verbosely(request).await?;
         node_cluster::warnings::print_new(&metadata, &warnings);

@@ -91,6 +91,25 @@ fn round_trips(links: &[NodeLink]) -> String {
     Vec::from_iter(lines).join("\n")
 }
 
+fn history(health: &Health) -> String {
+    let kept = bytes(health.history_bytes);
+    let mut out = match health.history_window_ms {
+        0 if health.history_bytes == 0 => String::new(),
+        0 => format!("\nhistory keeps {kept}; there is no default window\n"),
+        window => format!(
+            "\nhistory keeps {kept}; the default window is {}\n",
+            node_common::human::span(window)
+        ),
+    };
+    if health.shortened_histories > 0 {
+        out += &format!(
+            "buckets whose history was shortened for lack of space: {}; see `holdfast admin history show`\n",
+            health.shortened_histories
+        );
+    }
+    out
+}
+
 fn details(health: &Health) -> String {
     let mut out = String::new();
     if !health.disks.is_empty() {
@@ -141,6 +160,7 @@ fn details(health: &Health) -> String {
             out += &format!("a request budget delays the next backup until {}\n", time(next));
         }
     }
+    out += &history(health);
     if health.recovery_kit == "missing" {
         out.push_str("\nno recovery kit yet; write one with `holdfast admin backups recovery-kit FILE`\n");
     }

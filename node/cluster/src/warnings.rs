@@ -16,7 +16,14 @@ tokio::task_local! {
 
 /// Adds warnings to the response of the current call, if there is one.
 pub fn add(warnings: impl IntoIterator<Item = String>) {
-    let _ = WARNINGS.try_with(|all| all.borrow_mut().extend(warnings));
+    let _ = WARNINGS.try_with(|all| {
+        let mut all = all.borrow_mut();
+        for warning in warnings {
+            if !all.contains(&warning) {
+                all.push(warning);
+            }
+        }
+    });
 }
 
 /// Runs a call, and attaches its warnings. The HTTP API calls gRPC in turn, so they also go to the enclosing call.

@@ -133,6 +133,8 @@ pub const REBALANCE_RUNS: &str = "s3o_rebalance_runs_total";
 pub const REBALANCE_SKIPPED: &str = "s3o_rebalance_skipped_total";
 pub const REBALANCE_PENDING: &str = "s3o_rebalance_pending";
 pub const DEGRADED_READS: &str = "s3o_degraded_reads_total";
+pub const HISTORY_BYTES: &str = "holdfast_history_bytes";
+pub const HISTORY_SHORTENED: &str = "holdfast_history_shortened_buckets";
 pub const GARBAGE_STUCK: &str = "s3o_garbage_stuck";
 pub const WRITE_RETRIES: &str = "s3o_write_retries_total";
 pub const COMPRESSION_BODIES: &str = "s3o_compression_bodies_total";
@@ -611,6 +613,16 @@ pub const CATALOGUE: &[Metric] = &[
         DEGRADED_READS,
         &["operation"],
         "Reads served from possibly stale metadata while there is no quorum.",
+    ),
+    gauge(
+        HISTORY_BYTES,
+        &[],
+        "The size of the removed versions that history and snapshots keep, before replication.",
+    ),
+    gauge(
+        HISTORY_SHORTENED,
+        &[],
+        "Buckets whose history is shorter than their window because writes lacked space.",
     ),
     gauge(
         GARBAGE_STUCK,

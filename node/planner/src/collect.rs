@@ -87,7 +87,7 @@ impl Horizon<'_> {
         if told.unwrap_or(seen) < self.min_age {
             return Verdict::HeldByAge;
         }
-        // A forward clock jump must not expire data that reads still need.
+        // Neither a forward clock jump nor a backdated row may expire data that reads still need.
         let held = told.map_or(seen, |told| told.min(seen));
         if died > self.index && held < self.max_age {
             return Verdict::HeldByReads;

@@ -11,7 +11,7 @@ use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::backup::Backup;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
-use node_cluster::settings::buckets;
+use node_cluster::settings::{buckets, history};
 use node_config::{ClusterSettings, Config, ListenHost, NodeConfig};
 use node_console::Console;
 use node_server::http::bind;
@@ -189,6 +189,7 @@ impl Startup<'_> {
         raft::failpoint::reach(&["cp_k4"]).await;
         let keys = context.load_keys().await?;
         buckets::ensure(&context.metadata, context.settings).await?;
+        Box::pin(history::ensure_default(&context.metadata, context.settings)).await?;
         let (data, job_parts) = context.data_path(keys, &attach.access).await?;
         let adopted = Arc::new(Adopted::new(
             Arc::clone(&context.agreement),

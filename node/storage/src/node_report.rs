@@ -88,9 +88,28 @@ pub struct About {
     /// Whether it has `cluster.settings_file`.
     #[prost(bool, tag = "20")]
     pub is_managed: bool,
+    /// Its recent client writes that lacked space, or nearly did.
+    #[prost(message, repeated, tag = "21")]
+    pub space_demands: Vec<SpaceDemand>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
+}
+
+/// The space that a client's write needs.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SpaceDemand {
+    #[prost(uint64, tag = "1")]
+    pub bucket: u64,
+    /// The full backends that it could use.
+    #[prost(uint32, repeated, tag = "2")]
+    pub backends: Vec<u32>,
+    /// How many of them it needs.
+    #[prost(uint32, tag = "3")]
+    pub missing: u32,
+    /// Its size if it was refused; 0 if it only left too little for later writes.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
 }
 
 /// The space of a directory backend, in bytes.

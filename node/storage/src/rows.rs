@@ -6,7 +6,7 @@ use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
 use raft_machine::{Fault, history};
-use raft_types::history::{Point, RemovedVersion, RemovedVersionKey, SnapshotName, SnapshotRecord};
+use raft_types::history::{HistoryRecord, Point, RemovedVersion, RemovedVersionKey, SnapshotName, SnapshotRecord};
 use raft_types::keys::{GarbageKey, KeyRange, OriginKey};
 use raft_types::records::{BlobRecord, Content, GarbageRecord, ObjectRecord, OriginRecord, VersionEntry};
 use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId};
@@ -42,6 +42,10 @@ fn by_key<K: Clone, V>(
 pub fn live_blobs(view: &View) -> impl Iterator<Item = Result<(BlobId, BlobRecord), Fault>> {
     by_key(|after| queries::blobs_after(view, after, PAGE))
         .filter(|row| !matches!(row, Ok((_, blob)) if !blob.is_live()))
+}
+
+pub fn histories(view: &View) -> impl Iterator<Item = Result<(BucketId, HistoryRecord), Fault>> {
+    by_key(move |after| raft_machine::history::records_after(view, after, PAGE))
 }
 
 pub fn garbage(

@@ -1824,6 +1824,15 @@ pub struct Health {
     /// A zone with so many voters that the others have no quorum, although there are several zones.
     #[prost(string, optional, tag = "12")]
     pub quorum_zone: ::core::option::Option<::prost::alloc::string::String>,
+    /// The default history window; 0 if there is none.
+    #[prost(uint64, tag = "13")]
+    pub history_window_ms: u64,
+    /// The size of the removed versions that history and snapshots keep, before replication.
+    #[prost(uint64, tag = "14")]
+    pub history_bytes: u64,
+    /// Buckets whose history is shorter than their window because writes lacked space.
+    #[prost(uint64, tag = "15")]
+    pub shortened_histories: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -11,13 +11,14 @@ use node_cluster::backup::position::JOB as BACKUP;
 use node_planner::SealedEpochs;
 use node_planner::repair::{Lane, preview};
 use node_storage::jobs::{
-    ExpiredItem, ExpiryScan, JobId, Progress, RebalancePlan, UPLOAD_EXPIRY, goals, holds_drain, holds_sweep,
-    holds_transfer, stale_uploads,
+    ExpiredItem, ExpiryScan, JobId, Progress, RebalancePlan, UPLOAD_EXPIRY, due_history_changes, goals,
+    holds_drain, holds_sweep, holds_transfer, stale_uploads,
 };
 use node_storage::replicas::{Backends, StoragePolicy};
 use node_storage::rows;
 use raft::{Clock, SystemClock, View};
-use raft_machine::{Fault, RecoveryHold, queries};
+use raft_machine::{Fault, RecoveryHold, history, queries};
+use raft_types::history::HistoryChange;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
 
 use crate::service::{AdminService, fault};
@@ -76,6 +77,7 @@ impl Count<'_> {
             Some(JobId::Replicate) => self.placement()?,
             Some(JobId::Rebalance) => self.rebalance()?,
             Some(JobId::Lifecycle) => self.lifecycle()?,
+            Some(JobId::History) => self.history()?,
             Some(JobId::Transfer) => self.transfers()?,
             Some(job @ (JobId::EncryptExisting | JobId::DecryptExisting)) => self.conversion(job)?,
             None if name == UPLOAD_EXPIRY => self.uploads()?,
@@ -257,6 +259,29 @@ impl Count<'_> {
                     0,
                     0,
                 );
+            }
+        }
+        Ok(())
+    }
+
+    fn history(&mut self) -> Result<(), Fault> {
+        for row in rows::histories(self.view) {
+            let (id, record) = row?;
+            if self.is_out_of_time() {
+                break;
+            }
+            let Some(name) = history::live_or_deleted_bucket(self.view, id)?.map(|bucket| bucket.name) else {
+                continue;
+            };
+            if record.versions > 0 || record.deleted.is_some() {
+                let action =
+                    format!("expire the history of bucket {name} as it leaves its window and snapshots");
+                self.add(&action, record.versions, record.bytes);
+            }
+            for change in due_history_changes(self.view, id, &record, SystemClock.now())? {
+                if let HistoryChange::DeleteSnapshot(_) = change {
+                    self.add(&format!("delete expired snapshots of bucket {name}"), 1, 0);
+                }
             }
         }
         Ok(())

@@ -95,6 +95,8 @@ impl AdminService {
             return metrics::gauge!(names::STATUS_PROBLEMS).set(1.0);
         };
         metrics::gauge!(names::STATUS_PROBLEMS).set(status.problems.len() as f64);
+        metrics::gauge!(names::HISTORY_BYTES).set(health.history_bytes as f64);
+        metrics::gauge!(names::HISTORY_SHORTENED).set(health.shortened_histories as f64);
         for (kind, failures) in [
             ("node", health.survivable_node_failures),
             ("backend", health.survivable_backend_failures),

@@ -4,6 +4,7 @@ pub mod adopted;
 pub mod agreement;
 pub mod buckets;
 mod declarations;
+pub mod history;
 pub mod managed;
 pub mod redundancy;
 pub mod role_stamps;

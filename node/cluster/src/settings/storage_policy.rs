@@ -29,6 +29,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         buckets: settings.bucket_policies.clone(),
         classes: settings.classes.clone(),
         compression: settings.compression.clone(),
+        history_window: settings.history_window,
         backends: backends.collect(),
     }
 }

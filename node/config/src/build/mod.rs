@@ -163,11 +163,13 @@ fn cluster(
         spread::needs_feature(root).then_some(Feature::Spread),
         safeguards::needs_feature(root).then_some(Feature::Safeguards),
         compression::needs_feature(tree, root).then_some(Feature::Compression),
+        root.history.window.is_given().then_some(Feature::History),
     ];
     let replaced = storage::replaced(root, findings);
     let mut settings = ClusterSettings {
         min_spread: Default::default(),
         offsite: None,
+        history_window: root.history.window.unwrap_or_default(),
         provider_classes: Default::default(),
         warnings: Vec::new(),
         has_level_6_keys: root.disk_reserve.is_given()

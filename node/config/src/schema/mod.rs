@@ -18,6 +18,7 @@ pub(super) mod classes;
 pub(super) mod cluster;
 pub(super) mod declarations;
 pub(super) mod field;
+mod history;
 pub(super) mod jobs;
 mod later;
 pub(super) mod limits;
@@ -45,6 +46,7 @@ use self::cache::CacheKeys;
 use self::classes::{CLASS, ClassKeys, CompressionKeys};
 use self::cluster::ClusterKeys;
 use self::field::{FieldType, List};
+use self::history::HistoryKeys;
 use self::jobs::{GarbageKeys, SessionKeys, UploadKeys};
 use self::later::DatabaseKeys;
 use self::limits::{DegradedKeys, RateLimitKeys};
@@ -400,6 +402,8 @@ section! {
         compression: CompressionKeys = key(Form::Section(CompressionKeys::KEYS));
         /// Circuit breaker that avoids failing backends.
         backend_circuit_breaker: BreakerKeys = key(Form::Section(BreakerKeys::KEYS));
+        /// The history of buckets, for undelete.
+        history: HistoryKeys = key(Form::Section(HistoryKeys::KEYS));
         /// Garbage collection of unreferenced data.
         garbage: GarbageKeys = key(Form::Section(GarbageKeys::KEYS));
         /// When an unresponsive node's session is fenced, and how long a write prefix (epoch) stays in use.

@@ -101,6 +101,8 @@ pub struct ClusterSettings {
     pub min_spread: node_common::MinSpread,
     /// The backend with an extra copy of every object.
     pub offsite: Option<BackendName>,
+    /// The history window of buckets without their own; zero if there is none.
+    pub history_window: Duration,
     /// The storage class of new replicas at each provider that has one.
     pub provider_classes: BTreeMap<BackendName, String>,
     /// The warnings of `config check` about these keys. Empty for the settings of a node's own file.

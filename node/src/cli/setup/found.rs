@@ -124,6 +124,7 @@ fn new_cluster(members: &[&Member], access_key: &str, secret_key: &str) -> Saved
         "routing_strategy": "spread",
         "encryption": {"enabled": true},
         "integrity": {"enabled": true, "scrubber_period": "720h"},
+        "history": {"window": "24h"},
         // What is left of the restore window when a disk is removed.
         "garbage": {"min_age": "1h"},
         "users": [{"access_key_id": access_key, "secret_access_key": secret_key, "allowed_buckets": ["*"]}],

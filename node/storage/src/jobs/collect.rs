@@ -147,7 +147,8 @@ impl Shared {
                 min_age: 0,
                 ..self.horizon_under_pressure(&sightings)?
             }
-        } else if has_drain {
+        } else if has_drain || self.has_used_history()? {
+            // With history, a young release would hold up the backdated ones behind it.
             Horizon {
                 min_age: 0,
                 ..self.deletion_horizon(&sightings)?
@@ -197,11 +198,22 @@ impl Shared {
             Ok(end) => end,
             Err(fault) => return pass.fail(&fault.into()),
         };
+        let is_full_scan = match self.begin_full_scan(attached.id) {
+            Ok(is_due) => is_due,
+            Err(fault) => return pass.fail(&fault.into()),
+        };
         if after.is_some() {
             pass.hold(super::HELD_AFTER_RECOVERY, 0);
         }
         while !*stopped.borrow() && self.may_run(JobId::Collect) {
-            match self.collect_batch(attached, after, &pass).await {
+            let mut next = self.collect_batch(attached, after.clone(), &pass).await;
+            if is_full_scan && matches!(next, Ok(None)) {
+                tokio::task::yield_now().await;
+                next = self
+                    .skip_page(attached.id, after.as_ref())
+                    .map_err(JobError::from);
+            }
+            match next {
                 Ok(Some(last)) => after = Some(last),
                 Ok(None) => return,
                 Err(error) => return pass.fail(&error),
@@ -236,7 +248,7 @@ impl Shared {
         }
         self.spare_for_backups(attached.id, &mut batch, pass).await?;
         if batch.is_empty() {
-            // Later rows are younger.
+            // Later rows are younger, except for backdated ones, which a full scan finds.
             return Ok(None);
         }
         // Waiting for a backup can take minutes.

@@ -44,10 +44,12 @@ pub enum JobId {
     Lifecycle,
     /// Delivers event notifications.
     Notify,
+    /// Expires history, and creates and deletes snapshots.
+    History,
 }
 
 impl JobId {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
@@ -62,6 +64,7 @@ impl JobId {
         Self::Transfer,
         Self::Lifecycle,
         Self::Notify,
+        Self::History,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -81,6 +84,7 @@ impl JobId {
             Self::Transfer => "transfer",
             Self::Lifecycle => "lifecycle",
             Self::Notify => "notify",
+            Self::History => "history",
         }
     }
 

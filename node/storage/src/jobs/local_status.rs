@@ -100,6 +100,11 @@ impl LocalNodeStatus {
         }
     }
 
+    /// The revision of the settings in effect on this node.
+    pub(super) fn settings_revision(&self) -> u64 {
+        self.settings.load().revision
+    }
+
     pub fn set_awaiting_restart(&self, keys: Vec<String>) {
         *self.awaiting_restart.lock() = keys;
     }

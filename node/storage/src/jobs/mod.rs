@@ -11,6 +11,7 @@ mod abandon;
 mod abort_stale_uploads;
 mod activate;
 mod ages;
+mod backdated;
 mod backup_hold;
 mod collect;
 mod compare_disks;
@@ -20,6 +21,7 @@ mod deletion;
 mod discard;
 mod drain;
 mod fence_silent;
+mod history;
 mod keep_epochs;
 mod keep_keyring;
 mod keep_lock_clock;
@@ -59,6 +61,7 @@ mod watch_load;
 pub use abort_stale_uploads::{UPLOAD_EXPIRY, stale_uploads};
 pub use backup_hold::{Backups, RestoreFloor};
 pub use control::JobId;
+pub use history::due_history_changes;
 pub use lifecycle::{DueTransition, Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub use progress::Progress;
@@ -261,6 +264,7 @@ struct Shared {
     times: JobTimes,
     ages: Arc<EntryAges>,
     stuck: Arc<Stuck>,
+    full_scans: Arc<backdated::FullScans>,
     backups: Option<Arc<dyn Backups>>,
     imports: Arc<backup_hold::ImportHistory>,
 }
@@ -282,6 +286,7 @@ impl Shared {
             times: parts.times,
             ages: Arc::default(),
             stuck: Arc::default(),
+            full_scans: Arc::default(),
             backups: None,
             imports: Arc::default(),
         };
@@ -337,6 +342,7 @@ impl Jobs {
         jobs.add(|_| convert::Convert::<true>::default());
         jobs.add(|_| convert::Convert::<false>::default());
         jobs.add(|_| drain::Drain);
+        jobs.add(|_| history::History::default());
         jobs.add(|_| keep_epochs::KeepEpochs);
         jobs.add(|_| keep_keyring::KeepKeyring);
         jobs.add(|_| lifecycle::Lifecycle::default());

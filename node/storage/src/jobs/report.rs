@@ -54,6 +54,7 @@ impl Shared {
             failing: self.backends.failing(),
             about: About {
                 activity: self.backends.usage().clients.activity.report(),
+                space_demands: self.backends.demands.report(),
                 master_keys: self.keys.masters.ids(),
                 primary_key: self.keys.masters.primary().unwrap_or_default(),
                 ..self

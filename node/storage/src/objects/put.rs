@@ -276,7 +276,15 @@ impl Gateway {
         class: StorageClass,
         length: u64,
     ) -> Result<Route, Error> {
-        Route::plan(&self.parts.backends, tables, &bucket.record.name, class, length).map_err(place_failed)
+        Route::plan_for(
+            Some(bucket.id),
+            &self.parts.backends,
+            tables,
+            &bucket.record.name,
+            class,
+            length,
+        )
+        .map_err(place_failed)
     }
 
     pub(super) fn check_size(&self, size: u64) -> Result<(), Error> {

@@ -17,6 +17,7 @@ use raft_types::{BackendName, MillisUtc};
 
 use super::capacity::Capacity;
 use super::connections::ConnectionShares;
+use super::demand::Demands;
 use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
@@ -142,6 +143,7 @@ pub struct Backends {
     pub(super) min_spread: ArcSwap<MinSpread>,
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
+    pub(crate) demands: Demands,
     pub(super) connections: ConnectionShares,
     /// The disks of silent nodes, and when this node learned of the silence.
     pub(super) silent_since: ArcSwap<BTreeMap<BackendId, Instant>>,

@@ -49,8 +49,12 @@ impl Capacity {
             .map_or([now; 3], |disk| [disk.used[1], disk.used[2], now]);
         self.disks.insert(backend, Disk { reported, used });
         if reported.is_short(counters.garbage_bytes) {
-            self.short_at.insert(backend, Instant::now());
+            self.put_under_pressure(backend);
         }
+    }
+
+    pub(crate) fn put_under_pressure(&mut self, backend: BackendId) {
+        self.short_at.insert(backend, Instant::now());
     }
 
     fn space(&self, candidate: &Candidate) -> Option<DiskSpace> {

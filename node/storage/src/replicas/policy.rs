@@ -1,6 +1,7 @@
 //! The cluster settings that control replica placement.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use node_backend::breaker::BreakerSettings;
 use node_common::{
@@ -23,6 +24,8 @@ pub struct StoragePolicy {
     pub buckets: BTreeMap<BucketName, BucketOverrides>,
     pub classes: ClassSettings,
     pub compression: CompressionPolicy,
+    /// The default history window; zero if there is none.
+    pub history_window: Duration,
     /// The backends in configured order. Unlisted backends receive no writes.
     pub backends: Vec<ListedBackend>,
 }

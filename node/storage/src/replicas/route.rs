@@ -9,14 +9,16 @@ use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
-use raft_types::{BackendId, BlobId, BucketName};
+use raft_types::{BackendId, BlobId, BucketId, BucketName};
 
 use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
 use super::classes::spans_domains;
+use super::demand::headroom;
 use super::destination::{BeginError, Destination};
 use super::epoch::Epochs;
 use super::writer::REPLAY;
+use crate::node_report::SpaceDemand;
 
 /// Why a body is refused before its first byte.
 #[derive(Debug, thiserror::Error)]
@@ -115,6 +117,18 @@ impl Route {
         class: StorageClass,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
+        Self::plan_for(None, backends, tables, bucket, class, bytes)
+    }
+
+    /// Like [`plan`](Self::plan). For a client's write to the bucket `writer`, it also reports a lack of space.
+    pub(crate) fn plan_for(
+        writer: Option<BucketId>,
+        backends: &Arc<Backends>,
+        tables: &View,
+        bucket: &BucketName,
+        class: StorageClass,
+        bytes: u64,
+    ) -> Result<Self, PlaceError> {
         let capacity = backends.capacity.load();
         if capacity.is_metadata_full {
             return Err(PlaceError::MetadataFull);
@@ -182,6 +196,11 @@ impl Route {
             to_come: 0,
             claims: Vec::new(),
         };
+        if let Some(writer) = writer {
+            backends
+                .demands
+                .record(writer, class, bytes, route.demand(writer));
+        }
         let needed = route.fewest();
         let usable = route.usable();
         if usable >= needed || (needed == 1 && route.last_resort().is_some()) {
@@ -201,6 +220,32 @@ impl Route {
             return Err(PlaceError::NoCapacity { bytes });
         }
         Err(PlaceError::TooFew { usable, needed })
+    }
+
+    /// The space that this write lacks, or leaves later writes without. A backend that is down counts as a place to go.
+    fn demand(&self, bucket: BucketId) -> Option<SpaceDemand> {
+        let suffice = |fits: &dyn Fn(&Candidate) -> bool| {
+            self.active().filter(|one| fits(one)).count() >= self.fewest()
+                && self.is_spread(|id| self.active().any(|one| one.backend == id && fits(one)))
+        };
+        let is_roomy =
+            |one: &Candidate| one.has_room(self.bytes.saturating_add(one.quota.map_or(0, headroom)));
+        if suffice(&is_roomy) || !suffice(&|_| true) {
+            return None;
+        }
+        let (roomy, mut full): (Vec<&Candidate>, Vec<_>) = self.active().partition(|one| is_roomy(one));
+        let missing = self.fewest().saturating_sub(roomy.len()).max(1);
+        let completes = |added: &&Candidate| suffice(&|one| is_roomy(one) || one.backend == added.backend);
+        if full.iter().any(completes) {
+            full.retain(completes);
+        }
+        let is_accepted = suffice(&|one| one.has_room(self.bytes));
+        Some(SpaceDemand {
+            bucket: bucket.0,
+            backends: full.iter().map(|one| one.backend.0).collect(),
+            missing: missing as u32,
+            bytes: if is_accepted { 0 } else { self.bytes },
+        })
     }
 
     fn with_spread(self) -> Result<Self, PlaceError> {

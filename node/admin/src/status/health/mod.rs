@@ -1,6 +1,7 @@
 //! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
 
 mod coding;
+mod history;
 mod overdue;
 mod policies;
 mod restorable;
@@ -60,6 +61,7 @@ impl<'a> Findings<'a> {
         findings.blocked_coding().map_err(fault)?;
         findings.policies().map_err(fault)?;
         findings.restorable().map_err(fault)?;
+        findings.history().map_err(fault)?;
         findings.recovery_kit(changed_since_kit);
         Ok(findings)
     }

@@ -3,6 +3,7 @@
 mod coded_sources;
 mod collecting;
 mod discarding;
+mod history;
 mod lifecycle;
 mod looping;
 mod notify;

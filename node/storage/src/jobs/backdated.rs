@@ -1,0 +1,57 @@
+//! Lets the collector look past young garbage. Garbage from history dates from the version's removal, so it can be due
+//! long before the rows ahead of it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use raft_machine::{Fault, queries};
+use raft_types::BackendId;
+use raft_types::keys::GarbageKey;
+use raft_types::limits::CONFIRM_ROWS;
+
+use super::Shared;
+
+const TICKS_BETWEEN_SCANS: u32 = 6;
+
+/// When all garbage of each backend was last read.
+#[derive(Debug, Default)]
+pub(super) struct FullScans(Mutex<BTreeMap<BackendId, Instant>>);
+
+impl Shared {
+    /// Whether this pass reads all garbage of the backend. Such passes are at least a millisecond per row apart.
+    pub(super) fn begin_full_scan(&self, backend: BackendId) -> Result<bool, Fault> {
+        if !self.has_used_history()? {
+            return Ok(false);
+        }
+        let rows = queries::backend_counters(&self.metadata.local(), backend)?.garbage;
+        let rest = Duration::from_millis(rows).max(self.times.tick * TICKS_BETWEEN_SCANS);
+        let mut scans = self.full_scans.0.lock();
+        let is_due = rows > CONFIRM_ROWS as u64 && scans.get(&backend).is_none_or(|at| at.elapsed() >= rest);
+        if is_due {
+            scans.insert(backend, Instant::now());
+        }
+        Ok(is_due)
+    }
+
+    /// The end of the page after `after`, unless it is the last or all later rows wait for the automatic backup.
+    pub(super) fn skip_page(
+        &self,
+        backend: BackendId,
+        after: Option<&GarbageKey>,
+    ) -> Result<Option<GarbageKey>, Fault> {
+        let view = self.metadata.local();
+        let not_backed_up = self
+            .backups
+            .as_ref()
+            .map_or(Ok(u64::MAX), |backups| backups.next_index(&view))?;
+        let page = queries::garbage(
+            &view,
+            backend,
+            not_backed_up.saturating_sub(1),
+            after,
+            CONFIRM_ROWS,
+        )?;
+        Ok(page.get(CONFIRM_ROWS - 1).map(|(key, _)| key.clone()))
+    }
+}

@@ -1,0 +1,71 @@
+//! Finds the regular work of the `history` job.
+
+use std::collections::BTreeSet;
+
+use raft::View;
+use raft_machine::{Fault, history, queries};
+use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord};
+use raft_types::{BucketId, MillisUtc};
+
+use super::snapshots;
+use crate::rows;
+
+/// Expiry may be late by a hundredth of the window, up to this many milliseconds, so that a command covers many versions.
+const MAX_DELAY: u64 = 10 * 60 * 1000;
+
+/// The buckets that may have work, and the number of rows read.
+pub(super) fn buckets(
+    view: &View,
+    has_new_default: bool,
+    now: MillisUtc,
+) -> Result<(BTreeSet<BucketId>, usize), Fault> {
+    let mut due = BTreeSet::new();
+    if has_new_default {
+        // A bucket that never had a window has no row in `history`.
+        due.extend(
+            queries::buckets_after(view, None, usize::MAX)?
+                .into_iter()
+                .map(|(id, _)| id),
+        );
+    }
+    let mut scanned = due.len();
+    for row in rows::histories(view) {
+        let (bucket, record) = row?;
+        scanned += 1;
+        if due_history_changes(view, bucket, &record, now)?.is_empty() {
+            due.remove(&bucket);
+        } else {
+            due.insert(bucket);
+        }
+    }
+    Ok((due, scanned))
+}
+
+/// The changes that are due in a bucket. None depends on the success of another.
+pub fn due_history_changes(
+    view: &View,
+    bucket: BucketId,
+    record: &HistoryRecord,
+    now: MillisUtc,
+) -> Result<Vec<HistoryChange>, Fault> {
+    if !record.has_own_window && record.window() != history::default_window(view)? {
+        return Ok(vec![HistoryChange::FollowDefault]);
+    }
+    let mut changes = Vec::new();
+    if record.deleted.is_none() && (record.schedule.is_some() || record.newest_snapshot.is_some()) {
+        changes = snapshots::due(
+            record.schedule.unwrap_or_default(),
+            &history::snapshots(view, bucket)?,
+            now,
+        );
+    }
+    let delay = (record.window_millis / 100).min(MAX_DELAY);
+    let overdue = record.expires_before(MillisUtc(now.0.saturating_sub(delay)));
+    if history::has_expired(view, bucket, record, overdue)? {
+        changes.push(HistoryChange::Expire(ExpireHistory {
+            before: record.expires_before(now),
+            for_space: false,
+        }));
+    }
+    Ok(changes)
+}
