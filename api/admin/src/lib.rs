@@ -40,6 +40,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("cluster.proto", include_str!("../../proto/cluster.proto")),
     ("disks.proto", include_str!("../../proto/disks.proto")),
     ("explain.proto", include_str!("../../proto/explain.proto")),
+    ("history.proto", include_str!("../../proto/history.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),

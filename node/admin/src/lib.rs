@@ -41,6 +41,7 @@ mod drains;
 pub mod explain;
 mod garbage;
 mod gateway;
+mod history;
 mod holders;
 pub mod http_api;
 mod incidents;

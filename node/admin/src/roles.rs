@@ -15,14 +15,14 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
-        "ListRuns", "GetSignOn", "ListPeople", "ListClasses",
+        "ListRuns", "GetSignOn", "ListPeople", "ListClasses", "ListHistory",
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
         "StatObject", "TransferLeadership", "VerifyObject", "FindLocks", "ExplainAccess",
         "ListShards", "PreviewClass", "PreviewTransitions",
-        "ListHeldJobs", "ResumeHeldJobs", "PreviewRedundancy",
+        "ListHeldJobs", "ResumeHeldJobs", "PreviewRedundancy", "CreateSnapshot",
     ]),
     (AdminRole::Admin, &[
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",
@@ -34,7 +34,17 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
         "AddIssuer", "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateIssuer", "UpdateRole",
         "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "ChangeClass", "AddDisk", "RemoveDisk",
+        "AwaitNextSecond", "CopySnapshot", "DeleteSnapshot", "PlanRestore", "PurgeKey", "RestoreBucket",
+        "RestoreObjects", "SetHistoryWindow", "SetSnapshotSchedule",
     ]),
+];
+
+/// Calls that can destroy history. A key that can delete objects must not also be able to make that final.
+const NOT_FOR_KEYS: [&str; 4] = [
+    "DeleteSnapshot",
+    "PurgeKey",
+    "SetHistoryWindow",
+    "SetSnapshotSchedule",
 ];
 
 /// The least role that may make a call, named without its service.
@@ -44,17 +54,35 @@ pub fn needed(call: &str) -> AdminRole {
 }
 
 pub fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
-    require(admin, needed(call), call).map_err(|error| Status::permission_denied(error.to_string()))
+    let denied = |error: Error| Status::permission_denied(error.to_string());
+    require(admin, needed(call), call).map_err(denied)?;
+    if NOT_FOR_KEYS.contains(&call) {
+        refuse_key(admin, call).map_err(denied)?;
+    }
+    Ok(())
+}
+
+/// Refuses an admin whose credential also works for S3.
+pub(crate) fn refuse_key(admin: &Admin, what: &str) -> Result<(), Error> {
+    if !admin.to_string().contains(WITH_KEY) {
+        return Ok(());
+    }
+    audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for an access key");
+    Err(Error::Refused(format!(
+        "{what} can destroy history, so access keys and sign-on sessions cannot use it; use `holdfast admin`, the \
+         admin token or the console's admin login"
+    )))
 }
 
 /// The admin that an access key stands for. [`Admin`] is only a name, so that has the key's expiry.
 pub fn of_key(user: &str, role: AdminRole, expires: Option<MillisUtc>) -> Admin {
     match expires.and_then(|time| jiff::Timestamp::from_millisecond(time.0.cast_signed()).ok()) {
         Some(time) => Admin::with_role(format!("{user}{UNTIL}{time}"), role),
-        None => Admin::with_role(user, role),
+        None => Admin::with_role(format!("{user}{WITH_KEY}"), role),
     }
 }
 
+const WITH_KEY: &str = " with a key";
 const UNTIL: &str = " with a key until ";
 
 /// The expiry that [`of_key`] was given.
@@ -112,6 +140,18 @@ mod tests {
         calls.sort();
         rows.sort_unstable();
         assert_eq!(calls, rows);
+    }
+
+    #[test]
+    fn access_keys_cannot_destroy_history() {
+        for call in NOT_FOR_KEYS {
+            assert!(authorize(&Admin::with_role("ann", AdminRole::Admin), call).is_ok());
+            for expires in [None, Some(MillisUtc(1))] {
+                let key = of_key("ann", AdminRole::Admin, expires);
+                assert!(authorize(&key, call).is_err(), "{call}");
+                assert!(authorize(&key, "RestoreObjects").is_ok());
+            }
+        }
     }
 
     #[test]

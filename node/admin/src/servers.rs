@@ -11,6 +11,7 @@ use api_admin::proto::cluster_server::ClusterServer;
 use api_admin::proto::directory_server::DirectoryServer;
 use api_admin::proto::disks_server::DisksServer;
 use api_admin::proto::explain_server::ExplainServer;
+use api_admin::proto::history_server::HistoryServer;
 use api_admin::proto::keys_server::KeysServer;
 use api_admin::proto::logging_server::LoggingServer;
 use api_admin::proto::placement_server::PlacementServer;
@@ -48,6 +49,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(DirectoryServer::new(administrator.clone()))
         .add_service(DisksServer::new(administrator.clone()))
         .add_service(ExplainServer::new(administrator.clone()))
+        .add_service(HistoryServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))

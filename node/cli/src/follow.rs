@@ -100,6 +100,21 @@ impl Follower {
     }
 }
 
+/// Makes a repeatable call at once, and again while the cluster is unavailable.
+pub(crate) async fn retried<T>(
+    mut call: impl AsyncFnMut() -> Result<tonic::Response<T>, tonic::Status>,
+) -> Result<T, CallError> {
+    let mut first_failure = None;
+    loop {
+        let result = call().await.map_err(CallError::from);
+        let is_transient = matches!(result, Err(CallError::Said(Error::Unavailable(_))));
+        if !is_transient || first_failure.get_or_insert_with(Instant::now).elapsed() >= WITHOUT_LEADER {
+            return result.map(tonic::Response::into_inner);
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
 /// Repeats `step` until the machine or disk is retired, and shows the progress.
 pub(crate) async fn retirement(
     mut step: impl AsyncFnMut() -> Result<tonic::Response<Retirement>, CallError>,

@@ -16,6 +16,7 @@ mod disks;
 mod explain;
 mod follow;
 mod held_jobs;
+mod history;
 mod import_users;
 mod incidents;
 mod jobs;

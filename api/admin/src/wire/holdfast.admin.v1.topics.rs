@@ -3479,6 +3479,1376 @@ pub mod explain_server {
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListHistoryRequest {
+    /// Without it, buckets that never had a window or a snapshot are left out.
+    #[prost(string, optional, tag = "1")]
+    pub bucket: ::core::option::Option<::prost::alloc::string::String>,
+    /// `next` of the previous page.
+    #[prost(uint64, optional, tag = "2")]
+    pub after: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryPage {
+    #[prost(message, repeated, tag = "1")]
+    pub buckets: ::prost::alloc::vec::Vec<BucketHistory>,
+    #[prost(uint64, optional, tag = "2")]
+    pub next: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub default_window_ms: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BucketHistory {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bucket_id: u64,
+    /// 0 if history is off.
+    #[prost(uint64, tag = "3")]
+    pub window_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub is_protected: bool,
+    #[prost(bool, tag = "5")]
+    pub follows_default: bool,
+    /// The earliest time that can be restored.
+    #[prost(uint64, optional, tag = "6")]
+    pub earliest_ms: ::core::option::Option<u64>,
+    /// Deleted and overwritten versions that the window or a snapshot keeps, and their logical size.
+    #[prost(uint64, tag = "7")]
+    pub versions: u64,
+    #[prost(uint64, tag = "8")]
+    pub bytes: u64,
+    /// When the window was last shortened for lack of space.
+    #[prost(uint64, optional, tag = "9")]
+    pub shortened_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "10")]
+    pub deleted_ms: ::core::option::Option<u64>,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "11")]
+    pub snapshots: ::prost::alloc::vec::Vec<BucketSnapshot>,
+    #[prost(message, optional, tag = "12")]
+    pub schedule: ::core::option::Option<SnapshotSchedule>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketSnapshot {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The read-only bucket that S3 clients use.
+    #[prost(string, tag = "3")]
+    pub s3_bucket: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub expires_ms: ::core::option::Option<u64>,
+    #[prost(bool, tag = "6")]
+    pub is_scheduled: bool,
+    /// Distinguishes snapshots that had the same name.
+    #[prost(string, tag = "7")]
+    pub position: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotSchedule {
+    #[prost(uint32, tag = "1")]
+    pub hourly: u32,
+    #[prost(uint32, tag = "2")]
+    pub daily: u32,
+    #[prost(uint32, tag = "3")]
+    pub weekly: u32,
+    #[prost(uint32, tag = "4")]
+    pub monthly: u32,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetHistoryWindowRequest {
+    /// A live bucket, or else the newest deleted one of this name.
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// 0 turns history off. Set either this or `follows_default`.
+    #[prost(uint64, optional, tag = "2")]
+    pub window_ms: ::core::option::Option<u64>,
+    #[prost(bool, tag = "3")]
+    pub follows_default: bool,
+    /// A lack of space refuses writes instead of shortening the window.
+    #[prost(bool, tag = "4")]
+    pub is_protected: bool,
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WindowChange {
+    #[prost(uint64, tag = "1")]
+    pub previous_window_ms: u64,
+    #[prost(bool, tag = "2")]
+    pub was_protected: bool,
+    #[prost(uint64, tag = "3")]
+    pub window_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub is_protected: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeKeyRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Needed if a snapshot holds a version, except in a dry run.
+    #[prost(bool, tag = "3")]
+    pub from_snapshots: bool,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeReport {
+    /// Including delete markers.
+    #[prost(uint64, tag = "1")]
+    pub versions: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    #[prost(string, repeated, tag = "3")]
+    pub snapshots: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What a purge does not erase, or not at once.
+    #[prost(string, repeated, tag = "4")]
+    pub remains: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Set either this or `snapshot`.
+    #[prost(uint64, optional, tag = "2")]
+    pub at_ms: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "3")]
+    pub snapshot: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "4")]
+    pub prefix: ::prost::alloc::string::String,
+    /// One exact key instead of a prefix.
+    #[prost(string, optional, tag = "5")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Also replaces objects that were overwritten.
+    #[prost(bool, tag = "6")]
+    pub overwrites: bool,
+    /// Deletes keys that did not exist then.
+    #[prost(bool, tag = "7")]
+    pub remove_new: bool,
+    /// Leaves keys that changed from this time on. Defaults to the moment of the plan.
+    #[prost(uint64, optional, tag = "8")]
+    pub until_ms: ::core::option::Option<u64>,
+    /// Another name for a deleted bucket.
+    #[prost(string, optional, tag = "9")]
+    pub new_name: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Pass it on unchanged.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorePlan {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RestoreRequest>,
+    #[prost(uint64, tag = "2")]
+    pub bucket_id: u64,
+    /// The name of the bucket after the restore.
+    #[prost(string, tag = "3")]
+    pub bucket: ::prost::alloc::string::String,
+    /// RestoreBucket must precede RestoreObjects, except for a dry run.
+    #[prost(bool, tag = "4")]
+    pub is_deleted: bool,
+    #[prost(uint64, tag = "5")]
+    pub at_ms: u64,
+    #[prost(string, tag = "6")]
+    pub snapshot_position: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub until_position: ::prost::alloc::string::String,
+    /// For how long the restore can be undone.
+    #[prost(uint64, tag = "8")]
+    pub window_ms: u64,
+    #[prost(string, repeated, tag = "9")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreObjectsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub plan: ::core::option::Option<RestorePlan>,
+    /// `next` of the previous page.
+    #[prost(string, optional, tag = "2")]
+    pub after: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreProgress {
+    /// Missing objects that were brought back or copied.
+    #[prost(uint64, tag = "1")]
+    pub restored: u64,
+    #[prost(uint64, tag = "2")]
+    pub replaced: u64,
+    #[prost(uint64, tag = "3")]
+    pub removed: u64,
+    /// Of the restored and replaced objects.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// Objects that are already as they were. For a copy: keys that the new bucket already has.
+    #[prost(uint64, tag = "5")]
+    pub unchanged: u64,
+    /// Left alone because `overwrites` is not set.
+    #[prost(uint64, tag = "6")]
+    pub overwritten: u64,
+    /// Left alone because they changed after the plan or `until_ms`.
+    #[prost(uint64, tag = "7")]
+    pub changed_later: u64,
+    /// Restored without their ACL, which the bucket no longer accepts.
+    #[prost(uint64, tag = "8")]
+    pub made_private: u64,
+    /// Restored objects that match a lifecycle rule for expiration.
+    #[prost(uint64, tag = "9")]
+    pub expiring: u64,
+    /// The first ten changes.
+    #[prost(message, repeated, tag = "10")]
+    pub first_keys: ::prost::alloc::vec::Vec<KeyNote>,
+    /// Objects that cannot be restored or copied.
+    #[prost(message, repeated, tag = "11")]
+    pub skipped: ::prost::alloc::vec::Vec<KeyNote>,
+    #[prost(string, optional, tag = "12")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyNote {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// "restore", "replace" or "remove", or why the key was skipped.
+    #[prost(string, tag = "2")]
+    pub note: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryTime {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// A time within the window. Defaults to the present.
+    #[prost(uint64, optional, tag = "3")]
+    pub at_ms: ::core::option::Option<u64>,
+    /// From now.
+    #[prost(uint64, optional, tag = "4")]
+    pub lifetime_ms: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Refuses another snapshot of the same name.
+    #[prost(string, optional, tag = "3")]
+    pub position: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+/// A period without a number keeps its current one.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSnapshotScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "2")]
+    pub hourly: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "3")]
+    pub daily: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "4")]
+    pub weekly: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "5")]
+    pub monthly: ::core::option::Option<u32>,
+    #[prost(bool, tag = "6")]
+    pub dry_run: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleChange {
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<SnapshotSchedule>,
+    /// Scheduled snapshots beyond the new numbers, which the `history` job deletes.
+    #[prost(string, repeated, tag = "2")]
+    pub surplus: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopySnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub new_bucket: ::prost::alloc::string::String,
+    /// `next` of the previous page.
+    #[prost(string, optional, tag = "4")]
+    pub after: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Generated client implementations.
+pub mod history_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct HistoryClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> HistoryClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> HistoryClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            HistoryClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Windows and snapshots of live and deleted buckets, by bucket id.
+        pub async fn list_history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListHistoryRequest>,
+        ) -> std::result::Result<tonic::Response<super::HistoryPage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/ListHistory",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "ListHistory"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets how long a bucket keeps deleted and overwritten objects. Refused for access keys.
+        pub async fn set_history_window(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetHistoryWindowRequest>,
+        ) -> std::result::Result<tonic::Response<super::WindowChange>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/SetHistoryWindow",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.History", "SetHistoryWindow"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Erases every version of a key, also in deleted buckets of that name. Refused for access keys.
+        pub async fn purge_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::PurgeReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/PurgeKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "PurgeKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Finds the bucket of an undelete or a snapshot restore, and fixes which changes it undoes. Changes nothing.
+        pub async fn plan_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/PlanRestore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "PlanRestore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Brings the deleted bucket of a plan back, empty. Can be repeated.
+        pub async fn restore_bucket(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestorePlan>,
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/RestoreBucket",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "RestoreBucket"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Previews or restores one page of keys. Can be repeated.
+        pub async fn restore_objects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreProgress>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/RestoreObjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "RestoreObjects"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Waits for the cluster's next second. Two such times around a restore are the `at_ms` and `until_ms` that undo it.
+        pub async fn await_next_second(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestorePlan>,
+        ) -> std::result::Result<tonic::Response<super::HistoryTime>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/AwaitNextSecond",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "AwaitNextSecond"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a snapshot without copying anything.
+        pub async fn create_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateSnapshotRequest>,
+        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/CreateSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "CreateSnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a snapshot. Refused for access keys.
+        pub async fn delete_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteSnapshotRequest>,
+        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/DeleteSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "DeleteSnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets how many scheduled snapshots a bucket keeps. Refused for access keys.
+        pub async fn set_snapshot_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetSnapshotScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScheduleChange>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/SetSnapshotSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.History", "SetSnapshotSchedule"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Copies one page of a snapshot into a new bucket, which the first page creates. Never overwrites. Can be repeated.
+        pub async fn copy_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopySnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreProgress>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/CopySnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "CopySnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod history_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with HistoryServer.
+    #[async_trait]
+    pub trait History: std::marker::Send + std::marker::Sync + 'static {
+        /// Windows and snapshots of live and deleted buckets, by bucket id.
+        async fn list_history(
+            &self,
+            request: tonic::Request<super::ListHistoryRequest>,
+        ) -> std::result::Result<tonic::Response<super::HistoryPage>, tonic::Status>;
+        /// Sets how long a bucket keeps deleted and overwritten objects. Refused for access keys.
+        async fn set_history_window(
+            &self,
+            request: tonic::Request<super::SetHistoryWindowRequest>,
+        ) -> std::result::Result<tonic::Response<super::WindowChange>, tonic::Status>;
+        /// Erases every version of a key, also in deleted buckets of that name. Refused for access keys.
+        async fn purge_key(
+            &self,
+            request: tonic::Request<super::PurgeKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::PurgeReport>, tonic::Status>;
+        /// Finds the bucket of an undelete or a snapshot restore, and fixes which changes it undoes. Changes nothing.
+        async fn plan_restore(
+            &self,
+            request: tonic::Request<super::RestoreRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status>;
+        /// Brings the deleted bucket of a plan back, empty. Can be repeated.
+        async fn restore_bucket(
+            &self,
+            request: tonic::Request<super::RestorePlan>,
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status>;
+        /// Previews or restores one page of keys. Can be repeated.
+        async fn restore_objects(
+            &self,
+            request: tonic::Request<super::RestoreObjectsRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestoreProgress>, tonic::Status>;
+        /// Waits for the cluster's next second. Two such times around a restore are the `at_ms` and `until_ms` that undo it.
+        async fn await_next_second(
+            &self,
+            request: tonic::Request<super::RestorePlan>,
+        ) -> std::result::Result<tonic::Response<super::HistoryTime>, tonic::Status>;
+        /// Creates a snapshot without copying anything.
+        async fn create_snapshot(
+            &self,
+            request: tonic::Request<super::CreateSnapshotRequest>,
+        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status>;
+        /// Deletes a snapshot. Refused for access keys.
+        async fn delete_snapshot(
+            &self,
+            request: tonic::Request<super::DeleteSnapshotRequest>,
+        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status>;
+        /// Sets how many scheduled snapshots a bucket keeps. Refused for access keys.
+        async fn set_snapshot_schedule(
+            &self,
+            request: tonic::Request<super::SetSnapshotScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScheduleChange>, tonic::Status>;
+        /// Copies one page of a snapshot into a new bucket, which the first page creates. Never overwrites. Can be repeated.
+        async fn copy_snapshot(
+            &self,
+            request: tonic::Request<super::CopySnapshotRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestoreProgress>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct HistoryServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> HistoryServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for HistoryServer<T>
+    where
+        T: History,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.admin.v1.History/ListHistory" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListHistorySvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::ListHistoryRequest>
+                    for ListHistorySvc<T> {
+                        type Response = super::HistoryPage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListHistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::list_history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListHistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/SetHistoryWindow" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetHistoryWindowSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::SetHistoryWindowRequest>
+                    for SetHistoryWindowSvc<T> {
+                        type Response = super::WindowChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetHistoryWindowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::set_history_window(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetHistoryWindowSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/PurgeKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeKeySvc<T: History>(pub Arc<T>);
+                    impl<T: History> tonic::server::UnaryService<super::PurgeKeyRequest>
+                    for PurgeKeySvc<T> {
+                        type Response = super::PurgeReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::purge_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/PlanRestore" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlanRestoreSvc<T: History>(pub Arc<T>);
+                    impl<T: History> tonic::server::UnaryService<super::RestoreRequest>
+                    for PlanRestoreSvc<T> {
+                        type Response = super::RestorePlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::plan_restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlanRestoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/RestoreBucket" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreBucketSvc<T: History>(pub Arc<T>);
+                    impl<T: History> tonic::server::UnaryService<super::RestorePlan>
+                    for RestoreBucketSvc<T> {
+                        type Response = super::RestorePlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestorePlan>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::restore_bucket(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreBucketSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/RestoreObjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreObjectsSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::RestoreObjectsRequest>
+                    for RestoreObjectsSvc<T> {
+                        type Response = super::RestoreProgress;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreObjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::restore_objects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreObjectsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/AwaitNextSecond" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitNextSecondSvc<T: History>(pub Arc<T>);
+                    impl<T: History> tonic::server::UnaryService<super::RestorePlan>
+                    for AwaitNextSecondSvc<T> {
+                        type Response = super::HistoryTime;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestorePlan>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::await_next_second(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitNextSecondSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/CreateSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateSnapshotSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::CreateSnapshotRequest>
+                    for CreateSnapshotSvc<T> {
+                        type Response = super::BucketSnapshot;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::create_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateSnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/DeleteSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSnapshotSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::DeleteSnapshotRequest>
+                    for DeleteSnapshotSvc<T> {
+                        type Response = super::BucketSnapshot;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::delete_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/SetSnapshotSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetSnapshotScheduleSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::SetSnapshotScheduleRequest>
+                    for SetSnapshotScheduleSvc<T> {
+                        type Response = super::ScheduleChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetSnapshotScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::set_snapshot_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetSnapshotScheduleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/CopySnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopySnapshotSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::CopySnapshotRequest>
+                    for CopySnapshotSvc<T> {
+                        type Response = super::RestoreProgress;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CopySnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::copy_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopySnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for HistoryServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.admin.v1.History";
+    impl<T> tonic::server::NamedService for HistoryServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListKeysRequest {
     /// The `next` of the previous page. Unset for the first page.

@@ -27,7 +27,8 @@ const SECRET: [&str; 8] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 9] = [
+const EXTENSIBLE: [&str; 10] = [
+    "proto/history.proto",
     "proto/disks.proto",
     "proto/safety.proto",
     "proto/classes.proto",

@@ -5,6 +5,7 @@ mod buckets;
 mod classes;
 mod draining;
 mod explain;
+mod history;
 mod incidents;
 mod jobs;
 mod questions;

@@ -1,4 +1,4 @@
-//! The ungrouped spellings of earlier releases, which `--help` hides.
+//! The ungrouped spellings, mostly of earlier releases, which `--help` hides.
 
 use clap::Subcommand;
 
@@ -7,6 +7,7 @@ use super::{
     ObjectCommand, RecoveryCommand, StartCommand, StorageCommand, TransfersGroup,
 };
 use crate::backup::BackupArgs;
+use crate::history::HistoryCommand;
 
 #[derive(Subcommand)]
 pub(crate) enum FormerCommand {
@@ -25,6 +26,9 @@ pub(crate) enum FormerCommand {
     /// Inspect individual objects.
     #[command(subcommand)]
     Object(ObjectCommand),
+    /// Show and set how long deleted objects stay recoverable, or erase a key.
+    #[command(subcommand)]
+    History(HistoryCommand),
 }
 
 impl From<AnySpelling> for AdminCommand {
@@ -42,6 +46,7 @@ impl From<AnySpelling> for AdminCommand {
             },
             FormerCommand::Recovery(command) => Self::Backups(BackupsGroup::Recovery(command)),
             FormerCommand::Backup(arguments) => Self::Backups(BackupsGroup::Create(arguments)),
+            FormerCommand::History(command) => Self::Buckets(BucketsGroup::History(command)),
             FormerCommand::Object(command) => Self::Buckets(BucketsGroup::Object(command)),
         }
     }

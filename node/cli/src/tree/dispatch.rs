@@ -44,6 +44,9 @@ pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Resu
         AdminCommand::Buckets(BucketsGroup::Object(command)) => {
             return command.at(&mut open().await?, form).await;
         }
+        AdminCommand::Buckets(BucketsGroup::History(command)) => command.at(&open().await?, form).await?,
+        AdminCommand::Undelete(arguments) => Box::pin(arguments.at(&open().await?, form)).await?,
+        AdminCommand::Snapshots(command) => Box::pin(command.at(&open().await?, form)).await?,
         AdminCommand::Access(command) => return command.at(&open().await?, form).await,
         AdminCommand::Keys(command) => command.at(&mut open().await?, form).await?,
         AdminCommand::Transfers {

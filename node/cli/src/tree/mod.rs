@@ -21,7 +21,7 @@ use crate::quarantine::QuarantineArgs;
 use crate::rebuild::RebuildArgs;
 use crate::settings::SettingsCommand;
 use crate::upgrade::UpgradeArgs;
-use crate::{classes, disks, explain, keys, machines, placement, sign_on, transfers, usage, users};
+use crate::{classes, disks, explain, history, keys, machines, placement, sign_on, transfers, usage, users};
 
 #[derive(Subcommand)]
 pub(crate) enum AnySpelling {
@@ -44,9 +44,15 @@ pub(crate) enum AdminCommand {
     /// Manage storage classes and erasure coding.
     #[command(subcommand, alias = "class")]
     Classes(classes::ClassCommand),
-    /// Manage buckets and inspect objects.
+    /// Manage buckets and their history, and inspect objects.
     #[command(subcommand)]
     Buckets(BucketsGroup),
+    /// Bring back deleted or overwritten objects, or a deleted bucket. Shows a preview and asks first. Copies no bytes,
+    /// can be interrupted and repeated, and prints the command that undoes it. Exits with 1 if it skips an object.
+    Undelete(history::UndeleteArgs),
+    /// Create, schedule and restore snapshots of buckets.
+    #[command(subcommand)]
+    Snapshots(history::SnapshotsCommand),
     /// Manage users, access keys and single sign-on.
     #[command(subcommand)]
     Access(AccessCommand),
@@ -121,6 +127,10 @@ pub(crate) enum StorageCommand {
 pub(crate) enum BucketsGroup {
     #[command(flatten)]
     Buckets(BucketsCommand),
+    /// Show and set how long deleted objects stay recoverable, or erase a key. `holdfast admin history` is short for
+    /// this.
+    #[command(subcommand)]
+    History(history::HistoryCommand),
     /// Inspect individual objects.
     #[command(subcommand)]
     Object(ObjectCommand),

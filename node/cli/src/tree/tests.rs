@@ -48,7 +48,10 @@ fn former_spellings_parse_alike() {
             "backends",
             &["disks add a /d", "usage", "rebalance", "garbage --json"],
         ),
-        ("buckets", &["object stat b k --version v"]),
+        (
+            "buckets",
+            &["object stat b k --version v", "history set b --window 7d"],
+        ),
         (
             "access",
             &[

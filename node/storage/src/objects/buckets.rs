@@ -264,7 +264,7 @@ fn may_configure_new(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> 
 }
 
 /// Applies only to new buckets, so that existing ones with such a name stay usable.
-fn check_dns_labels(name: &str) -> Result<(), Error> {
+pub(super) fn check_dns_labels(name: &str) -> Result<(), Error> {
     if name.contains(".-") || name.contains("-.") {
         return Err(Error::refused(
             ErrorCode::InvalidBucketName,

@@ -38,6 +38,7 @@ mod footer;
 mod gateway;
 mod granted;
 mod hidden_keys;
+pub mod history;
 mod list;
 mod lock_clock;
 mod lost_copies;

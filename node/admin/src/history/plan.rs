@@ -1,0 +1,139 @@
+//! Turns a restore request into a plan, and checks the plan again for each page.
+
+use api_admin::port::Error;
+use api_admin::proto::{RestorePlan, RestoreRequest};
+use node_storage::objects::UsableBucket;
+use node_storage::objects::history::RestoreScope;
+use raft::View;
+use raft_machine::history;
+use raft_types::{BucketId, BucketName, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
+
+use super::lookup;
+use super::shared::{as_owner, gateway_failed, invalid, missing_owner, parse};
+use crate::service::{AdminService, fault};
+
+pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
+    let incarnation = service.gateway.parts.incarnation;
+    let (mut plan, bucket) = service
+        .query(move |tables| resolve(tables, incarnation, request))
+        .await?;
+    if plan.is_deleted {
+        let name: BucketName = parse(&plan.bucket)?;
+        let owner = as_owner(&bucket.record);
+        service
+            .gateway
+            .check_new_bucket(&owner, &name)
+            .await
+            .map_err(gateway_failed)?;
+        plan.warnings.extend(missing_owner(service, &bucket.record));
+        if name != bucket.record.name {
+            plan.warnings.push("under a new name the bucket has no policy, and none of the grants or settings of its old name".to_owned());
+        }
+    }
+    Ok(plan)
+}
+
+fn resolve(
+    tables: &View,
+    incarnation: IncarnationCounter,
+    request: RestoreRequest,
+) -> Result<(RestorePlan, UsableBucket), Error> {
+    let mut plan = RestorePlan::default();
+    let bucket = match (request.at_ms, &request.snapshot) {
+        (Some(millis), None) => {
+            let time = lookup::past_second(tables, millis)?;
+            plan.at_ms = time.0;
+            lookup::named_at(tables, &request.bucket, time).map_err(|error| {
+                match (error, &request.new_name) {
+                    (Error::NotFound(why), Some(name)) => Error::NotFound(format!(
+                        "{why}. If it is already back as {name}, undelete {name} without --as"
+                    )),
+                    (error, _) => error,
+                }
+            })?
+        }
+        (None, Some(name)) => {
+            let bucket = lookup::live(tables, &request.bucket)?;
+            let at = lookup::snapshot(tables, &bucket, &parse(name)?, None)?.at;
+            plan.at_ms = at.time.0;
+            plan.snapshot_position = at.position.to_string();
+            bucket
+        }
+        _ => return Err(invalid("name either a time or a snapshot")),
+    };
+    let history = history::record(tables, bucket.id).map_err(fault)?;
+    plan.bucket_id = bucket.id.0;
+    plan.bucket = request.new_name.as_ref().unwrap_or(&request.bucket).clone();
+    plan.is_deleted = history.deleted.is_some();
+    plan.window_ms = history.window_millis;
+    if plan.is_deleted && lookup::find(tables, &plan.bucket)?.is_some() {
+        return Err(Error::Refused(format!(
+            "another bucket is named {} now; bring the deleted one back under a free name with --as NEWNAME",
+            plan.bucket
+        )));
+    }
+    if !plan.is_deleted && request.new_name.is_some() {
+        return Err(invalid(
+            "this bucket is not deleted, so it keeps its name; leave out --as",
+        ));
+    }
+    let mut until = VersionId {
+        incarnation,
+        index: tables.applied_index() + 1,
+        position: 0,
+    };
+    if let Some(time) = request.until_ms.map(MillisUtc) {
+        if time.seconds() <= plan.at_ms / 1000 {
+            return Err(invalid("--until must be at least a second after --at"));
+        }
+        until = until.min(lookup::position(tables, &bucket, time)?);
+    }
+    plan.until_position = until.to_string();
+    plan.request = Some(request);
+    scope(tables, &plan)?;
+    Ok((plan, bucket))
+}
+
+/// Fails once the plan's time has left the window or its snapshot is gone, because versions would be missing.
+pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, Error> {
+    let request = plan
+        .request
+        .as_ref()
+        .ok_or_else(|| invalid("pass the plan that PlanRestore returned"))?;
+    let prefix = request.key.as_ref().unwrap_or(&request.prefix);
+    if request.key.is_some() && !request.prefix.is_empty() || prefix.len() > ObjectKey::MAX_LENGTH {
+        return Err(invalid("name either a key or a prefix, of at most 1,024 bytes"));
+    }
+    let id = BucketId(plan.bucket_id);
+    let record = history::live_or_deleted_bucket(tables, id)
+        .map_err(fault)?
+        .filter(|record| [plan.bucket.as_str(), request.bucket.as_str()].contains(&record.name.as_str()))
+        .ok_or_else(|| {
+            Error::NotFound(
+                "the bucket no longer exists under this name; see `holdfast admin history show`".to_owned(),
+            )
+        })?;
+    let bucket = UsableBucket { id, record };
+    let at = match &request.snapshot {
+        Some(name) => {
+            lookup::snapshot(
+                tables,
+                &bucket,
+                &parse(name)?,
+                Some(plan.snapshot_position.as_str()),
+            )?
+            .at
+            .position
+        }
+        None => lookup::position(tables, &bucket, MillisUtc(plan.at_ms))?,
+    };
+    Ok(RestoreScope {
+        bucket,
+        prefix: prefix.clone(),
+        is_exact: request.key.is_some(),
+        at,
+        until: parse(&plan.until_position)?,
+        overwrites: request.overwrites,
+        remove_new: request.remove_new,
+    })
+}

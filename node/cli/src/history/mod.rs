@@ -1,0 +1,13 @@
+//! `holdfast admin undelete`, `snapshots` and `buckets history`.
+
+mod snapshots;
+mod tally;
+mod time;
+mod undelete;
+mod windows;
+
+pub(crate) use snapshots::SnapshotsCommand;
+pub(crate) use undelete::UndeleteArgs;
+pub(crate) use windows::HistoryCommand;
+
+type Client = api_admin::proto::history_client::HistoryClient<tonic::transport::Channel>;

@@ -1,0 +1,132 @@
+//! Adds up and shows the pages of a restore or copy.
+
+use api_admin::proto::RestoreProgress;
+use serde::Serialize;
+
+use crate::AdminError;
+use crate::table::bytes;
+
+const FIRST_KEYS: usize = 10;
+/// Skipped keys in the result. Further ones go to standard error.
+const SKIPPED_KEYS: usize = 1000;
+
+#[derive(Default, Serialize)]
+pub(super) struct Tally {
+    #[serde(flatten)]
+    pub(super) sum: RestoreProgress,
+    skipped_count: u64,
+    pub(super) dry_run: bool,
+    /// The command that undoes the changes.
+    pub(super) undo: Option<String>,
+}
+
+impl Tally {
+    pub(super) fn preview() -> Self {
+        Self {
+            dry_run: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn add(&mut self, page: RestoreProgress) {
+        let sum = &mut self.sum;
+        sum.restored += page.restored;
+        sum.replaced += page.replaced;
+        sum.removed += page.removed;
+        sum.bytes += page.bytes;
+        sum.unchanged += page.unchanged;
+        sum.overwritten += page.overwritten;
+        sum.changed_later += page.changed_later;
+        sum.made_private += page.made_private;
+        sum.expiring += page.expiring;
+        sum.next = page.next;
+        sum.first_keys.extend(page.first_keys);
+        sum.first_keys.truncate(FIRST_KEYS);
+        for skipped in page.skipped {
+            self.skipped_count += 1;
+            if sum.skipped.len() < SKIPPED_KEYS {
+                sum.skipped.push(skipped);
+            } else {
+                eprintln!("holdfast: skipped {:?}: {}", skipped.key, skipped.note);
+            }
+        }
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.sum.restored + self.sum.replaced + self.sum.removed
+    }
+
+    pub(super) fn show(&self) -> String {
+        let verb = if self.dry_run { "would restore" } else { "restored" };
+        self.show_as(verb)
+    }
+
+    pub(super) fn show_as(&self, verb: &str) -> String {
+        let sum = &self.sum;
+        let mut lines = vec![format!(
+            "{verb} {} objects ({})",
+            sum.restored + sum.replaced,
+            bytes(sum.bytes)
+        )];
+        let removal = if self.dry_run {
+            "new objects would be removed"
+        } else {
+            "new objects were removed"
+        };
+        let counts = [
+            (sum.replaced, "of them replace a newer version"),
+            (
+                sum.made_private,
+                "of them lose an ACL that the bucket no longer accepts",
+            ),
+            (
+                sum.expiring,
+                "of them match a lifecycle rule, which may delete them again",
+            ),
+            (sum.removed, removal),
+            (sum.unchanged, "objects are already there"),
+            (
+                sum.overwritten,
+                "overwritten objects are left alone; --overwrites rolls them back",
+            ),
+            (
+                sum.changed_later,
+                "keys are left alone because they changed after --until or the start of this command",
+            ),
+        ];
+        lines.extend(
+            counts
+                .iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, what)| format!("{count} {what}")),
+        );
+        if self.dry_run && self.changes() > 0 {
+            lines.push("first keys:".to_owned());
+            lines.extend(
+                sum.first_keys
+                    .iter()
+                    .map(|first| format!("  {} {:?}", first.note, first.key)),
+            );
+        }
+        lines.extend(
+            sum.skipped
+                .iter()
+                .map(|skipped| format!("skipped {:?}: {}", skipped.key, skipped.note)),
+        );
+        if let Some(undo) = &self.undo {
+            lines.push(format!(
+                "to undo this, along with clients' changes in the same seconds:\n  {undo}"
+            ));
+        }
+        lines.join("\n")
+    }
+
+    pub(super) fn check_complete(&self) -> Result<(), AdminError> {
+        match self.skipped_count {
+            0 => Ok(()),
+            count => Err(AdminError::Other(format!(
+                "{count} objects were skipped; the output says why"
+            ))),
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! `holdfast admin undelete`, whose steps also restore a snapshot.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use api_admin::proto::{RestoreObjectsRequest, RestorePlan, RestoreRequest};
+use api_admin::{AdminClient, CallError};
+use clap::Args;
+use node_common::human::printable;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, timeout};
+
+use super::Client;
+use super::tally::Tally;
+use super::time::{argument, parse_time};
+use crate::follow::{Follower, retried};
+use crate::table::moment;
+use crate::{AdminError, OutputFormat, consent};
+
+/// How long a restore that is ending waits for each of its last calls.
+const LAST_CALL: Duration = Duration::from_secs(10);
+
+#[derive(Args)]
+pub(crate) struct UndeleteArgs {
+    /// Name of the bucket at that time.
+    bucket: String,
+    /// The time to return to: an age such as 1h, or a date such as 2026-12-30T10:15:00Z (UTC unless it has an offset).
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: u64,
+    /// Also roll back objects that were overwritten.
+    #[arg(long)]
+    overwrites: bool,
+    /// Leave keys alone that changed from this time on. Defaults to the start of this command.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<u64>,
+    /// Bring a deleted bucket back under another name.
+    #[arg(long = "as", value_name = "NEWNAME")]
+    new_name: Option<String>,
+    #[command(flatten)]
+    options: RestoreOptions,
+}
+
+#[derive(Args)]
+pub(crate) struct RestoreOptions {
+    /// Only keys that start with this.
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Delete the keys that did not exist then.
+    #[arg(long)]
+    remove_new: bool,
+    /// Show the preview and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl UndeleteArgs {
+    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let mut request = RestoreRequest::default();
+        request.bucket = self.bucket;
+        request.at_ms = Some(self.at);
+        request.overwrites = self.overwrites;
+        request.until_ms = self.until;
+        request.new_name = self.new_name;
+        self.options.run(Client::new(node.channel()), request, form).await
+    }
+}
+
+impl RestoreOptions {
+    pub(super) async fn run(
+        self,
+        mut client: Client,
+        mut request: RestoreRequest,
+        form: OutputFormat,
+    ) -> Result<(), AdminError> {
+        request.prefix = self.prefix.unwrap_or_default();
+        request.remove_new = self.remove_new;
+        let plan = retried(async || client.plan_restore(request.clone()).await).await?;
+        eprintln!(
+            "holdfast: comparing bucket {} with its state at {}",
+            request.bucket,
+            moment(plan.at_ms)
+        );
+        if plan.is_deleted {
+            eprintln!(
+                "holdfast: the bucket was deleted, and would come back as {}",
+                plan.bucket
+            );
+        }
+        for warning in &plan.warnings {
+            eprintln!("holdfast: warning: {}", printable(warning));
+        }
+        let mut restore = Restore {
+            client,
+            request,
+            plan,
+        };
+        let mut tally = restore.preview().await?;
+        let has_work = tally.changes() > 0 || restore.plan.is_deleted;
+        if self.dry_run || !has_work {
+            tally.dry_run = self.dry_run;
+            form.write(&tally, Tally::show)?;
+            return tally.check_complete();
+        }
+        eprintln!("{}", printable(&tally.show()));
+        if !self.yes {
+            consent::obtain("make these changes").await?;
+        }
+        Box::pin(restore.apply(&tally, form)).await
+    }
+}
+
+struct Restore {
+    client: Client,
+    request: RestoreRequest,
+    plan: RestorePlan,
+}
+
+impl Restore {
+    async fn next_page(&mut self, tally: &mut Tally) -> Result<(), CallError> {
+        let mut request = RestoreObjectsRequest::default();
+        request.plan = Some(self.plan.clone());
+        request.after.clone_from(&tally.sum.next);
+        request.dry_run = tally.dry_run;
+        tally.add(retried(async || self.client.restore_objects(request.clone()).await).await?);
+        Ok(())
+    }
+
+    async fn next_second(&mut self) -> Result<u64, CallError> {
+        let time = retried(async || self.client.await_next_second(self.plan.clone()).await).await?;
+        Ok(time.time_ms)
+    }
+
+    async fn preview(&mut self) -> Result<Tally, CallError> {
+        let mut tally = Tally::preview();
+        let mut follower = Follower::new();
+        loop {
+            self.next_page(&mut tally).await?;
+            if tally.sum.next.is_none() {
+                return Ok(tally);
+            }
+            follower.show(1, 1, format!("found {} changes so far", tally.changes()));
+        }
+    }
+
+    async fn apply(&mut self, preview: &Tally, form: OutputFormat) -> Result<(), AdminError> {
+        if self.plan.is_deleted {
+            retried(async || self.client.restore_bucket(self.plan.clone()).await).await?;
+            eprintln!("holdfast: bucket {} is back", self.plan.bucket);
+        }
+        let began = Instant::now();
+        let start = self.next_second().await?;
+        let mut tally = Tally::default();
+        let result = self.all_pages(&mut tally, preview.changes()).await;
+        if self.plan.window_ms > 0 {
+            let estimate = start + (began.elapsed().as_secs() + 1) * 1000;
+            let end = timeout(LAST_CALL, self.next_second())
+                .await
+                .ok()
+                .and_then(Result::ok);
+            let mut undo = self.request.clone();
+            undo.snapshot = None;
+            undo.at_ms = Some(start);
+            undo.until_ms = Some(end.unwrap_or(estimate));
+            undo.overwrites = preview.sum.replaced + tally.sum.replaced > 0;
+            undo.remove_new = preview.sum.restored + tally.sum.restored > 0;
+            tally.undo = Some(command_line(&self.plan.bucket, &undo));
+        }
+        form.write(&tally, Tally::show)?;
+        if result.is_err() {
+            // An age would mean another time by now.
+            eprintln!(
+                "holdfast: to continue: {}",
+                command_line(&self.plan.bucket, &self.request)
+            );
+        }
+        result.and_then(|()| tally.check_complete())
+    }
+
+    async fn all_pages(&mut self, tally: &mut Tally, total: u64) -> Result<(), AdminError> {
+        let mut interrupt = signal(SignalKind::interrupt()).map_err(AdminError::Start)?;
+        let mut terminate = signal(SignalKind::terminate()).map_err(AdminError::Start)?;
+        let mut follower = Follower::new();
+        loop {
+            {
+                let mut page = pin!(self.next_page(tally));
+                let finished = tokio::select! {
+                    result = &mut page => Some(result),
+                    _ = interrupt.recv() => None,
+                    _ = terminate.recv() => None,
+                };
+                let Some(result) = finished else {
+                    // The undo command must cover the page in flight, whatever its outcome.
+                    let _ = timeout(LAST_CALL, page).await;
+                    return Err(AdminError::other("interrupted"));
+                };
+                result?;
+            }
+            if tally.sum.next.is_none() {
+                return Ok(());
+            }
+            let done = tally.changes();
+            follower.show(
+                total,
+                total.saturating_sub(done),
+                format!("{done} of {total} objects"),
+            );
+        }
+    }
+}
+
+fn command_line(bucket: &str, request: &RestoreRequest) -> String {
+    let mut words = vec![match &request.snapshot {
+        Some(name) => format!("holdfast admin snapshots restore {bucket} {name}"),
+        None => format!("holdfast admin undelete {bucket}"),
+    }];
+    words.extend(request.at_ms.map(|time| format!("--at {}", argument(time))));
+    words.extend(request.until_ms.map(|time| format!("--until {}", argument(time))));
+    if !request.prefix.is_empty() {
+        words.push(format!("--prefix={}", shell_word(&request.prefix)));
+    }
+    if request.overwrites && request.snapshot.is_none() {
+        words.push("--overwrites".to_owned());
+    }
+    if request.remove_new {
+        words.push("--remove-new".to_owned());
+    }
+    words.join(" ")
+}
+
+fn shell_word(text: &str) -> String {
+    if text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
+    {
+        text.to_owned()
+    } else if printable(text) == text {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    } else {
+        format!("$'{}'", text.as_bytes().escape_ascii())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_command_quotes_the_prefix() {
+        let mut request = RestoreRequest::default();
+        request.at_ms = Some(1000);
+        request.remove_new = true;
+        for (prefix, word) in [("-a/", "-a/"), ("it's $x", r"'it'\''s $x'"), ("a\tb", r"$'a\tb'")] {
+            request.prefix = prefix.to_owned();
+            let expected =
+                format!("holdfast admin undelete b --at 1970-01-01T00:00:01Z --prefix={word} --remove-new");
+            assert_eq!(command_line("b", &request), expected);
+        }
+    }
+}

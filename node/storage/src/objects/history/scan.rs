@@ -1,0 +1,211 @@
+//! Compares a page of a bucket's keys with an earlier position.
+
+use api_s3::documents::BucketDocuments;
+use api_s3::port::Error;
+use raft::View;
+use raft_machine::history::{KeyAt, PastObject, Walk};
+use raft_machine::{Fault, queries};
+use raft_types::records::{Content, ObjectRecord, Versioning};
+use raft_types::{ObjectKey, VersionId};
+
+use crate::objects::access::UsableBucket;
+use crate::objects::errors::state_fault;
+use crate::objects::gateway::Gateway;
+use crate::objects::lost_copies::is_lost;
+
+const KEYS_PER_PAGE: usize = 1024;
+/// Bounds the blobs that one page checks for losses.
+const BYTES_PER_PAGE: u64 = 64 << 30;
+
+/// What a restore covers.
+#[derive(Debug)]
+pub struct RestoreScope {
+    pub bucket: UsableBucket,
+    pub prefix: String,
+    /// Whether the prefix is a whole key.
+    pub is_exact: bool,
+    /// The position to return to.
+    pub at: VersionId,
+    /// Keys that changed from this position on are left alone.
+    pub until: VersionId,
+    pub overwrites: bool,
+    pub remove_new: bool,
+}
+
+/// The decisions on consecutive keys.
+#[derive(Debug, Default)]
+pub struct RestorePage {
+    pub steps: Vec<(ObjectKey, Step)>,
+    /// The key after which the next page starts.
+    pub next: Option<ObjectKey>,
+    pub(super) added_bytes: u64,
+    pub(super) freed_bytes: u64,
+}
+
+/// What a restore does with one key.
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    Restore(Change),
+    /// Deletes the key if this is still its current version.
+    Remove(VersionId),
+    Unchanged,
+    Overwritten,
+    ChangedLater,
+    Skipped(&'static str),
+}
+
+/// An earlier version that becomes current again.
+#[derive(Clone, Copy, Debug)]
+pub struct Change {
+    pub replaces: Option<VersionId>,
+    pub size: u64,
+    pub drops_acl: bool,
+    /// Whether a lifecycle rule for expiration matches it.
+    pub expires: bool,
+    pub(super) version: VersionId,
+    /// What it counts towards `MAX_RESTORED_BLOBS`.
+    pub(super) blobs: usize,
+}
+
+impl Gateway {
+    /// Decides on the keys that follow `after`. Blocks on the disk.
+    pub fn scan_restore(
+        &self,
+        tables: &View,
+        scope: &RestoreScope,
+        after: Option<&ObjectKey>,
+    ) -> Result<RestorePage, Error> {
+        let documents = self
+            .documents
+            .get(tables, scope.bucket.id, &scope.bucket.record)?;
+        let scan = Scan {
+            gateway: self,
+            tables,
+            scope,
+            documents: &documents,
+        };
+        scan.page(after).map_err(state_fault)
+    }
+}
+
+struct Scan<'a> {
+    gateway: &'a Gateway,
+    tables: &'a View,
+    scope: &'a RestoreScope,
+    documents: &'a BucketDocuments,
+}
+
+impl Scan<'_> {
+    fn page(&self, after: Option<&ObjectKey>) -> Result<RestorePage, Fault> {
+        let scope = self.scope;
+        // Walks visit the same keys at any position.
+        let mut earlier = Walk::new(self.tables, scope.bucket.id, scope.prefix.as_bytes(), scope.at)?;
+        let mut later = Walk::new(self.tables, scope.bucket.id, scope.prefix.as_bytes(), scope.until)?;
+        if let Some(after) = after {
+            earlier.skip_key(after.as_str().as_bytes())?;
+            later.skip_key(after.as_str().as_bytes())?;
+        }
+        let mut page = RestorePage::default();
+        let mut visited = 0;
+        while let Some((entry, seen)) = earlier.next_key()?.zip(later.next_key()?) {
+            if scope.is_exact && entry.key.as_str() != scope.prefix {
+                break;
+            }
+            self.decide(entry, seen.then.map(|past| past.record.version), &mut page)?;
+            visited += 1;
+            if visited == KEYS_PER_PAGE || page.added_bytes >= BYTES_PER_PAGE {
+                page.next = Some(seen.key);
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    /// `seen` is the key's current version at `until`.
+    fn decide(&self, entry: KeyAt, seen: Option<VersionId>, page: &mut RestorePage) -> Result<(), Fault> {
+        let KeyAt { key, then, now } = entry;
+        let bucket = &self.scope.bucket;
+        let current = match now {
+            Some(_) => queries::current(self.tables, bucket.id, &key)?,
+            None => None,
+        };
+        let step = match (&then, &current) {
+            (None, None) => return Ok(()),
+            (None, Some(_)) if !self.scope.remove_new => return Ok(()),
+            (Some(past), Some(current)) if is_same(&past.record, current) => Step::Unchanged,
+            _ if now != seen => Step::ChangedLater,
+            (None, Some(current)) => Step::Remove(current.version),
+            (Some(_), Some(_)) if !self.scope.overwrites => Step::Overwritten,
+            (Some(past), _) => match unreadable(self.tables, past)? {
+                Some(reason) => Step::Skipped(reason),
+                None => Step::Restore(self.change(&key, &past.record, now)),
+            },
+        };
+        if let Step::Restore(change) = step {
+            page.added_bytes += change.size;
+        }
+        if matches!(step, Step::Restore(_) | Step::Remove(_)) && bucket.record.versioning == Versioning::Off {
+            page.freed_bytes += current.map_or(0, |current| current.size);
+        }
+        page.steps.push((key, step));
+        Ok(())
+    }
+
+    fn change(&self, key: &ObjectKey, object: &ObjectRecord, replaces: Option<VersionId>) -> Change {
+        let owner = self.scope.bucket.record.owner.as_str();
+        let grants = object.attributes().map(|attributes| attributes.grants.clone());
+        let acl = self
+            .gateway
+            .checked_acl(grants.unwrap_or_default(), &[], owner, self.documents);
+        Change {
+            replaces,
+            size: object.size,
+            drops_acl: acl.is_err(),
+            expires: self.expires(key.as_str(), object),
+            version: object.version,
+            blobs: match &object.content {
+                Content::Blobs(list) => list.pieces.len(),
+                _ => 0,
+            },
+        }
+    }
+
+    fn expires(&self, key: &str, object: &ObjectRecord) -> bool {
+        let path = format!("{}/{key}", self.scope.bucket.record.name);
+        let policy = self.gateway.parts.backends.policy();
+        let own_rules = self.documents.lifecycle.as_ref();
+        own_rules.is_some_and(|rules| {
+            rules
+                .expiry(key, object.size, object.tags(), object.modified.0)
+                .is_some()
+        }) || policy
+            .automation
+            .rules
+            .iter()
+            .any(|(prefix, _)| path.starts_with(prefix.as_str()))
+    }
+}
+
+/// Why the cluster does not have the bytes of an earlier version, if it does not.
+pub fn unreadable(tables: &View, past: &PastObject) -> Result<Option<&'static str>, Fault> {
+    if matches!(past.record.content, Content::External(_)) {
+        return Ok(Some(
+            "its bytes were never copied from the source of an import or migration",
+        ));
+    }
+    Ok(is_lost(tables, &past.record)?.then_some("its bytes have no good replica"))
+}
+
+/// Ignores the ACL and the lock, in which a restored copy may differ from its source.
+fn is_same(one: &ObjectRecord, other: &ObjectRecord) -> bool {
+    let headers = |object: &ObjectRecord| {
+        let mut headers = object.headers.clone().unwrap_or_default();
+        headers.attributes = None;
+        headers
+    };
+    one.content == other.content
+        && one.etag == other.etag
+        && one.metadata == other.metadata
+        && one.tags() == other.tags()
+        && headers(one) == headers(other)
+}
