@@ -8,6 +8,7 @@ use raft_types::records::{ClassSet, Content, VersionEntry};
 use raft_types::{BlobId, BucketId, Record, limits};
 
 use super::context::Context;
+use super::history::removed::limit_backdating;
 use super::numbered::required;
 use super::stop::Stop;
 use super::{bucket, transfer, written};
@@ -65,6 +66,7 @@ pub(super) fn replace_blobs<T: ReadTables>(
     transfer::let_go(context, bucket, &object)?;
     object.etag = etag.unwrap_or(object.etag);
     context.references.let_go(&object);
+    limit_backdating(context, bucket)?;
     object.content = written::content_of(written::commit(
         context,
         bucket,

@@ -55,15 +55,11 @@ impl BucketHistory {
         expired
     }
 
-    /// The last removal of these versions, or the deletion of a snapshot that may have held one.
+    /// The last time at which anything may have needed the bytes of these versions.
     fn garbage_date(&self, expired: &[RemovedVersion]) -> Option<MillisUtc> {
-        let snapshot = self
-            .settings
-            .deleted_snapshots
-            .filter(|deleted| expired.iter().any(|row| row.entry.version() < deleted.position));
-        let points = expired.iter().map(|row| row.removed).chain(snapshot);
-        points
-            .map(|point| point.time)
+        let removals = expired.iter().map(|row| row.removed.time);
+        removals
+            .chain(self.settings.needed_until)
             .max()
             .filter(|_| self.settings.window_millis > 0)
     }
@@ -136,15 +132,25 @@ impl Model {
         }
     }
 
+    pub(super) fn limit_backdating(&mut self, bucket: BucketId) {
+        if let Some(history) = self.histories.get_mut(&bucket)
+            && !history.removed.is_empty()
+        {
+            history.settings.needed_until = Some(self.now);
+        }
+    }
+
     fn use_window(&mut self, bucket: BucketId, window: Window) {
         let now = self.now;
         let settings = &mut self.history_mut(bucket).settings;
-        if settings.window_millis == 0 && window.millis != 0 {
-            settings.complete_from = now.plus_millis(1);
-            settings.shortened = None;
-        }
+        let was_off = settings.window_millis == 0;
         settings.window_millis = window.millis;
         settings.is_protected = window.is_protected;
+        if was_off && window.millis != 0 {
+            settings.complete_from = now.plus_millis(1);
+            settings.shortened = None;
+            self.limit_backdating(bucket);
+        }
     }
 
     pub(super) fn note_change(&mut self, bucket: BucketId) {
@@ -219,19 +225,13 @@ impl Model {
     }
 
     fn delete_snapshot(&mut self, bucket: BucketId, command: &DeleteSnapshot) -> Result<(), No> {
-        let time = self.now;
         let position = command.position;
         let history = self.history_mut(bucket);
         let found = history.snapshots.remove(&command.name);
         if found.is_none_or(|snapshot| snapshot.at.position != position) {
             return Err(Rejection::NoSuchRow.into());
         }
-        let deleted = history
-            .settings
-            .deleted_snapshots
-            .get_or_insert(Point { position, time });
-        deleted.position = deleted.position.max(position);
-        deleted.time = time;
+        self.limit_backdating(bucket);
         Ok(())
     }
 

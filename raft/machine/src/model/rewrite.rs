@@ -24,6 +24,7 @@ impl Model {
             }
             (Content::Manifest(_), None) | (_, Some(_)) => return Err(Rejection::Changed.into()),
             (old, None) => {
+                self.limit_backdating(command.bucket);
                 let new = self.rewrite(command, old, ClassSet::of(before.placement), before.size)?;
                 let object = self.rewritable_mut(command.bucket, &command.key, command.version)?;
                 object.content = new;

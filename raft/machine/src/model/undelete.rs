@@ -3,6 +3,7 @@
 use raft_types::commands::DeleteTarget;
 use raft_types::current::{DeleteResult, Deletions, Outcome, Rejection};
 use raft_types::history::{MAX_RESTORED_BLOBS, MAX_TARGETS, RestoreTarget, VersionTarget};
+use raft_types::keys::Table;
 use raft_types::records::{
     BucketDocument, Content, DocumentKind, Event, EventKind, ObjectRecord, VersionEntry, VersionName,
     Versioning,
@@ -122,6 +123,7 @@ impl Model {
     /// Removed versions go first, and without an event. No import brings a purged key back.
     pub(super) fn purge(&mut self, bucket: BucketId, targets: &[VersionTarget]) -> Result<(), No> {
         check_length(targets.len())?;
+        self.limit_backdating(bucket);
         for VersionTarget { key, version } in targets {
             if let Some(row) = self.history_mut(bucket).removed.remove(&(key.clone(), *version)) {
                 self.drop_content(&row.entry);
@@ -169,6 +171,9 @@ impl Model {
         }
         let old_name = std::mem::replace(&mut record.name, name.clone());
         record.transfers = 0;
+        if record.key_version.is_some() {
+            self.touch(Table::Keys);
+        }
         self.buckets.insert(bucket, record);
         if old_name != *name {
             let no_policy = BucketDocument {

@@ -79,8 +79,9 @@ record! {
         9 => cursor: Bytes,
         /// The position of the newest snapshot, if there is any.
         10 => newest_snapshot: Option<VersionId>,
-        /// The highest position of a deleted snapshot, and the time of the last such deletion.
-        11 => deleted_snapshots: Option<Point>,
+        /// Garbage from expiry is never dated earlier. Until then, a snapshot or a copy that left no removed version may
+        /// have needed the same bytes.
+        11 => needed_until: Option<MillisUtc>,
         /// The snapshot schedule.
         12 => schedule: Option<Schedule>,
         /// Set while the bucket is deleted.

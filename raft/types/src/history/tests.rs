@@ -113,13 +113,13 @@ fn record_encoding_is_stable() {
         newest_mark: Some(MillisUtc(8)),
         cursor: Bytes::from_static(b"c"),
         newest_snapshot: Some(version()),
-        deleted_snapshots: Some(at),
+        needed_until: Some(MillisUtc(11)),
         schedule: Some(SCHEDULE),
         deleted: None,
     };
     assert_record(
         &history,
-        "080110011801200428053006380740084a01635210V5a140a10V100262080801100218032004",
+        "080110011801200428053006380740084a01635210V580b62080801100218032004",
     );
     let snapshot = SnapshotRecord {
         at,

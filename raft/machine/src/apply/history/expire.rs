@@ -112,12 +112,11 @@ fn expire_versions<T: ReadTables>(
 /// The last time at which an object or a snapshot may have had a version's bytes. Their garbage dates from then, so
 /// that the restore window of backups runs beside the history window and not after it.
 fn last_needed(record: &HistoryRecord, removal: &RemovalKey, now: MillisUtc) -> MillisUtc {
-    match record.deleted_snapshots {
+    if record.window_millis == 0 {
         // A copy that shares the bytes may have been deleted later, without a trace.
-        _ if record.window_millis == 0 => now,
-        Some(snapshots) if removal.version < snapshots.position => snapshots.time.max(removal.time),
-        _ => removal.time,
+        return now;
     }
+    removal.time.max(record.needed_until.unwrap_or_default())
 }
 
 /// Returns whether no expired mark is left.
@@ -142,6 +141,7 @@ pub(super) fn purge<T: ReadTables>(
     targets: &[VersionTarget],
 ) -> Result<(), Stop> {
     check_count(targets.len())?;
+    removed::limit_backdating(context, bucket)?;
     for target in targets {
         removed::forget(
             context,

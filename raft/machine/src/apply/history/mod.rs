@@ -85,10 +85,14 @@ fn set_window<T: ReadTables>(
     if window.millis > MAX_WINDOW {
         return Err(Stop::malformed("a history window is at most 366 days"));
     }
+    let begins = window.millis > 0 && history::record(&*context.tx, bucket)?.window_millis == 0;
+    if begins {
+        removed::limit_backdating(context, bucket)?;
+    }
     // Earlier commands of this millisecond were not recorded.
     let start = context.now.plus_millis(1);
     configure(context, bucket, |record| {
-        if record.window_millis == 0 && window.millis > 0 {
+        if begins {
             record.complete_from = start;
             record.shortened = None;
         }

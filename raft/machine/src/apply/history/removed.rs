@@ -59,6 +59,20 @@ pub(in crate::apply) fn forget<T: ReadTables>(
     Ok(Some(kept_bytes(&row.entry)))
 }
 
+/// Keeps the garbage of the removed versions from being dated before now. Call it when anything that may share their
+/// bytes ends without entering the history: earlier backups need those bytes.
+pub(in crate::apply) fn limit_backdating<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+) -> Result<(), Stop> {
+    let key = HistoryKey { bucket };
+    if let Some(mut history) = context.get(&key)?.filter(|history| history.versions > 0) {
+        history.needed_until = Some(context.now);
+        context.put(&key, &history);
+    }
+    Ok(())
+}
+
 fn removal_key(bucket: BucketId, row: &RemovedVersion) -> RemovalKey {
     RemovalKey {
         bucket,

@@ -3,11 +3,10 @@
 use raft_types::BucketId;
 use raft_types::current::Rejection;
 use raft_types::history::{
-    CreateSnapshot, DeleteSnapshot, MAX_SNAPSHOTS, Point, RemovalKey, SnapshotKey, SnapshotRecord,
-    TimeMarkKey,
+    CreateSnapshot, DeleteSnapshot, MAX_SNAPSHOTS, RemovalKey, SnapshotKey, SnapshotRecord, TimeMarkKey,
 };
 
-use super::configure;
+use super::{configure, removed};
 use crate::apply::bucket;
 use crate::apply::context::Context;
 use crate::apply::numbered::required;
@@ -73,14 +72,10 @@ pub(super) fn delete<T: ReadTables>(
     let at = required(found, Rejection::NoSuchRow)?.at;
     context.delete(&key);
     let others = history::snapshots(&*context.tx, bucket)?;
-    let now = context.now;
+    removed::limit_backdating(context, bucket)?;
     configure(context, bucket, |record| {
         record.newest_snapshot = others.iter().map(|(_, other)| other.at.position).max();
         // Expiry examines again what the snapshot may have held.
         record.cursor = RemovalKey::bound(bucket, at.time).min(record.cursor.clone());
-        let position = record
-            .deleted_snapshots
-            .map_or(at.position, |earlier| earlier.position.max(at.position));
-        record.deleted_snapshots = Some(Point { position, time: now });
     })
 }

@@ -207,6 +207,29 @@ fn garbage_dates_from_the_removal() {
 }
 
 #[test]
+fn shared_garbage_dates_from_the_end_of_the_last_copy() {
+    for is_purged in [true, false] {
+        let mut machine = with_window();
+        let first = [target("k", machine.put("k").1.version)];
+        machine.delete("k", None);
+        machine.command(restore(&machine, &first));
+        machine.now.0 += HOUR / 2;
+        let ended = machine.now;
+        if is_purged {
+            let copy = [target("k", machine.current("k").unwrap().version)];
+            machine.done(purge(&machine, &copy));
+        } else {
+            machine.done(Command::history(machine.bucket, HistoryChange::ResetWindow));
+            machine.delete("k", None);
+            set_window(&mut machine, false);
+        }
+        machine.now.0 += HOUR;
+        machine.command(expire(&machine, false));
+        assert_eq!(machine.garbage(1)[0].1.since, ended);
+    }
+}
+
+#[test]
 fn history_does_not_follow_a_reused_name() {
     let mut machine = with_window();
     let bucket = machine.bucket;
