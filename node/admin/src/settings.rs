@@ -52,10 +52,10 @@ impl AdminService {
             )));
         }
         check_root(&self.config.lock().cluster, &new).map_err(|why| Error::Refused(why.to_owned()))?;
-                if new.history_window < old.history_window {
+        if new.history_window < old.history_window {
             crate::roles::refuse_key(admin, "shortening history.window")?;
         }
-raft::failpoint::reach(&["cp_b4"]).await;
+        raft::failpoint::reach(&["cp_b4"]).await;
         self.agreement.validate(&new).map_err(refused)?;
         let changes = old
             .changes_to(&new)

@@ -257,8 +257,8 @@ fn show_losses(losses: &[Loss]) -> String {
     if versions.any(|version| version.ends_with(')')) {
         shown.push_str(
             "\nVersions with a note were deleted or overwritten, and are listed until they expire. \
-             `holdfast admin history purge BUCKET KEY` clears them now; check what else of the key it erases.",
-);
+             `holdfast admin buckets history purge BUCKET KEY` clears them now; check what else of the key it erases.",
+        );
     }
     shown
 }

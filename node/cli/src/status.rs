@@ -103,7 +103,7 @@ fn history(health: &Health) -> String {
     };
     if health.shortened_histories > 0 {
         out += &format!(
-            "buckets whose history was shortened for lack of space: {}; see `holdfast admin history show`\n",
+            "buckets whose history was shortened for lack of space: {}; see `holdfast admin buckets history show`\n",
             health.shortened_histories
         );
     }

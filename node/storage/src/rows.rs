@@ -6,7 +6,9 @@ use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
 use raft_machine::{Fault, history};
-use raft_types::history::{HistoryRecord, Point, RemovedVersion, RemovedVersionKey, SnapshotName, SnapshotRecord};
+use raft_types::history::{
+    HistoryRecord, Point, RemovedVersion, RemovedVersionKey, SnapshotName, SnapshotRecord,
+};
 use raft_types::keys::{GarbageKey, KeyRange, OriginKey};
 use raft_types::records::{BlobRecord, Content, GarbageRecord, ObjectRecord, OriginRecord, VersionEntry};
 use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId};

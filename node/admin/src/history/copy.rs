@@ -21,7 +21,7 @@ use raft_types::records::{MetadataPair, ObjectRecord};
 use raft_types::{BucketName, ObjectKey, VersionId};
 
 use super::lookup;
-use super::shared::{as_owner, gateway_failed, invalid, key_note, missing_owner, parse};
+use super::shared::{as_owner, check_name, gateway_failed, invalid, key_note, missing_owner, parse};
 use crate::service::{AdminService, fault};
 
 const KEYS_PER_PAGE: usize = 256;
@@ -181,18 +181,9 @@ impl Copier {
                 "bucket {name} exists and is not a copy of this snapshot; choose another name"
             )));
         }
-        self.gateway
-            .check_new_bucket(&self.caller, &name)
-            .await
-            .map_err(gateway_failed)?;
+        check_name(service, &page.source.record, &name).await?;
         if let Some(problem) = missing_owner(service, &page.source.record) {
             return Err(Error::Refused(problem));
-        }
-        let grantees = self.gateway.parts.access.policy().grantees(name.as_str());
-        if let Some(other) = grantees.iter().find(|user| user.as_str() != owner.as_str()) {
-            return Err(Error::Refused(format!(
-                "the name {name} is granted to {other}, who could read the copy; choose another name"
-            )));
         }
         let mut context = RequestContext::default();
         context.new_bucket_tags = vec![origin];

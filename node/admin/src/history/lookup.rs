@@ -33,7 +33,7 @@ pub(super) fn all_named(tables: &View, name: &str) -> Result<Vec<UsableBucket>, 
     }
     if all.is_empty() {
         return Err(Error::NotFound(format!(
-            "there is no bucket {name}, and no deleted one within its window; `holdfast admin history show` lists them"
+            "there is no bucket {name}, and no deleted one within its window; `holdfast admin buckets history show` lists them"
         )));
     }
     Ok(all)
@@ -97,7 +97,7 @@ pub(super) fn position(tables: &View, bucket: &UsableBucket, time: MillisUtc) ->
 
 pub(super) fn history_is_off(name: &BucketName) -> String {
     format!(
-        "bucket {name} keeps no history; turn it on for later changes with `holdfast admin history set {name} --window 24h`"
+        "bucket {name} keeps no history; turn it on for later changes with `holdfast admin buckets history set {name} --window 24h`"
     )
 }
 

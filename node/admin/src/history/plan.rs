@@ -5,11 +5,12 @@ use api_admin::proto::{RestorePlan, RestoreRequest};
 use node_storage::objects::UsableBucket;
 use node_storage::objects::history::RestoreScope;
 use raft::View;
-use raft_machine::history;
+use raft_machine::{history, queries};
+use raft_types::records::{BucketRecord, NameKind};
 use raft_types::{BucketId, BucketName, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
 use super::lookup;
-use super::shared::{as_owner, gateway_failed, invalid, missing_owner, parse};
+use super::shared::{check_name, invalid, missing_owner, other_grantee, parse};
 use crate::service::{AdminService, fault};
 
 pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
@@ -19,18 +20,44 @@ pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Res
         .await?;
     if plan.is_deleted {
         let name: BucketName = parse(&plan.bucket)?;
-        let owner = as_owner(&bucket.record);
-        service
-            .gateway
-            .check_new_bucket(&owner, &name)
-            .await
-            .map_err(gateway_failed)?;
-        plan.warnings.extend(missing_owner(service, &bucket.record));
-        if name != bucket.record.name {
-            plan.warnings.push("under a new name the bucket has no policy, and none of the grants or settings of its old name".to_owned());
-        }
+        check_name(service, &bucket.record, &name).await?;
+        plan.warnings = access_warnings(service, &bucket.record, &name).await?;
     }
     Ok(plan)
+}
+
+/// How access to a deleted bucket that comes back as `name` may differ from before.
+async fn access_warnings(
+    service: &AdminService,
+    bucket: &BucketRecord,
+    name: &BucketName,
+) -> Result<Vec<String>, Error> {
+    let owner = bucket.owner.clone();
+    let former = service
+        .query(move |tables| queries::former_name(tables, NameKind::User, owner.as_str()).map_err(fault))
+        .await?;
+    let mut warnings = Vec::new();
+    if let Some(problem) = missing_owner(service, bucket) {
+        warnings.push(problem);
+    } else if former.is_some() {
+        warnings.push(format!(
+            "the bucket returns to user {}, but may have belonged to an earlier user of that name",
+            bucket.owner
+        ));
+    }
+    if let Some(other) = other_grantee(service, bucket, name) {
+        warnings.push(format!(
+            "today's grants on the name {name} apply, such as that of {other}"
+        ));
+    }
+    if *name != bucket.name {
+        warnings.push(
+            "under a new name the bucket has no policy, and none of the grants or settings of its old name; its \
+             ACLs stay, and no Deny limits them"
+                .to_owned(),
+        );
+    }
+    Ok(warnings)
 }
 
 fn resolve(
@@ -110,7 +137,8 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
         .filter(|record| [plan.bucket.as_str(), request.bucket.as_str()].contains(&record.name.as_str()))
         .ok_or_else(|| {
             Error::NotFound(
-                "the bucket no longer exists under this name; see `holdfast admin history show`".to_owned(),
+                "the bucket no longer exists under this name; see `holdfast admin buckets history show`"
+                    .to_owned(),
             )
         })?;
     let bucket = UsableBucket { id, record };

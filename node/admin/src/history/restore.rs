@@ -14,7 +14,7 @@ use raft_types::{BucketId, BucketName, ObjectKey};
 
 use super::lookup;
 use super::plan::scope;
-use super::shared::{as_owner, execute, gateway_failed, invalid, key_note, loggable, parse};
+use super::shared::{check_name, execute, gateway_failed, invalid, key_note, loggable, parse};
 use crate::service::{AdminService, fault, require};
 
 const FIRST_KEYS: usize = 10;
@@ -39,12 +39,7 @@ pub(super) async fn bucket(
     if live.is_some_and(|live| live.id == bucket.id) {
         return Ok(plan);
     }
-    let owner = as_owner(&bucket.record);
-    service
-        .gateway
-        .check_new_bucket(&owner, &name)
-        .await
-        .map_err(gateway_failed)?;
+    check_name(service, &bucket.record, &name).await?;
     let change = HistoryChange::RestoreBucket(name);
     while matches!(
         execute(service, bucket.id, change.clone()).await?,

@@ -12,7 +12,7 @@ use node_identity::grants::CONSOLE_ADMIN;
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::history::HistoryChange;
 use raft_types::records::BucketRecord;
-use raft_types::{BucketId, ObjectKey};
+use raft_types::{BucketId, BucketName, ObjectKey};
 
 use crate::service::{AdminService, no_outcome};
 
@@ -88,6 +88,39 @@ pub(super) fn missing_owner(service: &AdminService, bucket: &BucketRecord) -> Op
     let owner = bucket.owner.as_str();
     let exists = owner == OPERATOR || service.gateway.parts.access.policy().has_user(owner);
     (!exists).then(|| format!("the bucket's owner {owner} no longer exists; name another with `holdfast admin buckets set-owner`"))
+}
+
+/// A user or role, other than the bucket's owner, that has a grant on `name`.
+pub(super) fn other_grantee(
+    service: &AdminService,
+    bucket: &BucketRecord,
+    name: &BucketName,
+) -> Option<String> {
+    let grantees = service.gateway.parts.access.policy().grantees(name.as_str());
+    grantees
+        .into_iter()
+        .filter(|user| user.as_str() != bucket.owner.as_str())
+        .min()
+}
+
+/// Checks that a bucket's objects may appear in a bucket that is created or brought back as `name`.
+pub(super) async fn check_name(
+    service: &AdminService,
+    bucket: &BucketRecord,
+    name: &BucketName,
+) -> Result<(), Error> {
+    let owner = as_owner(bucket);
+    service
+        .gateway
+        .check_new_bucket(&owner, name)
+        .await
+        .map_err(gateway_failed)?;
+    match other_grantee(service, bucket, name) {
+        Some(other) if *name != bucket.name => Err(Error::Refused(format!(
+            "the name {name} is granted to {other}, who could read the objects; choose another name"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// A key or prefix for the audit log, unless this node keeps keys out of its logs.

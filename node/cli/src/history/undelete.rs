@@ -170,6 +170,10 @@ impl Restore {
         }
         form.write(&tally, Tally::show)?;
         if result.is_err() {
+            if self.request.snapshot.is_none() {
+                // The next run must also spare what clients have written during this one.
+                self.request.until_ms.get_or_insert(start);
+            }
             // An age would mean another time by now.
             eprintln!(
                 "holdfast: to continue: {}",

@@ -42,7 +42,7 @@ pub(super) fn warn_of_purges(
             if live_at >= later.complete_from && same_version(newer, bucket, key, object)?.is_none() {
                 (report.warn)(format!(
                     "version {} of {key:?} in bucket {} returns, but was probably purged after the backup; \
-                     if so, repeat `holdfast admin history purge`",
+                     if so, repeat `holdfast admin buckets history purge`",
                     object.version, record.name
                 ));
             }

@@ -212,7 +212,7 @@ fn refusal(eviction: &Eviction) -> Result<Option<String>, Fault> {
     Ok(history::live_or_deleted_bucket(&eviction.view, *bucket)?.map(|bucket| {
         format!(
             "writes are refused for lack of space, and protected history and snapshots are never shortened: bucket {} \
-             keeps {}; add space, or use `holdfast admin history set` or `snapshots delete`",
+             keeps {}; add space, or use `holdfast admin buckets history set` or `snapshots delete`",
             bucket.name,
             human::bytes(record.bytes)
         )

@@ -101,7 +101,7 @@ fn restores(steps: &[(ObjectKey, Step)]) -> Vec<Batch> {
         blobs += change.blobs;
         match chunks.last_mut() {
             Some(chunk) if chunk.len() < MAX_TARGETS && blobs <= MAX_RESTORED_BLOBS => {
-                chunk.push((target, index))
+                chunk.push((target, index));
             }
             _ => {
                 blobs = change.blobs;
