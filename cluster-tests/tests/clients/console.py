@@ -1,6 +1,6 @@
 """Walks through the web console in Chromium.
 
-usage: console.py smoke|classes|all NAME PASSWORD URL [OTHER_NODE_URL LEADER_PID]
+usage: console.py smoke|classes|history|all NAME PASSWORD URL [OTHER_NODE_URL LEADER_PID]
 """
 
 import json
@@ -8,7 +8,9 @@ import os
 import signal
 import sys
 import tempfile
+import time
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -295,6 +297,89 @@ def storage_classes(ui, s3):
     assert stored["NoncurrentVersionTransitions"] == [{"NoncurrentDays": 7, "StorageClass": "GLACIER_IR"}], stored
 
 
+def next_second():
+    """Waits for a time between earlier and later writes, and returns it as a browser's time field has it."""
+    second = int(time.time()) + 1
+    time.sleep(max(0, second + 0.1 - time.time()))
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(second)).removesuffix(":00")
+
+
+def history(ui, s3):
+    def read(key):
+        return s3.get_object(Bucket="files", Key=key)["Body"].read()
+
+    # More than one page of a restore.
+    keys = [f"many/{number:04}" for number in range(1030)]
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: s3.put_object(Bucket="files", Key=key), keys))
+    key = "docs/" + HOSTILE[0]
+    s3.put_object(Bucket="files", Key=key, Body=b"old")
+    ui.open("browse?bucket=files")
+    ui.follow("History")
+    ui.sees("The history reaches back to")
+    ui.act("Create snapshot", "files--before-s3alias", fields={"name": "before"})
+    ui.check()
+    before = next_second()
+    s3.put_object(Bucket="files", Key=key, Body=b"new")
+    for batch in keys[:1000], keys[1000:]:
+        s3.delete_objects(Bucket="files", Delete={"Objects": [{"Key": each} for each in batch]})
+
+    ui.follow("before")
+    ui.follow("docs/")
+    ui.sees("You are viewing the past: snapshot before")
+    ui.check()
+    assert ui.download(ui.page.get_by_role("link", name="Download", exact=True)).read_bytes() == b"old"
+    with zipfile.ZipFile(ui.download(ui.page.get_by_role("link", name="Download ZIP"))) as archive:
+        assert [archive.read(name) for name in archive.namelist()] == [b"old"]
+    ui.follow("Restore")
+    ui.check()
+    ui.act("Preview", "Overwritten objects rolled back: 1")
+    ui.check()
+    assert read(key) == b"new"
+    ui.act("Restore", "Restore finished")
+    ui.check()
+    assert read(key) == b"old"
+    ui.follow("Undo this restore")
+    ui.act("Preview", "Confirm the restore")
+    ui.act("Restore", "Restore finished")
+    assert read(key) == b"new"
+
+    ui.open("history?bucket=files")
+    ui.page.get_by_label("Time (UTC)").fill(before)
+    ui.act("Browse", "You are viewing the past")
+    ui.follow("many/")
+    ui.follow("Restore folder")
+    ui.page.get_by_label("Also roll back").check()
+    ui.act("Preview", "Missing objects brought back: 1,030")
+    s3.put_object(Bucket="files", Key=keys[0], Body=b"after the preview")
+    ui.act("Restore", "Missing objects brought back: 1,029")
+    assert [read(keys[0]), read(keys[-1]), read(key)] == [b"after the preview", b"", b"new"]
+
+
+def deleted_bucket(ui, s3):
+    s3.create_bucket(Bucket="gone")
+    s3.put_object(Bucket="gone", Key="kept", Body=b"kept")
+    before = next_second()
+    s3.delete_object(Bucket="gone", Key="kept")
+    s3.delete_bucket(Bucket="gone")
+    ui.open("buckets")
+    ui.check()
+    ui.follow("Restore")
+    ui.page.get_by_label("Time (UTC)").fill(before)
+    ui.act("Preview", "comes back as gone")
+
+    s3.create_bucket(Bucket="gone")
+    ui.page.get_by_role("button", name="Restore").click()
+    expect(ui.page.locator("main .error")).not_to_be_empty()
+    assert s3.list_objects_v2(Bucket="gone")["KeyCount"] == 0
+    ui.follow("Start again")
+    ui.page.get_by_label("Time (UTC)").fill(before)
+    ui.page.get_by_label("New name").fill("back")
+    ui.act("Preview", "comes back as back")
+    ui.act("Restore", "Restore finished")
+    assert s3.get_object(Bucket="back", Key="kept")["Body"].read() == b"kept"
+
+
 def leader_kill(ui, pid):
     ui.open("")
     ui.sees("3 of 3 voters reachable")
@@ -316,6 +401,9 @@ def main(mode, name, password, url, other_node=None, leader_pid=None):
         s3 = s3_client(url, os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
         if mode == "classes":
             storage_classes(ui, s3)
+        elif mode == "history":
+            history(ui, s3)
+            deleted_bucket(ui, s3)
         else:
             objects(ui, s3)
             hostile_names(ui, s3)

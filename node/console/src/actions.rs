@@ -17,7 +17,7 @@ use crate::done::Done;
 use crate::html::{copyable, facts, url};
 use crate::params::Params;
 use crate::problem::Problem;
-use crate::{calls, credentials};
+use crate::{calls, credentials, history};
 
 pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
     let form = &context.params;
@@ -64,6 +64,9 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         "add-backend" => return Box::pin(crate::new_backend::add(context)).await,
         "invite-node" => return Box::pin(crate::invitations::invite(context)).await,
         "revoke-invitation" => return Box::pin(crate::invitations::revoke(context)).await,
+        "create-snapshot" => return Box::pin(history::create_snapshot(context)).await,
+        "plan-restore" => return Box::pin(history::restore::plan(context)).await,
+        "restore-step" => return Box::pin(history::restore::step(context)).await,
         "run-job" => control(context, name, JobAction::Run)
             .await
             .map(|()| "Job started.")?,

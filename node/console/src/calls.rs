@@ -8,6 +8,7 @@ use api_admin::proto::classes_server::Classes;
 use api_admin::proto::cluster_server::Cluster;
 use api_admin::proto::directory_server::Directory;
 use api_admin::proto::explain_server::Explain;
+use api_admin::proto::history_server::History;
 use api_admin::proto::keys_server::Keys;
 use api_admin::proto::logging_server::Logging;
 use api_admin::proto::placement_server::Placement;
@@ -93,8 +94,10 @@ macro_rules! topics {
 }
 
 topics! {
+    AwaitNextSecond(RestorePlan) -> HistoryTime = History::await_next_second;
     Cordon(CordonRequest) -> CordonResponse = Placement::cordon;
     CreateAccessKey(CreateAccessKeyRequest) -> NewAccessKey = Users::create_access_key;
+    CreateSnapshot(CreateSnapshotRequest) -> BucketSnapshot = History::create_snapshot;
     CreateUser(UserChange) -> User = Users::create_user;
     DeleteAccessKey(DeleteAccessKeyRequest) -> UserAccessKey = Users::delete_access_key;
     DeleteUser(DeleteUserRequest) -> User = Users::delete_user;
@@ -107,12 +110,16 @@ topics! {
     InviteMachine(InviteMachineRequest) -> Invitation = Cluster::invite_machine;
     ListBuckets(ListBucketsRequest) -> ListBucketsResponse = Buckets::list_buckets;
     ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
+    ListHistory(ListHistoryRequest) -> HistoryPage = History::list_history;
     ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;
     ListLogLines(ListLogLinesRequest) -> LogLineList = Logging::list_log_lines;
     ListPeople(ListPeopleRequest) -> People = Directory::list_people;
     ListRuns(ListRunsRequest) -> RunList = TransferRuns::list_runs;
     ListSkipped(ListSkippedRequest) -> SkippedList = Transfers::list_skipped;
     ListUsers(ListUsersRequest) -> UserList = Users::list_users;
+    PlanRestore(RestoreRequest) -> RestorePlan = History::plan_restore;
+    RestoreBucket(RestorePlan) -> RestorePlan = History::restore_bucket;
+    RestoreObjects(RestoreObjectsRequest) -> RestoreProgress = History::restore_objects;
     RotateAccessKey(RotateAccessKeyRequest) -> NewAccessKey = Users::rotate_access_key;
     RotateBucketKey(RotateBucketKeyRequest) -> BucketKey = Keys::rotate_bucket_key;
     SetBucketOwner(BucketOwner) -> BucketOwner = Tenants::set_bucket_owner;

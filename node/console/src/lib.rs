@@ -7,7 +7,7 @@
 //!
 //! 1. Routing: `router` passes reads to `pages` and posted forms to `actions`.
 //! 2. Features: `objects`, `bucket_settings`, `tags`, `credentials`, `client_configs`, `invitations`, `new_backend`,
-//!    `sign_on` and `login`.
+//!    `history`, `sign_on` and `login`.
 //! 3. Request state: `context` with the session, `cookies` and `params`.
 //! 4. Shared state: `console` and its `rate_limits`.
 //! 5. Cluster access: `calls` is the only way to the admin services, and `store` to buckets and objects.
@@ -27,6 +27,7 @@ mod context;
 mod cookies;
 mod credentials;
 mod done;
+mod history;
 mod html;
 mod invitations;
 mod login;

@@ -26,7 +26,7 @@ pub(crate) async fn forward(
 ) -> Result<Reply, Problem> {
     let params = &context.params;
     let (head, body) = request.into_parts();
-    let bucket = params.bucket()?;
+    let bucket = params.bucket_or_alias()?;
     let key = params.key()?;
     let is_read = head.method == Method::GET || head.method == Method::HEAD;
     let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
@@ -61,6 +61,10 @@ pub(crate) async fn forward(
     let mut response = context.store.send(request).await;
     match response.status() {
         _ if !is_read => return Ok(response),
+        StatusCode::NOT_FOUND if bucket.alias().is_some() => {
+            let why = "This object did not exist then, or that time or snapshot is no longer in the bucket's history.";
+            return Err(Problem::new(StatusCode::NOT_FOUND, why));
+        }
         StatusCode::NOT_FOUND => return Err(Error::NoSuchKey { marker: None }.into()),
         StatusCode::FORBIDDEN => return Err(Error::AccessDenied.into()),
         status if !status.is_success() => return Ok(response),

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::problem::Problem;
 use crate::store::ObjectRef;
 
-const MAX_FORM: usize = 64 << 10;
+pub(crate) const MAX_FORM: usize = 64 << 10;
 const FORM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The fields of a query and a form.
@@ -87,6 +87,11 @@ impl Params {
 
     pub(crate) fn bucket(&self) -> Result<BucketName, Problem> {
         BucketName::new(self.get("bucket")).map_err(Problem::invalid)
+    }
+
+    /// Also accepts the alias of a bucket's past, which the gateway keeps read-only.
+    pub(crate) fn bucket_or_alias(&self) -> Result<BucketName, Problem> {
+        BucketName::or_alias(self.get("bucket")).map_err(Problem::invalid)
     }
 
     pub(crate) fn key(&self) -> Result<ObjectKey, Problem> {

@@ -25,12 +25,13 @@ const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-const ASSETS: [(&str, &str, &str); 7] = [
+const ASSETS: [(&str, &str, &str); 8] = [
     ("console.css", "text/css", include_str!("assets/console.css")),
     ("console.js", "text/javascript", include_str!("assets/console.js")),
     ("forms.js", "text/javascript", include_str!("assets/forms.js")),
     ("listing.js", "text/javascript", include_str!("assets/listing.js")),
     ("sorting.js", "text/javascript", include_str!("assets/sorting.js")),
+    ("steps.js", "text/javascript", include_str!("assets/steps.js")),
     ("upload.js", "text/javascript", include_str!("assets/upload.js")),
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];

@@ -66,3 +66,16 @@ async fn console_handles_storage_classes() {
     console::walk("console_handles_storage_classes", "classes", cluster.node(0), &[]);
     cluster.assert_no_orphans().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_browses_and_restores_history() {
+    let config = "history: {window: 1h}\n".to_owned() + console::CONFIG;
+    let cluster = Cluster::start_with(1, &config).await;
+    console::walk(
+        "console_browses_and_restores_history",
+        "history",
+        cluster.node(0),
+        &[],
+    );
+    cluster.assert_no_orphans().await;
+}

@@ -3,6 +3,7 @@
 import { clearError, showDependentFields, showError } from "./forms.js";
 import { prepareListings, selectedFields, selectionLink } from "./listing.js";
 import { prepareSorting } from "./sorting.js";
+import { continueSteps } from "./steps.js";
 import { createFolder, droppedFiles, upload } from "./upload.js";
 
 const REFRESH_MS = 2000;
@@ -136,6 +137,12 @@ async function submit(form, button) {
       find(".result", form).innerHTML = done.details ?? "";
       prepare(form);
       return find(".result", form).scrollIntoView({ block: "nearest" });
+    }
+    const steps = form.closest("[data-steps]");
+    if (steps instanceof HTMLElement) {
+      steps.innerHTML = done.details ?? "";
+      prepare(steps);
+      return continueSteps(steps);
     }
     form.closest("dialog")?.close();
     if (done.location) {

@@ -13,6 +13,7 @@ use maud::{Markup, html};
 use super::BucketView;
 use crate::context::ConsoleContext;
 use crate::done::Done;
+use crate::history::undo_hint;
 use crate::html::{card_with, count, destructive, dialog, input};
 use crate::problem::Problem;
 use crate::store::{BATCH, Store, all_uploads, all_versions};
@@ -27,8 +28,9 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
         Permission::ListBucketVersions,
         Permission::ListBucketMultipartUploads,
     ];
+    let undo = undo_hint(view.context, view.bucket);
     let fields = html! {
-        p { "All objects, old versions and incomplete uploads in " strong { (view.bucket.as_str()) } " are deleted permanently. Locked versions stay." }
+        p { "All objects, old versions and incomplete uploads in " strong { (view.bucket.as_str()) } " are deleted. Locked versions stay. " (undo) }
         (input("Type the bucket's name to confirm", "confirm", "", ""))
     };
     let controls = html! {
@@ -45,7 +47,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     card_with(
         "Delete data",
         controls,
-        html! { p.hint { "This cannot be undone, even with versioning." } },
+        html! { p.hint { "Emptying also deletes old versions. " (undo) } },
     )
 }
 

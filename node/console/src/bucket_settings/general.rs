@@ -71,7 +71,8 @@ pub(crate) fn versioning_card(view: &BucketView<'_>, settings: &BucketSettings) 
     } else if settings.lock.is_some() || !view.can(Permission::PutBucketVersioning) {
         html! {}
     } else if settings.versioning == Some(Versioning::Enabled) {
-        let consequence = "Objects written from now on are lost when they are overwritten or deleted.";
+        let consequence =
+            "Objects written from now on keep no old version when they are overwritten or deleted.";
         destructive("Suspend versioning", &view.url("versioning", &[]), consequence)
     } else {
         action("Enable versioning", &view.url("versioning", &[("on", "1")]))
@@ -87,7 +88,7 @@ pub(crate) fn versioning_card(view: &BucketView<'_>, settings: &BucketSettings) 
         ),
         None => (
             badge("", "Off"),
-            "Overwriting or deleting an object is permanent.",
+            "Overwriting or deleting an object keeps no old version. Only history or a snapshot can bring it back.",
         ),
     };
     card_with("Versioning", controls, html! { p { (state) " " (meaning) } })

@@ -110,7 +110,7 @@ async fn add_folder(
     keys: &mut BTreeSet<ObjectKey>,
 ) -> Result<(), Problem> {
     let mut request = ListObjects {
-        bucket: context.params.bucket()?,
+        bucket: context.params.bucket_or_alias()?,
         prefix,
         delimiter: None,
         after: None,

@@ -13,7 +13,9 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Action;
 
 use crate::bucket_settings::public_badge;
+use crate::calls;
 use crate::context::ConsoleContext;
+use crate::history::undo_hint;
 use crate::html::{
     Page, action, badge, checkbox, destructive, dialog, empty, input, name, next_page, table, url,
 };
@@ -29,6 +31,7 @@ pub(super) struct Browser<'a> {
     pub(super) has_lock: bool,
     rights: BucketRights,
     public_badge: Markup,
+    undo_hint: String,
 }
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
@@ -62,6 +65,9 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             (browser.breadcrumbs(folder))
             div.controls {
                 (browser.folder_controls(folder))
+                @if context.may::<calls::ListHistory>() || browser.may(Permission::ReadHistory, "") {
+                    a.button href=(browser.url("history", &[("prefix", folder)])) { "History" }
+                }
                 @if folder.is_empty() { (browser.bucket_controls(is_versioning_declared)) }
                 @if prefix.is_empty() && is_empty { (browser.delete_bucket()) }
             }
@@ -84,6 +90,20 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         }
     };
     Ok(Page::new(format!("{bucket}/{prefix}"), content))
+}
+
+/// A path as a heading. `link` gives the address of each folder in it.
+pub(super) fn path_title(bucket: &str, path: &str, link: &dyn Fn(&str) -> String) -> Markup {
+    html! {
+        h1.path {
+            a href=(link("")) { (bucket) } span { "/" }
+            @for (end, _) in path.match_indices('/') {
+                @let segment = &path[folder_of(&path[..end]).len()..end];
+                a href=(link(&path[..=end])) { (name(if segment.is_empty() { "(empty)" } else { segment })) } span { "/" }
+            }
+            (name(&path[folder_of(path).len()..]))
+        }
+    }
 }
 
 fn declares_versioning(tables: &impl ReadTables, bucket: &str) -> Result<bool, Fault> {
@@ -116,6 +136,7 @@ impl<'a> Browser<'a> {
         let rights = context.store.rights(&bucket).await?;
         let public_badge = public_badge(context, &bucket).await;
         Ok(Self {
+            undo_hint: undo_hint(context, &bucket),
             context,
             bucket,
             versioning,
@@ -145,14 +166,7 @@ impl<'a> Browser<'a> {
         html! {
             div {
                 p { a href="buckets" { "Buckets" } " " (self.public_badge) }
-                h1.path {
-                    a href=(self.url("browse", &[])) { (self.bucket.as_str()) } span { "/" }
-                    @for (end, _) in path.match_indices('/') {
-                        @let segment = &path[folder_of(&path[..end]).len()..end];
-                        a href=(self.url("browse", &[("prefix", &path[..=end])])) { (name(if segment.is_empty() { "(empty)" } else { segment })) } span { "/" }
-                    }
-                    (name(&path[folder_of(path).len()..]))
-                }
+                (path_title(self.bucket.as_str(), path, &|prefix| self.url("browse", &[("prefix", prefix)])))
             }
         }
     }
@@ -265,7 +279,7 @@ impl<'a> Browser<'a> {
                     @if size.is_some() { (self.download(key, version)) }
                     @if size.is_some() && !listed.is_latest && self.may(Permission::PutObject, key) {
                         @if self.versioning == Some(Versioning::Enabled) { (action("Restore", &link("restore"))) }
-                        @else { (destructive("Restore", &link("restore"), "Versioning is suspended, so this permanently replaces what was written to the key since then.")) }
+                        @else { (destructive("Restore", &link("restore"), &format!("Versioning is suspended, so this replaces what was written to the key since then. {}", self.undo_hint))) }
                     }
                     @if size.is_none() && listed.is_latest { @if self.may(Permission::DeleteObjectVersion, key) { (action("Undelete", &link("undelete"))) } }
                     @else { (self.delete(key, version, "")) }
@@ -282,16 +296,20 @@ impl<'a> Browser<'a> {
     pub(super) fn delete(&self, key: &str, version: &str, leave: &str) -> Markup {
         let consequence = match version {
             "" => format!("“{key}” {}", self.fate()),
-            _ => format!("This version of “{key}” is deleted permanently."),
+            _ => format!(
+                "This version of “{key}” is deleted. It can be restored only if it was current in a snapshot or within the bucket's history window."
+            ),
         };
         let target = self.url("delete", &[("key", key), ("version", version), ("leave", leave)]);
         html! { @if self.may(Permission::DeleteObject.of_version(!version.is_empty()), key) { (destructive("Delete", &target, &consequence)) } }
     }
 
-    fn fate(&self) -> &'static str {
+    fn fate(&self) -> String {
         match self.versioning {
-            Some(Versioning::Enabled) => "gets a delete marker. Its versions are kept and can be restored.",
-            _ => "is deleted permanently. This cannot be undone.",
+            Some(Versioning::Enabled) => {
+                "gets a delete marker. Its versions are kept and can be restored.".to_owned()
+            }
+            _ => format!("is deleted. {}", self.undo_hint),
         }
     }
 
@@ -390,7 +408,7 @@ impl<'a> Browser<'a> {
             @if self.may(Permission::PutBucketVersioning, "") && !self.has_lock {
                 @if is_versioning_declared { (badge("", "Versioning is set in the configuration")) }
                 @else if self.versioning == Some(Versioning::Enabled) {
-                    (destructive("Suspend versioning", &self.url("versioning", &[]), "Objects written from now on are lost when they are overwritten or deleted. Existing versions are kept."))
+                    (destructive("Suspend versioning", &self.url("versioning", &[]), "Objects written from now on keep no old version when they are overwritten or deleted. Existing versions are kept."))
                 } @else { (action("Enable versioning", &self.url("versioning", &[("on", "1")]))) }
             }
         }

@@ -35,6 +35,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .flat_map(|bucket| BucketName::new(bucket.name.as_str()))
         .collect();
     let public = PublicBuckets::among(context, names).await;
+    let deleted = super::deleted_buckets::list(context, &search).await?;
     let create = html! {
         @if context.policy.create_buckets(key) == CreateBuckets::Allowed {
             (create_dialog())
@@ -76,6 +77,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             }
             (next_page(next.map(|next| url("buckets", &[("after", &next), ("search", &search)]))))
         }
+        (deleted)
         (shared_card(&shared))
     };
     Ok(Page::new("Buckets", content))

@@ -5,14 +5,18 @@ mod backends;
 mod browse;
 mod buckets;
 mod classes;
+mod deleted_buckets;
 mod encryption;
 mod explain;
+mod history;
 mod jobs;
 mod layout;
 mod logs;
 mod object;
 mod overview;
+mod past;
 mod properties;
+mod restore;
 mod roles;
 mod settings;
 mod transfers;
@@ -74,6 +78,9 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "browse" => ("buckets", browse::page(context).await),
         "object" => ("buckets", object::page(context).await),
         "properties" => ("buckets", properties::page(context).await),
+        "history" => ("buckets", Box::pin(history::page(context)).await),
+        "past" => ("buckets", Box::pin(past::page(context)).await),
+        "restore-past" => ("buckets", restore::page(context)),
         "backends" => (path, backends::page(context).await),
         "users" => (path, users::list(context).await),
         "user" => ("users", users::one(context).await),

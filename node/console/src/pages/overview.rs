@@ -5,7 +5,7 @@ use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, Restorabl
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_common::human::{bytes, moment, span};
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, history, queries};
 
 use crate::charts::Chart;
 use crate::context::ConsoleContext;
@@ -20,6 +20,7 @@ struct Totals {
     /// Of all versions, without replication.
     bytes: u64,
     backend_bytes: u64,
+    history_bytes: u64,
 }
 
 impl Totals {
@@ -33,6 +34,9 @@ impl Totals {
         for (id, _) in queries::backends(tables)? {
             let counters = queries::backend_counters(tables, id)?;
             totals.backend_bytes += counters.stored_bytes + counters.original_bytes;
+        }
+        for (_, record) in history::records_after(tables, None, usize::MAX)? {
+            totals.history_bytes += record.bytes;
         }
         Ok(totals)
     }
@@ -72,6 +76,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             (tile("Stored", bytes(totals.bytes), html! {
                 (count(totals.objects)) @if totals.objects == 1 { " object, " } @else { " objects, " } (bytes(totals.backend_bytes)) " on backends"
             }))
+            (tile("History", bytes(totals.history_bytes), "Deleted and overwritten objects"))
             (restorable(redundancy.restorable.as_ref()))
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }

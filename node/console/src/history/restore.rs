@@ -1,0 +1,83 @@
+//! Runs a restore with one page of keys per request. `steps.js` posts the steps, and each can be repeated.
+
+use api_admin::proto::{RestoreObjectsRequest, RestoreRequest};
+
+use super::run::{Run, Stage};
+use super::{check_same_bucket, name_fields, report, time};
+use crate::calls;
+use crate::context::ConsoleContext;
+use crate::done::Done;
+use crate::problem::Problem;
+
+pub(crate) async fn plan(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    let form = &context.params;
+    let mut request = RestoreRequest::default();
+    request.bucket = form.text("bucket");
+    request.at_ms = form.parsed("time", time::parse)?;
+    request.until_ms = form.parsed("until", time::parse)?;
+    request.snapshot = form.optional("snapshot");
+    request.prefix = form.text("prefix");
+    request.key = form.optional("key");
+    request.overwrites = form.has("overwrites");
+    request.remove_new = form.has("remove_new");
+    request.new_name = form.optional("new_name");
+    let plan = context
+        .call::<calls::PlanRestore>(request)
+        .await
+        .map_err(name_fields)?;
+    check_same_bucket(form, plan.bucket_id)?;
+    advance(
+        context,
+        Run {
+            plan,
+            ..Run::default()
+        },
+    )
+    .await
+}
+
+pub(crate) async fn step(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    context.require::<calls::RestoreObjects>()?;
+    let mut run = Run::decode(context.params.get("run"))?;
+    if context.params.has("stop") {
+        run.stage = Stage::Stopped;
+    }
+    advance(context, run).await
+}
+
+async fn advance(context: &ConsoleContext<'_>, mut run: Run) -> Result<Done, Problem> {
+    match run.stage {
+        Stage::Previewing | Stage::Restoring => next_page(context, &mut run).await?,
+        // Changes no object, so that the browser has the start time before any page can fail.
+        Stage::Confirming => {
+            if run.plan.is_deleted {
+                run.plan = context.call::<calls::RestoreBucket>(run.plan.clone()).await?;
+            }
+            let start = context.call::<calls::AwaitNextSecond>(run.plan.clone()).await?;
+            run.start(start.time_ms);
+        }
+        Stage::Finished | Stage::Stopped => {}
+    }
+    if matches!(run.stage, Stage::Finished | Stage::Stopped) && run.start_ms.is_some() {
+        let end = context.call::<calls::AwaitNextSecond>(run.plan.clone()).await?;
+        run.end_ms = Some(end.time_ms);
+    }
+    Ok(Done::details(report::show(&run)))
+}
+
+async fn next_page(context: &ConsoleContext<'_>, run: &mut Run) -> Result<(), Problem> {
+    let is_preview = run.stage == Stage::Previewing;
+    let mut request = RestoreObjectsRequest::default();
+    request.plan = Some(run.plan.clone());
+    request.after = run.sum.next.take();
+    request.dry_run = is_preview;
+    run.add(context.call::<calls::RestoreObjects>(request).await?);
+    if run.sum.next.is_none() {
+        run.stage = if is_preview {
+            Stage::Confirming
+        } else {
+            Stage::Finished
+        };
+    }
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! The options of a restore. Its preview, progress and result then take their place.
+
+use maud::html;
+use node_common::human::moment;
+
+use crate::calls;
+use crate::context::ConsoleContext;
+use crate::history::time;
+use crate::html::{Page, checkbox, form, heading, hidden, input, name, notice, url};
+use crate::problem::Problem;
+
+pub(super) fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
+    context.require::<calls::PlanRestore>()?;
+    let params = &context.params;
+    let path = format!(
+        "{}/{}{}",
+        params.bucket()?,
+        params.get("prefix"),
+        params.get("key")
+    );
+    let undone = params
+        .parsed("time", time::parse)?
+        .zip(params.parsed("until", time::parse)?);
+    let deleted = params.parsed("deleted", time::parse)?;
+    let title = if undone.is_some() {
+        "Undo a restore"
+    } else {
+        "Restore"
+    };
+    // In the query, because browsers normalize line breaks in fields.
+    let scope =
+        ["bucket", "id", "prefix", "key", "snapshot", "until"].map(|field| (field, params.get(field)));
+    let fields = html! {
+        @if undone.is_some() { (hidden("time", params.get("time"))) }
+        @else if params.get("snapshot").is_empty() { (time::field(params.get("time"))) }
+        @if let Some(deleted) = deleted {
+            p { "The bucket was deleted at " (moment(deleted)) ". Choose a time before it was emptied." }
+            (input("New name", "new_name", "", "Needed only if another bucket has its name now."))
+        } @else {
+            p { "Objects that existed then and are missing now are brought back." }
+            (checkbox("Also roll back objects that were overwritten", "overwrites", params.has("overwrites")))
+            (checkbox("Also delete objects that did not exist then", "remove_new", params.has("remove_new")))
+        }
+    };
+    let subtitle = html! { (name(&path)) @if let Some(snapshot) = params.optional("snapshot") { " from snapshot " (name(&snapshot)) } };
+    let controls = html! {
+        button type="button" data-stops hidden { "Stop" }
+        a.button href="" { "Start again" }
+    };
+    let content = html! {
+        (heading(title, subtitle, controls))
+        @if let Some((start, end)) = undone {
+            (notice("info", "Check the preview", format!("This covers the changes to this path from {} to {}, including those of other clients.", moment(start), moment(end))))
+        }
+        section.card data-steps tabindex="-1" aria-label="Restore" { (form("Preview", &url("plan-restore", &scope), fields)) }
+    };
+    Ok(Page::new(title, content))
+}
