@@ -1,8 +1,9 @@
 //! A test cluster: real nodes, with a separate link from each node to each other node.
 //!
 //! By default it is configured like a cluster from `holdfast init`: a disk on each node, two replicas, encryption,
-//! scrubbing and automatic backups. The settings stay in the nodes' files, so that tests can edit them. Constructors
-//! with `shared` in their name use one shared directory instead, and those with `over` use the given backends.
+//! scrubbing, history and automatic backups. The settings stay in the nodes' files, so that tests can edit them.
+//! Constructors with `shared` in their name use one shared directory instead, and those with `over` use the given
+//! backends.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -25,6 +26,8 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
 const LEADER: &str = "holdfast_raft_leader";
 /// The metric that tells the terms of two leaders apart.
 const TERM: &str = "holdfast_raft_term";
+/// Shorter than the window of `init`, so that expiry and garbage collection run during a test's faults.
+const HISTORY: &str = "{window: 1s}";
 
 /// Where the folders of a cluster lie; in folders of their own by default.
 #[derive(Debug, Clone, Default)]
@@ -104,6 +107,13 @@ impl Cluster {
     fn slow_down_idle_jobs(&self) {
         for node in &self.nodes {
             node.configure("\n  interval: 20ms", "\n  interval: 100ms");
+        }
+    }
+
+    /// Removes the default `history` section from the nodes' files. Call it before the first start.
+    pub fn disable_history(&self) {
+        for node in &self.nodes {
+            node.configure(&format!("history: {HISTORY}\n"), "");
         }
     }
 
@@ -519,6 +529,7 @@ fn init_settings(count: usize, extra: &str) -> String {
         ("replication:", replication.as_str()),
         ("routing_strategy:", "spread"),
         ("integrity:", "{enabled: true, scrubber_period: 720h}"),
+        ("history:", HISTORY),
         ("backup:", "{enabled: true, copies: 3, log_interval: 1s}"),
         ("backend_circuit_breaker:", "{open_timeout: 200ms}"),
     ] {

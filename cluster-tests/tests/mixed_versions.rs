@@ -77,7 +77,10 @@ async fn node_disks_pack_only_after_finalizing() {
         ));
         return;
     }
-    let trial = upgrade(test, Cluster::prepare(3, "").await).await;
+    let cluster = Cluster::prepare(3, "").await;
+    // The earlier version does not know that section.
+    cluster.disable_history();
+    let trial = upgrade(test, cluster).await;
     for number in 0..trial.cluster.size() {
         let node = trial.cluster.node(number);
         let disk = node.backend().join(trial.cluster.name(number));

@@ -36,6 +36,8 @@ impl Fixture {
         places.data.clear();
         // Garbage is kept until its deletion is backed up, which a full disk would prevent.
         let mut cluster = Cluster::prepare_in(1, "backup: {enabled: false}\n", &places).await;
+        // The tests expect a delete to reach its pack before the next audit ends.
+        cluster.disable_history();
         cluster.run_all().await;
         cluster.client(0).put("/packs", "").await.expect(200);
         let fixture = Self { cluster, disk };

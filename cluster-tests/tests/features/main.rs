@@ -8,6 +8,7 @@
 )]
 
 mod access;
+mod history;
 mod keys;
 mod operations;
 mod storage;

@@ -55,7 +55,10 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
     first.until_healthy().await;
     assert!(backend::attempts(&first.path("var/objects")).len() >= usize::from(OBJECTS) / 2);
 
-    // Deleted parts must not hold the drain up for garbage.min_age.
+    // Deleted parts must not hold the drain up for garbage.min_age. History would keep them from becoming garbage.
+    first
+        .admin("buckets history set bucket --window off --yes")
+        .expect(0);
     let s3 = first.client(&key);
     s3.put_in_parts("/bucket/parts", &[vec![1; 5 << 20], vec![2]])
         .await;

@@ -7,7 +7,7 @@ mod disks_and_zones;
 mod first_start;
 mod installation;
 pub(crate) mod job_board;
-mod machines;
+pub(crate) mod machines;
 mod managed_settings;
 mod monitoring;
 mod packs;
