@@ -76,13 +76,14 @@ pub(super) fn empty_backend(world: &mut World) -> Option<()> {
     fs::remove_dir_all(world.path(&name)).unwrap();
     world.new_folder(&name);
     world.start();
-    for loss in world
-        .admin(&format!("backends remove {name} --accept-loss --yes --detach"))
-        .as_array()
-        .unwrap()
-    {
+    let report = world.admin(&format!("backends remove {name} --accept-loss --yes --detach"));
+    let losses = report.as_array().unwrap();
+    for loss in losses {
         let text = |field: &str| loss[field].as_str().map(str::to_owned);
-        let Some(id) = text("version") else { continue };
+        // The id of a removed version is followed by a note.
+        let Some(id) = text("version").filter(|id| !id.ends_with(')')) else {
+            continue;
+        };
         let name = Name {
             bucket: text("bucket")?,
             key: text("key")?,
@@ -96,6 +97,14 @@ pub(super) fn empty_backend(world: &mut World) -> Option<()> {
         world.model.lose(&name);
     }
     finish_removal(world, &name);
+    world.model = world.with_snapshot_losses(world.model.clone(), |lost, body| {
+        let had_one_replica = world.config["replication"]["factor"] == 1 || world.cold_bodies.contains(body);
+        had_one_replica
+            && losses
+                .iter()
+                .any(|loss| loss["bucket"] == lost.bucket && loss["key"] == lost.key)
+    });
+    world.past_cut = world.now();
     world.backup_file = None;
     Some(())
 }

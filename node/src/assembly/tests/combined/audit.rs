@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 
 use cluster_tests_kit::replica;
 use node_crypto::Crc64Nvme;
+use raft_machine::history;
 use raft_machine::invariants::{World as Rows, violations};
 use raft_types::BlobId;
 
 use super::accidents::heal;
 use super::classes::check_placement;
 use super::operators::wait_a_month;
+use super::past_actions::delete_snapshot;
 use super::world::World;
 
 pub(super) fn check_when_quiet(world: &mut World) {
@@ -17,6 +19,22 @@ pub(super) fn check_when_quiet(world: &mut World) {
     heal(world);
     world.allow_class_moves();
     world.end_quarantines();
+    check_stored_data(world);
+    if delete_snapshot(world).is_some() {
+        while delete_snapshot(world).is_some() {}
+        check_stored_data(world);
+    }
+    // A removed version that never expires keeps its blobs live, so `Rows` would not show the leak.
+    for (bucket, record) in history::records_after(&world.node().view(), None, usize::MAX).unwrap() {
+        assert!(
+            record.versions == 0 && record.deleted.is_none(),
+            "bucket {bucket}: {record:?}"
+        );
+    }
+}
+
+/// After every window has passed, the backends must hold exactly the live blobs.
+fn check_stored_data(world: &mut World) {
     wait_a_month(world);
     wait_a_month(world);
     world.check();

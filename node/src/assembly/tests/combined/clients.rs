@@ -293,6 +293,10 @@ pub(super) fn delete_bucket(world: &mut World) -> Option<()> {
     {
         destroy(world, name)?;
     }
+    if !world.model.bucket(&bucket).snapshots.is_empty() {
+        assert_eq!(world.send(&format!("DELETE /{bucket}"), &[], b"").status, 409);
+        return None;
+    }
     world.change(&format!("DELETE /{bucket}"), &[], b"")?;
     world.model.buckets.remove(&bucket);
     for buckets in world.model.users.values_mut() {

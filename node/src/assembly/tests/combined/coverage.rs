@@ -30,6 +30,9 @@ pub(super) enum Event {
     Packed,
     /// A node disk stored a replica or shard as a file.
     Unpacked,
+    /// An object came back from a snapshot or an earlier time.
+    Undeleted,
+    Purged,
 }
 
 #[derive(Default)]

@@ -6,6 +6,7 @@ use super::audit::stored_attempts;
 use super::classes::CLASSES;
 use super::coverage::is_encoded;
 use super::operators::wait_a_month;
+use super::past::PAST;
 use super::world::{DAY, World};
 use super::{accidents, classes, clients, operators, transfers};
 
@@ -174,4 +175,26 @@ fn a_spent_ingress_budget_does_not_block_reads_after_a_restore() {
     operators::back_up_to_file(&mut world);
     restore_file(&mut world);
     assert_eq!(world.get(&key).ok().body, body);
+}
+
+#[test]
+fn history_and_snapshots_expire_only_after_the_hold() {
+    let mut world = World::new(PAST);
+    let bucket = world.any_bucket().unwrap();
+    world.put_and_delete(&bucket, &[], b"precious");
+    world.admin(&format!("snapshots create {bucket} brief --expires 1h"));
+    operators::back_up_to_file(&mut world);
+    restore_file(&mut world);
+    world.advance(2 * DAY);
+    let kept = |world: &mut World| {
+        world.settle();
+        (
+            world.history_of(&bucket).versions,
+            world.observe_snapshots(&bucket).len(),
+        )
+    };
+    assert_eq!(kept(&mut world), (1, 1));
+    assert_eq!(held_work(&mut world, "history").as_array().unwrap().len(), 2);
+    world.resume_jobs();
+    assert_eq!(kept(&mut world), (0, 0));
 }

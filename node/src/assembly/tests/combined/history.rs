@@ -8,8 +8,9 @@ use fastrand::Rng;
 
 use super::classes::CLASSES;
 use super::coverage::Event;
+use super::past::PAST;
 use super::world::World;
-use super::{ACTIONS, CLASS_ACTIONS};
+use super::{ACTIONS, CLASS_ACTIONS, PAST_ACTIONS};
 
 const LENGTH: usize = 50;
 const SHRINK_TIME: Duration = Duration::from_secs(20);
@@ -36,7 +37,8 @@ struct Failure {
 
 fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     let further = if seed & CLASSES > 0 { CLASS_ACTIONS } else { &[] };
-    ACTIONS.iter().chain(further)
+    let past = if seed & PAST > 0 { PAST_ACTIONS } else { &[] };
+    ACTIONS.iter().chain(further).chain(past)
 }
 
 impl History {

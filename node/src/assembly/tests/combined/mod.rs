@@ -26,6 +26,9 @@ mod node;
 mod observe;
 mod operators;
 mod packs;
+mod past;
+mod past_actions;
+mod past_rules;
 mod recoveries;
 mod redundancy;
 mod revocations;
@@ -43,6 +46,7 @@ use std::time::{Duration, Instant};
 use classes::CLASSES;
 use coverage::Event;
 use history::{Action, History};
+use past::PAST;
 
 macro_rules! actions {
     ($($weight:literal $module:ident::$name:ident,)+) => {
@@ -123,6 +127,18 @@ const CLASS_ACTIONS: &[Action] = actions! {
     1 salvages::salvage_from_blocks,
 };
 
+/// Further actions for seeds with the bit [`PAST`].
+const PAST_ACTIONS: &[Action] = actions! {
+    14 past_actions::snapshot,
+    3 past_actions::delete_snapshot,
+    5 past_actions::restore_snapshot,
+    5 past_actions::read_earlier,
+    4 past_actions::roll_back,
+    3 past_actions::purge,
+    3 past_actions::change_window,
+    2 past_actions::change_default_window,
+};
+
 #[test]
 fn fixed_seeds() {
     for seed in [1, 2, 4] {
@@ -134,6 +150,13 @@ fn fixed_seeds() {
 #[test]
 fn fixed_seed_with_classes() {
     History::generate(CLASSES + 3).check_reaching(&[Event::Compressed, Event::Encoded]);
+}
+
+#[test]
+fn with_history_fixed_seeds() {
+    for seed in [2, 5, CLASSES + 3] {
+        History::generate(PAST + seed).check();
+    }
 }
 
 #[test]
@@ -150,7 +173,7 @@ fn new_seeds() {
     let wanted = number("HOLDFAST_NODES");
     assert!(matches!(wanted, None | Some(1 | 3)), "NODES must be 1 or 3");
     let seeds = (first..).filter(|seed| wanted.is_none_or(|wanted| nodes(seed) == wanted));
-    for (count, seed) in (1..).zip(seeds) {
+    for (count, seed) in (1..).zip(seeds.flat_map(|seed| [seed, seed ^ PAST])) {
         History::generate(seed).check();
         println!("seed {seed} passed; {count} histories so far");
         if Instant::now() >= end {

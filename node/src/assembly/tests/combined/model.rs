@@ -6,6 +6,10 @@ use super::classes::{CLASS_HEADER, STANDARD};
 
 pub(super) const NULL: &str = "null";
 
+/// The immutable part of each key's current object.
+pub(super) type Contents = BTreeMap<String, Object>;
+pub(super) type Snapshots = BTreeMap<String, Contents>;
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct State {
     pub(super) buckets: BTreeMap<String, Bucket>,
@@ -21,6 +25,7 @@ pub(super) struct Bucket {
     pub(super) documents: BTreeMap<&'static str, String>,
     /// The versions of each key, newest first.
     pub(super) keys: BTreeMap<String, Vec<Version>>,
+    pub(super) snapshots: Snapshots,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +44,7 @@ pub(super) struct Object {
     pub(super) tag: Option<String>,
 }
 
-/// Names a version.
+/// Names a version or, with a snapshot's name as `id`, an object in that snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) bucket: String,
@@ -76,7 +81,23 @@ impl Version {
     }
 }
 
+impl Object {
+    /// Tags, locks and classes change in place, so they have no history.
+    pub(super) fn immutable_part(mut self) -> Self {
+        self.tag = None;
+        self.headers
+            .retain(|name, _| name != CLASS_HEADER && !name.starts_with("x-amz-object-lock"));
+        self
+    }
+}
+
 impl Bucket {
+    pub(super) fn contents(&self, prefix: &str) -> Contents {
+        let keys = self.keys.iter().filter(|(key, _)| key.starts_with(prefix));
+        keys.filter_map(|(key, versions)| Some((key.clone(), versions[0].object.clone()?.immutable_part())))
+            .collect()
+    }
+
     pub(super) fn has_lock(&self) -> bool {
         self.documents.contains_key("object-lock")
     }
@@ -155,11 +176,36 @@ impl State {
             .body = None;
     }
 
+    pub(super) fn in_snapshot(&mut self, name: &Name) -> &mut Object {
+        let contents = self.bucket(&name.bucket).snapshots.get_mut(&name.id);
+        contents
+            .and_then(|contents| contents.get_mut(&name.key))
+            .unwrap_or_else(|| panic!("{name:?} does not exist"))
+    }
+
+    pub(super) fn lost_in_snapshots(&self) -> Vec<Name> {
+        let mut all = Vec::new();
+        for (name, bucket) in &self.buckets {
+            for (snapshot, contents) in &bucket.snapshots {
+                let lost = contents.iter().filter(|(_, object)| object.body.is_none());
+                all.extend(lost.map(|(key, _)| Name {
+                    bucket: name.clone(),
+                    key: key.clone(),
+                    id: snapshot.clone(),
+                }));
+            }
+        }
+        all
+    }
+
     /// One line for each fact, so that two states can be compared by line.
     pub(super) fn facts(&self) -> BTreeSet<String> {
         let mut facts = BTreeSet::from([format!("users {:?}", self.users)]);
         for (name, bucket) in &self.buckets {
             facts.insert(format!("{name} {:?} {:?}", bucket.versioning, bucket.documents));
+            for (snapshot, contents) in &bucket.snapshots {
+                facts.insert(format!("{name} {snapshot} {contents:?}"));
+            }
             for (key, versions) in &bucket.keys {
                 facts.extend(
                     versions

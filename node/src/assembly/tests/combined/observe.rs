@@ -63,29 +63,35 @@ impl World {
                 key: elements(&entry, "Key").concat(),
                 id: elements(&entry, "VersionId").concat(),
             };
-            let object = entry.contains("<Size>").then(|| self.observe_object(&name));
+            let object = entry
+                .contains("<Size>")
+                .then(|| self.observe_object(&name.target()));
             let version = Version { id: name.id, object };
             if self.has_classes() && version.object.is_some() {
                 assert_eq!(elements(&entry, "StorageClass"), [version.class()], "{entry}");
             }
             bucket.keys.entry(name.key).or_default().push(version);
         }
+        if self.has_past() {
+            bucket.snapshots = self.observe_snapshots(name);
+        }
         bucket
     }
 
-    fn observe_object(&self, name: &Name) -> Object {
-        let mut response = self.read("GET", name);
+    pub(super) fn observe_object(&self, target: &str) -> Object {
+        let mut response = self.read("GET", target);
         let body = (response.status == 200).then(|| digest(&response.body));
         if body.is_none() {
-            response = self.read("HEAD", name).ok();
+            response = self.read("HEAD", target).ok();
         }
         let stored = response
             .headers
             .iter()
             .filter(|(name, _)| is_stored(name.as_str()));
+        let separator = if target.contains('?') { '&' } else { '?' };
         let tags = response
             .header("x-amz-tagging-count")
-            .map(|_| self.get(&format!("{}&tagging", name.target())));
+            .map(|_| self.get(&format!("{target}{separator}tagging")));
         Object {
             body,
             headers: stored
@@ -96,8 +102,8 @@ impl World {
     }
 
     /// Sends the SSE-C key only on demand, so that ciphertext served as the object is noticed.
-    fn read(&self, method: &str, name: &Name) -> Response {
-        let line = format!("{method} {}", name.target());
+    fn read(&self, method: &str, target: &str) -> Response {
+        let line = format!("{method} {target}");
         match self.send(&line, &[], b"") {
             Response { status: 400, .. } => self.send(&line, &CUSTOMER_KEY, b""),
             response => response,

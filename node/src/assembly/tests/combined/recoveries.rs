@@ -48,7 +48,7 @@ impl World {
         self.look_up(moment)
     }
 
-    fn recent_moment(&mut self) -> Option<Moment> {
+    pub(super) fn recent_moment(&mut self) -> Option<Moment> {
         let recent = self.moments.len().saturating_sub(12);
         self.rng.choice(&self.moments[recent..]).cloned()
     }
@@ -134,6 +134,10 @@ impl World {
         }
         self.begin_incarnation();
         self.settle();
+        let state = self.with_snapshot_losses(state, |lost, _| {
+            let is_listed = report.contains(&format!("{} {:?} version", lost.bucket, lost.key));
+            is_listed && (!is_promised || self.model.lost_in_snapshots().contains(lost))
+        });
         self.model = self.with_inferred_classes(state);
     }
 
@@ -252,8 +256,10 @@ impl World {
     }
 }
 
+/// The live versions that a report lists as lost.
 pub(super) fn listed_losses(report: &str) -> Vec<Name> {
     let loss = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["lost", _, _, "version", _, "in", "snapshot", ..] => None,
         ["lost", bucket, key, "version", id, ..] => Some(Name {
             bucket: bucket.to_owned(),
             key: key.trim_matches('"').to_owned(),
@@ -388,6 +394,7 @@ pub(super) fn rebuild_from_file(world: &mut World) -> Option<()> {
     let seen = world.observe();
     let state = world.with_inferred_classes(world.without_revoked(state));
     world.expect_puts_after(time, &seen);
+    world.expect_snapshots_of(&state, &seen);
     assert_eq!(seen.users, state.users);
     for (name, bucket) in &state.buckets {
         for (kind, document) in &bucket.documents {
@@ -434,6 +441,7 @@ pub(super) fn undelete(world: &mut World) -> Option<()> {
     world.run_rebuild(&until(&moment));
     moment.state = world.with_inferred_classes(moment.state);
     let seen = world.observe();
+    world.expect_snapshots_of(&moment.state, &seen);
     for (name, bucket) in &world.model.buckets {
         assert_eq!(seen.buckets[name].documents, bucket.documents, "{name}");
         assert_eq!(seen.buckets[name].versioning, bucket.versioning, "{name}");

@@ -8,6 +8,7 @@ use super::classes::{CLASS_HEADER, CLASSES, CODED};
 use super::clients::put_coded;
 use super::node::elements;
 use super::operators::{back_up_to_file, wait_a_month};
+use super::past::PAST;
 use super::world::World;
 
 /// Loses the first disk and abandons it. Its replicas stay in the rows until the job `drain` runs.
@@ -58,6 +59,18 @@ fn lost_bytes_replace_nothing() {
         .ok();
     complete(&world).ok();
     assert_eq!(world.get(&good).text(), "gone too");
+}
+
+#[test]
+fn undelete_lists_lost_bytes() {
+    let mut world = World::new(PAST);
+    let bucket = world.any_bucket().unwrap();
+    let undelete = world.put_and_delete(&bucket, &[], b"gone");
+    abandon_first_disk(&mut world);
+    let done = world.restore_objects(undelete).unwrap();
+    assert_eq!((done.restored, done.skipped.len()), (0, 1));
+    assert!(done.skipped[0].note.contains("no good replica"), "{done:?}");
+    assert_eq!(world.get(&format!("/{bucket}/key")).status, 404);
 }
 
 #[test]

@@ -3,9 +3,10 @@
 
 use super::coverage::Event;
 use super::history::History;
+use super::past::PAST;
 
 macro_rules! scenarios {
-    ($($name:ident: ($seed:literal, $steps:literal $(, $event:ident)*),)+) => {
+    ($($name:ident: ($seed:expr, $steps:literal $(, $event:ident)*),)+) => {
         $(#[test]
         fn $name() {
             History::parse($seed, $steps).check_reaching(&[$(Event::$event),*]);
@@ -41,4 +42,16 @@ scenarios! {
     removed_replicas_are_salvaged: (9, "enable_lock salvage_from_replica lock_version rotate_bucket_keys restore_after_crash", Compressed, Spared, Salvaged),
     intact_blocks_are_salvaged: (10, "salvage_from_blocks remove_backend rebuild_without_backup", Compressed, Salvaged),
     shards_suffice_for_a_rebuild: (9, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Compressed, Reconstructed),
+}
+
+// The quick tier skips names that start with `with_history_`.
+scenarios! {
+    with_history_replicas_move: (PAST, "put snapshot delete change_factor wait_a_month corrupt_replica empty_backend remove_backend rebalance restore_snapshot", Undeleted),
+    with_history_keys_change: (PAST, "upload_in_parts snapshot delete toggle_encryption wait rotate_bucket_keys rotate_master_key wait_a_month toggle_encryption wait restore_snapshot", Undeleted),
+    with_history_shards_change: (PAST + 9, "put_coded snapshot delete wait_a_month corrupt_shard toggle_coding wait restore_snapshot transition wait change_class", Encoded, Reconstructed, Decoded, Undeleted, Transitioned),
+    with_history_metadata_is_recovered: (PAST + 3, "put snapshot delete wait_a_month restore put restore_earlier rebuild back_up_to_file rebuild_from_file undelete"),
+    with_history_windows_change: (PAST + 2, "toggle_versioning put snapshot delete_version restore_snapshot put read_earlier roll_back change_default_window change_window wait read_earlier purge delete_snapshot", Undeleted, Purged),
+    with_history_buckets_are_deleted: (PAST + 1, "put snapshot delete_bucket delete_snapshot delete_bucket rotate_master_key restore"),
+    with_history_losses_are_listed: (PAST, "put snapshot delete empty_backend empty_backend drill restore purge", Purged),
+    with_history_on_three_nodes: (PAST + 19, "put snapshot delete wait_a_month remove_backend restore restore_snapshot", Packed, Undeleted),
 }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::past::PAST;
 use super::world::World;
 
 const SECRET: &str = "secret-of-a-file-user";
@@ -93,6 +94,19 @@ fn new_user_inherits_nothing_until_the_name_is_released() {
     world.expect(&heir, "GET /team/k", 200);
     world.admin("users delete a --yes");
     assert!(world.admin_refusal("users create a").contains("users release a"));
+}
+
+#[test]
+fn new_user_inherits_no_acl_from_history() {
+    let mut world = World::new(PAST);
+    world.send("PUT /team", &[], b"").ok();
+    world.tenant("ann", "");
+    world.put_and_delete("team", &[("x-amz-grant-read", "id=ann")], b"secret");
+    world.admin("users delete ann --yes");
+    let refusal = world.admin_refusal("users create ann");
+    assert!(refusal.contains("bucket team or its history"), "{refusal}");
+    world.admin("buckets history purge team key --yes");
+    world.tenant("ann", "");
 }
 
 #[test]

@@ -18,6 +18,7 @@ use super::cluster::{NAMES, THREE_NODES, new_address};
 use super::coverage::Coverage;
 use super::model::{Name, Object, State, Version};
 use super::node::{Node, Response};
+use super::past::PAST;
 
 pub(super) const OWNER: &str = "owner";
 const SECRET: &str = "secret-of-the-owner";
@@ -46,6 +47,8 @@ pub(super) struct World {
     pub(super) backed_up: u64,
     /// When an operator or an accident last gave a reason to shorten the restorable span.
     pub(super) span_cut: u64,
+    /// When a new window, a purge or a loss last changed what earlier times show.
+    pub(super) past_cut: u64,
     pub(super) backup_file: Option<Moment>,
     /// What each PUT has stored, with its time.
     pub(super) puts: Vec<(u64, Name, Object)>,
@@ -73,7 +76,7 @@ pub(super) enum Fault {
 
 impl World {
     /// The lowest bits of the seed choose encryption, a restore window, single copies of backups, storage classes
-    /// and three nodes.
+    /// and three nodes. [`PAST`] turns history on.
     pub(super) fn new(seed: u64) -> Self {
         let clock = Arc::new(FakeClock::default());
         clock.set(START);
@@ -94,6 +97,7 @@ impl World {
             moments: Vec::new(),
             backed_up: 0,
             span_cut: 0,
+            past_cut: 0,
             backup_file: None,
             puts: Vec::new(),
             bodies: BTreeMap::new(),
@@ -119,6 +123,9 @@ impl World {
         });
         world.config["backup"]["restore_window"] = json!(if seed & 2 > 0 { "24h" } else { "0s" });
         world.config["backup"]["copies"] = json!(if seed & 4 > 0 { 1 } else { 2 });
+        if seed & PAST > 0 {
+            world.config["history"] = json!({"window": "24h"});
+        }
         if seed & CLASSES > 0 {
             world.configure_classes();
         }
@@ -306,6 +313,10 @@ impl World {
         if matches!(self.fault, Some(Fault::Away(_))) {
             for (name, _) in seen.versions().iter().filter(|(_, version)| version.is_lost()) {
                 seen.object(name).unwrap().body = self.model.get(name).and_then(Version::body).cloned();
+            }
+            for name in seen.lost_in_snapshots() {
+                let expected = &self.model.buckets[&name.bucket].snapshots[&name.id][&name.key];
+                seen.in_snapshot(&name).body.clone_from(&expected.body);
             }
         }
         if seen != self.model {

@@ -1,16 +1,20 @@
-//! The `history` job follows the settings, and shortens a window only as far as a write needs it.
+//! The `history` job follows the settings, and shortens a window only as far as a write needs it. Its garbage is
+//! backdated.
 
 use std::time::Duration;
 
 use raft_machine::{history, queries};
-use raft_types::BucketId;
 use raft_types::current::{Command, Outcome};
-use raft_types::history::{HistoryChange, HistoryRecord, Window};
+use raft_types::history::{HistoryChange, HistoryRecord, MAX_TARGETS, VersionTarget, VersionTargets, Window};
+use raft_types::limits::CONFIRM_ROWS;
+use raft_types::{BucketId, ObjectKey};
 use tokio::sync::watch;
 
+use crate::jobs::JobTimes;
 use crate::jobs::history::History;
 use crate::jobs::runner::{Job, Turn};
-use crate::testing::{World, bytes};
+use crate::objects::history::KeyVersions;
+use crate::testing::{Options, World, bytes};
 
 fn bucket(world: &World) -> BucketId {
     queries::buckets_after(&world.metadata.local(), None, 1).unwrap()[0].0
@@ -74,5 +78,49 @@ async fn only_a_write_that_can_fit_shortens_an_unprotected_window() {
     assert!(step(&world).await.shortened.is_some());
     // The garbage of the first step counts as space.
     assert_eq!(step(&world).await.versions, 2);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn backdated_garbage_is_collected_behind_a_page_of_young_rows() {
+    let mut world = World::with(Options {
+        times: JobTimes {
+            min_age: Duration::from_hours(1),
+            max_age: Duration::from_hours(2),
+            ..Options::default().times
+        },
+        clock_behind: Duration::from_hours(2),
+        ..Options::default()
+    })
+    .await;
+    set_window(&world, false).await;
+    world.put("old", &bytes(0, 50)).await.unwrap();
+    world.delete("old").await.unwrap();
+    let old = world.attempts_on(0);
+
+    world.clock.set_behind(Duration::ZERO);
+    for _ in 0..CONFIRM_ROWS {
+        world.put("young", &bytes(1, 50)).await.unwrap();
+    }
+    let key = ObjectKey::new("young").unwrap();
+    let found = KeyVersions::read(&world.metadata.local(), bucket(&world), &key).unwrap();
+    for chunk in found.versions.chunks(MAX_TARGETS) {
+        let targets = chunk
+            .iter()
+            .map(|&version| VersionTarget {
+                key: key.clone(),
+                version,
+            })
+            .collect();
+        let purge = Command::history(bucket(&world), HistoryChange::Purge(VersionTargets { targets }));
+        assert_eq!(world.metadata.execute(purge).await.unwrap(), Outcome::Done);
+    }
+    assert_eq!(step(&world).await.versions, 0);
+    assert_eq!(world.rows().garbage.len(), CONFIRM_ROWS + 1);
+
+    let young = &world.attempts_on(0) - &old;
+    world.jobs.collect().await;
+    assert_eq!(world.attempts_on(0), young);
+    world.jobs.set_times(Options::default().times);
     world.finish().await;
 }

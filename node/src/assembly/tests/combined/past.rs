@@ -1,0 +1,117 @@
+//! Bucket history and snapshots: what the oracle reads and expects of them.
+
+use api_admin::AdminClient;
+use api_admin::proto::history_client::HistoryClient;
+use api_admin::proto::{RestoreObjectsRequest, RestoreProgress, RestoreRequest};
+use node_storage::objects::alias::{snapshot_alias, time_alias};
+use raft_machine::{history, queries};
+use raft_types::history::HistoryRecord;
+use raft_types::{BucketId, MillisUtc};
+use serde_json::{Value, json};
+use tokio::net::UnixStream;
+
+use super::model::{Contents, Name, Snapshots, State};
+use super::node::elements;
+use super::world::World;
+
+/// The bit of a seed that turns history on.
+pub(super) const PAST: u64 = 1 << 32;
+
+impl World {
+    pub(super) fn has_past(&self) -> bool {
+        self.config["history"].is_object()
+    }
+
+    fn bucket_id(&self, bucket: &str) -> BucketId {
+        let found = queries::bucket_by_name(&self.node().view(), &bucket.parse().unwrap());
+        found.unwrap().unwrap().0
+    }
+
+    pub(super) fn history_of(&self, bucket: &str) -> HistoryRecord {
+        history::record(&self.node().view(), self.bucket_id(bucket)).unwrap()
+    }
+
+    pub(super) fn alias_at(&self, bucket: &str, time: u64) -> String {
+        time_alias(self.bucket_id(bucket), &bucket.parse().unwrap(), MillisUtc(time))
+    }
+
+    pub(super) fn observe_snapshots(&self, bucket: &str) -> Snapshots {
+        let id = self.bucket_id(bucket);
+        let all = history::snapshots(&self.node().view(), id).unwrap();
+        let observed = all.iter().map(|(name, _)| {
+            let alias = snapshot_alias(id, &bucket.parse().unwrap(), name);
+            (name.to_string(), self.observe_alias(&alias, ""))
+        });
+        observed.collect()
+    }
+
+    pub(super) fn observe_alias(&self, alias: &str, prefix: &str) -> Contents {
+        let listing = self.get(&format!("/{alias}?prefix={prefix}")).ok();
+        let objects = elements(listing.text(), "Key").into_iter().map(|key| {
+            let object = self.observe_object(&format!("/{alias}/{key}"));
+            (key, object.immutable_part())
+        });
+        objects.collect()
+    }
+
+    /// Adds the losses that snapshots show to `state`. `may_lose` must allow each, given its name and body.
+    pub(super) fn with_snapshot_losses(
+        &self,
+        mut state: State,
+        may_lose: impl Fn(&Name, &str) -> bool,
+    ) -> State {
+        if !self.has_past() {
+            return state;
+        }
+        for name in self.observe().lost_in_snapshots() {
+            if let Some(body) = state.in_snapshot(&name).body.take() {
+                assert!(may_lose(&name, &body), "{name:?} is lost");
+            }
+        }
+        state
+    }
+
+    /// A rebuild must keep the snapshots that have not changed since the state that it starts from.
+    pub(super) fn expect_snapshots_of(&self, earlier: &State, seen: &State) {
+        for (bucket, now) in &self.model.buckets {
+            let Some(then) = earlier.buckets.get(bucket) else {
+                continue;
+            };
+            for (name, contents) in &now.snapshots {
+                if then.snapshots.get(name) == Some(contents) {
+                    assert_eq!(seen.buckets[bucket].snapshots.get(name), Some(contents), "{name}");
+                }
+            }
+        }
+    }
+
+    /// Carries out a `RestoreRequest` of one page. The command line would wait for the stopped clock's next second.
+    pub(super) fn restore_objects(&mut self, request: Value) -> Result<RestoreProgress, String> {
+        self.note(&request.to_string());
+        let request: RestoreRequest = serde_json::from_value(request).unwrap();
+        let socket = self.path("data/admin.sock");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        let outcome = runtime.block_on(async {
+            let stream = UnixStream::connect(socket).await.unwrap();
+            let node = AdminClient::over(stream).await.unwrap();
+            let mut client = HistoryClient::new(node.channel());
+            let mut page = RestoreObjectsRequest::default();
+            page.plan = Some(client.plan_restore(request).await.unwrap().into_inner());
+            client.restore_objects(page).await
+        });
+        Ok(outcome
+            .map_err(|status| status.message().to_owned())?
+            .into_inner())
+    }
+
+    /// Writes and deletes `key`. Returns the request that undeletes it.
+    pub(super) fn put_and_delete(&self, bucket: &str, headers: &[(&str, &str)], body: &[u8]) -> Value {
+        self.send(&format!("PUT /{bucket}/key"), headers, body).ok();
+        self.advance(std::time::Duration::from_secs(1));
+        self.send(&format!("DELETE /{bucket}/key"), &[], b"").ok();
+        json!({"bucket": bucket, "at_ms": self.now()})
+    }
+}
