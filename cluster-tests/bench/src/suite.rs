@@ -57,6 +57,8 @@ pub(crate) enum Part {
     SmallObjects,
     /// The same cluster: latency of creating the first 500 and the last 500 of --buckets.
     Buckets,
+    /// The same cluster: the cost of history, and snapshot listings and undelete with a tenth of --objects.
+    History,
     /// The same cluster: instructions, allocations, system calls and other counts per request.
     Counts,
     /// Migrations from MinIO compared with rclone, an unchanged repeat, and a folder with a fifth of --objects.

@@ -4,6 +4,7 @@
 mod buckets;
 mod counts;
 mod faults;
+mod history;
 mod init_cluster;
 mod migration;
 mod minio;
@@ -56,6 +57,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::Buckets) {
         buckets::measure(plan, report)?;
+    }
+    if wanted(Part::History) {
+        history::measure(plan, report)?;
     }
     if wanted(Part::Counts) {
         counts::measure(plan, report)?;

@@ -1,0 +1,145 @@
+//! Buckets of numbered objects, and the requests and commands that act on them.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::cluster::init_cluster::InitCluster;
+use crate::cluster::{HOST, head, load};
+use crate::load::{Load, Until};
+use crate::servers::output;
+use crate::suite::{KIB_4, SuiteError, checked, noise};
+
+const CLIENTS: usize = 32;
+const PREFIX: &str = "objects/";
+/// Keys in one page of a listing.
+const PAGE: usize = 1000;
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Store<'a> {
+    pub(super) binary: &'a Path,
+    pub(super) cluster: &'a InitCluster,
+}
+
+fn key(number: usize) -> String {
+    format!("{PREFIX}{number:032}")
+}
+
+impl Store<'_> {
+    pub(super) fn admin(&self, arguments: &[&str]) -> Result<(), SuiteError> {
+        output(
+            self.cluster.machines[0]
+                .admin_command(self.binary)
+                .args(arguments),
+        )?;
+        Ok(())
+    }
+
+    /// Creates and fills a bucket.
+    pub(super) fn create(&self, bucket: &str, window: &str, objects: usize) -> Result<(), SuiteError> {
+        let create = vec![head(&self.cluster.signer, "PUT", &format!("/{bucket}"), 0)];
+        checked(
+            "create a bucket",
+            self.load(Until::AllSent, create, Vec::new()).run()?,
+        )?;
+        self.admin(&["buckets", "history", "set", bucket, "--window", window, "--yes"])?;
+        let fill = checked("fill a bucket", self.each("PUT", bucket, 0..objects).run()?)?;
+        eprintln!("{objects} objects written, {:.0}/s", fill.per_second);
+        Ok(())
+    }
+
+    /// Creates a snapshot, and returns its alias.
+    pub(super) fn snapshot(&self, bucket: &str) -> Result<String, SuiteError> {
+        self.admin(&["snapshots", "create", bucket, "filled"])?;
+        Ok(format!("{bucket}--filled-s3alias"))
+    }
+
+    /// Spreads the clients over all nodes.
+    pub(super) fn load(&self, until: Until, heads: Vec<Vec<u8>>, block: Vec<u8>) -> Load {
+        let addresses = self.cluster.nodes.iter().map(|node| node.address);
+        load(addresses.collect(), CLIENTS, until, heads, block)
+    }
+
+    pub(super) fn heads(&self, method: &str, bucket: &str, objects: Range<usize>) -> Vec<Vec<u8>> {
+        let paths = objects.map(|number| format!("/{bucket}/{}", key(number)));
+        paths
+            .map(|path| head(&self.cluster.signer, method, &path, KIB_4))
+            .collect()
+    }
+
+    /// One request for each of these objects.
+    pub(super) fn each(&self, method: &str, bucket: &str, objects: Range<usize>) -> Load {
+        let block = if method == "PUT" { noise(KIB_4) } else { Vec::new() };
+        self.load(Until::AllSent, self.heads(method, bucket, objects), block)
+    }
+
+    /// The requests of a complete listing.
+    pub(super) fn pages(&self, bucket: &str, objects: usize) -> Vec<Vec<u8>> {
+        let targets = (0..objects)
+            .step_by(PAGE)
+            .map(|first| self.page_target(bucket, first));
+        targets
+            .map(|target| format!("GET {target} HTTP/1.1\r\nHost: {HOST}\r\n\r\n").into_bytes())
+            .collect()
+    }
+
+    /// Fails unless the bucket lists exactly the first `objects` keys.
+    pub(super) fn check_listing(&self, bucket: &str, objects: usize) -> Result<(), SuiteError> {
+        for first in (0..=objects).step_by(PAGE) {
+            let response = self.get(&self.page_target(bucket, first))?;
+            let text = String::from_utf8_lossy(&response);
+            let listed = text
+                .split("<Key>")
+                .skip(1)
+                .filter_map(|rest| rest.split('<').next());
+            if !(first..objects.min(first + PAGE)).map(key).eq(listed) {
+                return Err(SuiteError::Invalid(format!(
+                    "{bucket} should list {objects} objects, but the page from object {first} differs"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads every object, and compares the bytes of one per page.
+    pub(super) fn check_contents(&self, bucket: &str, objects: usize) -> Result<(), SuiteError> {
+        checked("read every object", self.each("GET", bucket, 0..objects).run()?)?;
+        for number in (0..objects).step_by(PAGE) {
+            let path = format!("/{bucket}/{}", key(number));
+            let response = self.get(&self.cluster.signer.target("GET", &path, &[]))?;
+            if !response.ends_with(&noise(KIB_4)) {
+                return Err(SuiteError::Invalid(format!("{path} has the wrong bytes")));
+            }
+        }
+        Ok(())
+    }
+
+    fn page_target(&self, bucket: &str, first: usize) -> String {
+        let after = first.checked_sub(1).map_or_else(|| PREFIX.to_owned(), key);
+        let query = [
+            ("list-type", "2"),
+            ("prefix", PREFIX),
+            ("start-after", after.as_str()),
+        ];
+        self.cluster.signer.target("GET", &format!("/{bucket}"), &query)
+    }
+
+    /// The head and body of a successful response.
+    fn get(&self, target: &str) -> Result<Vec<u8>, SuiteError> {
+        let mut stream = TcpStream::connect(self.cluster.nodes[0].address)?;
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        let request = format!("GET {target} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes())?;
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response)?;
+        if !response.starts_with(b"HTTP/1.1 200") {
+            return Err(SuiteError::Invalid(format!(
+                "a GET returned {}",
+                String::from_utf8_lossy(&response)
+            )));
+        }
+        Ok(response)
+    }
+}
