@@ -50,6 +50,7 @@ impl<'a> Findings<'a> {
         findings.health.replication_factor = standard
             .and_then(|class| class.factor)
             .unwrap_or(policy.replication.factor);
+        findings.history().map_err(fault)?;
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
             findings.redundancy(census).map_err(fault)?;
@@ -61,7 +62,6 @@ impl<'a> Findings<'a> {
         findings.blocked_coding().map_err(fault)?;
         findings.policies().map_err(fault)?;
         findings.restorable().map_err(fault)?;
-        findings.history().map_err(fault)?;
         findings.recovery_kit(changed_since_kit);
         Ok(findings)
     }
@@ -212,9 +212,14 @@ impl<'a> Findings<'a> {
                 } else {
                     ""
                 };
-                self.problems.push(format!(
+                                let history = if self.health.history_bytes > 0 {
+                    ". History keeps deleted objects: see `holdfast admin buckets history show`"
+                } else {
+                    ""
+                };
+self.problems.push(format!(
                     "the disk of backend {name} is nearly full, with {} left for objects; delete objects or add \
-                     storage{effect}",
+                     storage{effect}{history}",
                     bytes(disk.usable)
                 ));
             }
