@@ -71,8 +71,8 @@ fn write(cluster: &InitCluster, objects: usize) -> Result<Figure, SuiteError> {
 
 fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
     let replicas = count_replicas(plan, &cluster.machines[0], |_| true)?;
-        let mut backups = 0;
-let mut bytes = 0;
+    let mut backups = 0;
+    let mut bytes = 0;
     for machine in &cluster.machines {
         let folder = machine.disk().join(".holdfast/backups");
         if folder.exists() {

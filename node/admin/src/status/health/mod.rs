@@ -212,12 +212,12 @@ impl<'a> Findings<'a> {
                 } else {
                     ""
                 };
-                                let history = if self.health.history_bytes > 0 {
+                let history = if self.health.history_bytes > 0 {
                     ". History keeps deleted objects: see `holdfast admin buckets history show`"
                 } else {
                     ""
                 };
-self.problems.push(format!(
+                self.problems.push(format!(
                     "the disk of backend {name} is nearly full, with {} left for objects; delete objects or add \
                      storage{effect}{history}",
                     bytes(disk.usable)
