@@ -4,17 +4,16 @@
 use std::time::Duration;
 
 use raft_machine::{history, queries};
+use raft_types::BucketId;
 use raft_types::current::{Command, Outcome};
-use raft_types::history::{HistoryChange, HistoryRecord, MAX_TARGETS, VersionTarget, VersionTargets, Window};
+use raft_types::history::{HistoryChange, HistoryRecord, Window};
 use raft_types::limits::CONFIRM_ROWS;
-use raft_types::{BucketId, ObjectKey};
 use tokio::sync::watch;
 
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
 use crate::jobs::runner::{Job, Turn};
-use crate::objects::history::KeyVersions;
-use crate::testing::{Options, World, bytes};
+use crate::testing::{Options, TestBody, World, bytes};
 
 fn bucket(world: &World) -> BucketId {
     queries::buckets_after(&world.metadata.local(), None, 1).unwrap()[0].0
@@ -99,21 +98,11 @@ async fn backdated_garbage_is_collected_behind_a_page_of_young_rows() {
     let old = world.attempts_on(0);
 
     world.clock.set_behind(Duration::ZERO);
-    for _ in 0..CONFIRM_ROWS {
-        world.put("young", &bytes(1, 50)).await.unwrap();
-    }
-    let key = ObjectKey::new("young").unwrap();
-    let found = KeyVersions::read(&world.metadata.local(), bucket(&world), &key).unwrap();
-    for chunk in found.versions.chunks(MAX_TARGETS) {
-        let targets = chunk
-            .iter()
-            .map(|&version| VersionTarget {
-                key: key.clone(),
-                version,
-            })
-            .collect();
-        let purge = Command::history(bucket(&world), HistoryChange::Purge(VersionTargets { targets }));
-        assert_eq!(world.metadata.execute(purge).await.unwrap(), Outcome::Done);
+    // A replaced part becomes garbage at once.
+    let upload = world.create_upload("young", None).await;
+    for _ in 0..=CONFIRM_ROWS {
+        let body = TestBody::of(&bytes(1, 50));
+        world.part("young", &upload, 1, body).await.unwrap();
     }
     assert_eq!(step(&world).await.versions, 0);
     assert_eq!(world.rows().garbage.len(), CONFIRM_ROWS + 1);
