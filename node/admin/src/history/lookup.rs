@@ -55,7 +55,7 @@ pub(super) fn named_at(tables: &View, name: &str, time: MillisUtc) -> Result<Usa
     }
     let mut facts = vec![format!("bucket {name} did not exist at {}", moment(time.0))];
     facts.extend(deleted_earlier.map(|time| format!("it was deleted at {}", moment(time.0))));
-    facts.extend(created_later.map(|time| format!("it exists from {}", moment(time.0 + 1000))));
+    facts.extend(created_later.map(|time| format!("it first existed at {}", moment(time.0 + 1000))));
     Err(Error::NotFound(facts.join("; ")))
 }
 

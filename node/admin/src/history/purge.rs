@@ -64,8 +64,8 @@ fn find(tables: &View, name: &str, key: &ObjectKey) -> Result<(PurgeReport, Targ
         let found = KeyVersions::read(tables, bucket.id, key).map_err(fault)?;
         if let Some(version) = found.locked {
             return Err(Error::Refused(format!(
-                "nothing was erased, because Object Lock protects version {version}; lift its legal hold, or wait \
-                 until its retention ends"
+                "nothing was erased, because Object Lock protects version {version}; `aws s3api head-object \
+                 --version-id` shows the retention to wait for, or the legal hold to lift"
             )));
         }
         report.versions += found.versions.len() as u64;

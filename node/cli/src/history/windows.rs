@@ -156,8 +156,13 @@ impl SetArgs {
         let weakens =
             change.window_ms < change.previous_window_ms || change.was_protected && !change.is_protected;
         if weakens && !self.yes {
+            let effect = if change.window_ms < change.previous_window_ms {
+                "Versions that leave it are deleted unless a snapshot holds them, and so is the bucket if it was deleted earlier"
+            } else {
+                "A lack of space can then shorten it; add --protected to prevent that"
+            };
             eprintln!(
-                "holdfast: the window changes from {} to {}. Versions that leave it are deleted, unless a snapshot holds them",
+                "holdfast: the window changes from {} to {}. {effect}",
                 window(change.previous_window_ms, change.was_protected),
                 window(change.window_ms, change.is_protected)
             );
@@ -182,8 +187,14 @@ impl PurgeArgs {
         request.from_snapshots = self.from_snapshots;
         request.dry_run = true;
         let found = client.purge_key(request.clone()).await?.into_inner();
-        if self.dry_run || found.versions == 0 {
+        if self.dry_run {
             return form.write(&found, |found| show_purge("found", found));
+        }
+        if found.versions == 0 {
+            return Err(AdminError::Other(format!(
+                "nothing was erased, because the key {:?} has no live or removed version; give a whole key, not a prefix",
+                request.key
+            )));
         }
         if !found.snapshots.is_empty() && !self.from_snapshots {
             return Err(AdminError::Other(format!(

@@ -38,7 +38,8 @@ exempt:
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
     ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key, ui/roles, ui/explain,
-    ui/transfers, ui/skipped, ui/add-backend, ui/invite-node, ui/revoke-invitation, ui/bucket-owner, ui/bucket-quota]
+    ui/transfers, ui/skipped, ui/add-backend, ui/invite-node, ui/revoke-invitation, ui/bucket-owner, ui/bucket-quota, ui/create-snapshot,
+    ui/restore-past, ui/plan-restore, ui/restore-step]
 
 # Variants that several rows share.
 variants:
@@ -460,7 +461,22 @@ rows:
   - {name: ui/properties, request: "GET /ui/properties?bucket=$BUCKET", needs: [GetLifecycleConfiguration], shows: ">Lifecycle rules<"}
   - {name: ui/properties, request: "GET /ui/properties?bucket=$BUCKET", needs: [GetBucketCORS], shows: ">CORS<"}
 
-  # The console: uploads
+    # The console: the past
+  - {name: ui/history, request: "GET /ui/history?bucket=$BUCKET", needs: [ReadHistory], fixture: Snapshot}
+  - name: ui/past
+    request: "GET /ui/past?bucket=$BUCKET&snapshot=one&prefix=f/"
+    shows: Download ZIP
+    needs: [ListBucket]
+    fixture: Snapshot
+    facts: *page
+  - {name: ui/past, request: "GET /ui/past?bucket=$BUCKET&snapshot=one", needs: [ReadHistory], fixture: Snapshot}
+  - name: ui/data
+    request: "GET /ui/data?bucket=$BUCKET--one-s3alias&key=f/a"
+    needs: [GetObject, ReadHistory]
+    fixture: Snapshot
+    shows: secret-content
+
+# The console: uploads
   - {name: ui/data, request: "PUT /ui/data?bucket=$BUCKET&key=new", needs: [PutObject], body: new, facts: *created}
   - {name: ui/data, request: "POST /ui/data?bucket=$BUCKET&key=new&uploads", needs: [PutObject], facts: {StorageClass: STANDARD}}
   - name: ui/data

@@ -300,17 +300,18 @@ impl Model {
                 let removed = self.remove_entry(bucket, key, *name);
                 gone.removed_marker = matches!(removed, Some(VersionEntry::DeleteMarker(_)));
             }
-            None => gone.marker = self.delete_current(bucket, key, owner)?,
+            None => gone.marker = self.delete_current(bucket, key, owner, true)?,
         }
         Ok(Ok(gone))
     }
 
     /// In a bucket that keeps versions, a marker says that the key was deleted; in another the object goes.
-    fn delete_current(
+    pub(super) fn delete_current(
         &mut self,
         bucket: BucketId,
         key: &ObjectKey,
         owner: Option<&PrincipalName>,
+        may_replace_null: bool,
     ) -> Result<Option<VersionName>, No> {
         let versioning = self.bucket_or_none(bucket)?.versioning;
         if versioning == Versioning::Off {
@@ -319,7 +320,7 @@ impl Model {
         }
         let marker = VersionEntry::DeleteMarker(DeleteMarker {
             version: self.next_version(),
-            is_null: versioning == Versioning::Suspended,
+            is_null: may_replace_null && versioning == Versioning::Suspended,
             modified: self.now,
             owner: owner.cloned(),
         });

@@ -1,6 +1,5 @@
 //! Restores and purges of versions, and restores of deleted buckets.
 
-use raft_types::commands::DeleteTarget;
 use raft_types::current::{DeleteResult, Deletions, Outcome, Rejection};
 use raft_types::history::{MAX_RESTORED_BLOBS, MAX_TARGETS, RestoreTarget, VersionTarget};
 use raft_types::keys::Table;
@@ -84,7 +83,7 @@ impl Model {
         }
         let mut copy = source.clone();
         copy.modified = self.now;
-        copy.is_null = self.buckets[&bucket].versioning != Versioning::Enabled;
+        copy.is_null = self.buckets[&bucket].versioning == Versioning::Off;
         if target.drops_acl
             && let Some(mut attributes) = source.attributes().cloned()
         {
@@ -104,15 +103,12 @@ impl Model {
         self.bucket_or_none(bucket)?;
         let mut results = Vec::new();
         for VersionTarget { key, version } in targets {
-            let delete = DeleteTarget {
-                key: key.clone(),
-                version: None,
-                conditions: None,
-            };
             let result = match self.current(bucket, key) {
-                Some(object) if object.version == *version => {
-                    self.delete_target(bucket, &delete, None, false)?
-                }
+                Some(object) if object.version == *version => Ok(Gone {
+                    removed: None,
+                    removed_marker: false,
+                    marker: self.delete_current(bucket, key, None, false)?,
+                }),
                 _ => Err(Rejection::Changed),
             };
             results.push((key, result));

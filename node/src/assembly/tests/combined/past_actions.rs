@@ -166,8 +166,13 @@ pub(super) fn purge(world: &mut World) -> Option<()> {
         assert!(refusal.contains("Object Lock"), "{refusal}");
         return None;
     }
-    world.admin(&command);
-    assert_eq!(world.admin(&format!("{command} --dry-run"))["versions"], 0);
+    let preview = format!("{command} --dry-run");
+    if world.admin(&preview)["versions"] != 0 {
+        world.admin(&command);
+    }
+    assert_eq!(world.admin(&preview)["versions"], 0);
+    let refusal = world.admin_beside("report", &command).unwrap_err();
+    assert!(refusal.contains("nothing was erased"), "{refusal}");
     let bucket = world.model.bucket(&name);
     bucket.keys.remove(&key);
     for contents in bucket.snapshots.values_mut() {

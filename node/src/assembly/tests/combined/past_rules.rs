@@ -36,9 +36,9 @@ fn undelete_drops_a_public_acl_only_under_a_block() {
         }
         let done = world.restore_objects(undelete).unwrap();
         assert_eq!(done.made_private, u64::from(is_blocked));
-        world
-            .send(&format!("DELETE /{bucket}?publicAccessBlock"), &[], b"")
-            .ok();
+        if is_blocked {
+            world.admin(&format!("buckets block-public-access {bucket} --lift"));
+        }
         let acl = world.get(&format!("/{bucket}/key?acl")).ok();
         assert_eq!(acl.text().contains("AllUsers"), !is_blocked);
     }

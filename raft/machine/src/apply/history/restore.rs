@@ -6,6 +6,7 @@ use raft_types::keys::{BucketDocumentsKey, BucketKey, BucketNameKey};
 use raft_types::records::{
     BucketNameRecord, Content, DocumentKind, EventKind, ObjectAttributes, ObjectRecord, VersionEntry,
 };
+use raft_types::records::{BucketRecord, Versioning};
 use raft_types::{BucketId, BucketName, Gone, Record, Released, limits};
 
 use super::{check_count, configure};
@@ -17,13 +18,23 @@ use crate::apply::{bucket, delete, events, lock, transfer};
 use crate::port::ReadTables;
 use crate::{history, queries};
 
+/// A restore treats suspended versioning as enabled. A new null version would replace a noncurrent one, which undoing
+/// the restore could not bring back.
+fn open_for_restore<T: ReadTables>(context: &Context<'_, '_, T>, id: BucketId) -> Result<BucketRecord, Stop> {
+    let mut record = bucket::open(context, id)?;
+    if record.versioning == Versioning::Suspended {
+        record.versioning = Versioning::Enabled;
+    }
+    Ok(record)
+}
+
 pub(super) fn objects<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     id: BucketId,
     targets: &[RestoreTarget],
 ) -> Result<Outcome, Stop> {
     check_count(targets.len())?;
-    let bucket = bucket::open(context, id)?;
+    let bucket = open_for_restore(context, id)?;
     let mut blobs_left = MAX_RESTORED_BLOBS;
     let mut results = Vec::new();
     let mut created = Vec::new();
@@ -101,7 +112,7 @@ pub(super) fn delete_current<T: ReadTables>(
     targets: &[VersionTarget],
 ) -> Result<Outcome, Stop> {
     check_count(targets.len())?;
-    let bucket = bucket::open(context, id)?;
+    let bucket = open_for_restore(context, id)?;
     let targets = targets.iter().map(|target| (&target.key, target));
     delete::delete_each(
         context,

@@ -75,6 +75,34 @@ fn history_needs_level_7() {
     assert!(matches!(machine.rejection(command), Rejection::Malformed(_)));
 }
 
+#[test]
+fn a_restore_keeps_the_null_version_of_a_suspended_bucket() {
+    let mut machine = with_window();
+    let mut versions = Vec::new();
+    for versioning in [Versioning::Enabled, Versioning::Suspended] {
+        let blob = machine.new_blob(10, &[1, 2]);
+        let commit = machine.commit("a", written_of(vec![blob]));
+        apply_all(
+            &mut machine,
+            std::iter::once(Command::CommitObject(Box::new(commit))),
+        );
+        versions.push(target("a", machine.current("a").unwrap().version));
+        machine.set_versioning(versioning);
+    }
+    let command = restore(&machine, &versions[1..]);
+    apply_all(&mut machine, std::iter::once(command));
+    let restored = target("a", machine.current("a").unwrap().version);
+    assert!(!versions.contains(&restored));
+
+    let undo = HistoryChange::DeleteCurrent(VersionTargets {
+        targets: vec![restored],
+    });
+    let command = Command::history(machine.bucket, undo);
+    apply_all(&mut machine, std::iter::once(command));
+    assert!(machine.current("a").is_none());
+    assert_eq!(record(&machine).versions, 0, "a version has left the bucket");
+}
+
 /// Writes as many keys as one command deletes, one per second, with the most replicas that are collected inline.
 fn put_many(machine: &mut Machine) -> Vec<VersionTarget> {
     let mut targets = Vec::new();
@@ -111,11 +139,18 @@ fn assert_fits(machine: &Machine, command: Command) {
 fn the_largest_commands_stay_within_the_row_limit() {
     let mut machine = Machine::ready();
     machine.attach_active("three");
+    set_window(&mut machine, false);
+    let oldest = put_many(&mut machine);
     put_many(&mut machine);
+    machine.done(Command::history(machine.bucket, HistoryChange::ResetWindow));
+    // Without a window, each restore also turns a version into garbage.
+    assert_fits(&machine, restore(&machine, &oldest[..MAX_TARGETS]));
+    for chunk in oldest.chunks(MAX_TARGETS) {
+        machine.done(purge(&machine, chunk));
+    }
     machine.set_versioning(Versioning::Enabled);
     let newest = put_many(&mut machine);
     machine.set_versioning(Versioning::Suspended);
-    // Without a window, each restore also turns a null version into garbage.
     assert_fits(&machine, restore(&machine, &newest[..MAX_TARGETS]));
     set_window(&mut machine, false);
     assert_fits(&machine, purge(&machine, &newest[..MAX_TARGETS]));
