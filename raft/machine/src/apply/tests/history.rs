@@ -145,9 +145,10 @@ fn the_largest_commands_stay_within_the_row_limit() {
     machine.done(Command::history(machine.bucket, HistoryChange::ResetWindow));
     // Without a window, each restore also turns a version into garbage.
     assert_fits(&machine, restore(&machine, &oldest[..MAX_TARGETS]));
-    for chunk in oldest.chunks(MAX_TARGETS) {
-        machine.done(purge(&machine, chunk));
-    }
+    
+    let mut machine = Machine::ready();
+    machine.attach_active("three");
+    put_many(&mut machine);
     machine.set_versioning(Versioning::Enabled);
     let newest = put_many(&mut machine);
     machine.set_versioning(Versioning::Suspended);
