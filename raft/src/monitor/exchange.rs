@@ -17,6 +17,10 @@ use crate::network::{CallFailed, within};
 impl Shared {
     /// Refuses a peer unless its history was recently compared and does not differ.
     pub(crate) async fn check_history(&self, peer: RaftId) -> Result<(), Status> {
+        // No peer can be probed until the core has published the membership.
+        if self.state.applied_index() > 0 && self.reach.as_ref().is_some_and(|reach| !reach.knows_members()) {
+            return Err(Status::unavailable("this node is starting"));
+        }
         let is_fresh = || self.health.known.lock().peers.fresh(peer).is_some();
         // A node that is catching up may know only outdated addresses.
         if !is_fresh()

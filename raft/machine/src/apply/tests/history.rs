@@ -145,7 +145,7 @@ fn the_largest_commands_stay_within_the_row_limit() {
     machine.done(Command::history(machine.bucket, HistoryChange::ResetWindow));
     // Without a window, each restore also turns a version into garbage.
     assert_fits(&machine, restore(&machine, &oldest[..MAX_TARGETS]));
-    
+
     let mut machine = Machine::ready();
     machine.attach_active("three");
     put_many(&mut machine);
