@@ -66,6 +66,7 @@ impl AdminGateway for Administrator {
             BackendAction::Attach | BackendAction::Drain | BackendAction::Cancel
         ) {
             roles::require(&admin, AdminRole::Admin, "removing a backend")?;
+            roles::refuse_key_if_protected(self.service()?, &admin, "removing a backend").await?;
         }
         self.service()?.change_backend(&admin, request).await
     }

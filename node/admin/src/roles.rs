@@ -1,12 +1,16 @@
 //! The role that each admin call needs, for gRPC, the HTTP API and the console alike.
 
 use api_admin::port::{Admin, AdminRole, Error};
-use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
 use node_common::audit;
+use node_storage::rows;
 use raft_types::MillisUtc;
 use tonic::Status;
 use tonic::service::Routes;
+
+use crate::administrator::Administrator;
+use crate::service::{AdminService, fault};
 
 /// Calls that name objects or show logs need an operator, although they change nothing.
 #[rustfmt::skip]
@@ -47,6 +51,16 @@ const NOT_FOR_KEYS: [&str; 4] = [
     "SetSnapshotSchedule",
 ];
 
+/// The calls of the role `admin` that keys keep while history is protected. The others may yield the cluster's secrets,
+/// reach a node's files, or remove or redirect storage.
+#[rustfmt::skip]
+const SAFE_FOR_HISTORY: &[&str] = &[
+    "CreateAccessKey", "CreateUser", "DeleteAccessKey", "DeleteUser", "RotateAccessKey", "UpdateAccessKey", "UpdateUser",
+    "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateRole", "RevokeToken",
+    "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner",
+    "AwaitNextSecond", "CopySnapshot", "PlanRestore", "RestoreBucket", "RestoreObjects",
+];
+
 /// The least role that may make a call, named without its service.
 pub fn needed(call: &str) -> AdminRole {
     let row = ROLES.iter().find(|(_, calls)| calls.contains(&call));
@@ -62,9 +76,48 @@ pub fn authorize(admin: &Admin, call: &str) -> Result<(), Status> {
     Ok(())
 }
 
+/// Follows [`authorize`], and refuses the calls with which a key could get around a protected window or a snapshot.
+pub async fn protect_history(node: &Administrator, admin: &Admin, call: &str) -> Result<(), Status> {
+    if !is_key(admin) || needed(call) < AdminRole::Admin || SAFE_FOR_HISTORY.contains(&call) {
+        return Ok(());
+    }
+    match refuse_key_if_protected(node.service()?, admin, call).await {
+        Err(Error::Refused(why)) => Err(Status::permission_denied(why)),
+        other => other.map_err(Status::from),
+    }
+}
+
+pub(crate) async fn refuse_key_if_protected(
+    service: &AdminService,
+    admin: &Admin,
+    what: &str,
+) -> Result<(), Error> {
+    if is_key(admin) && service.query(has_protected_history).await? {
+        refuse_key(
+            admin,
+            &format!("a bucket has a protected window or a snapshot, and {what}"),
+        )?;
+    }
+    Ok(())
+}
+
+fn has_protected_history(tables: &raft::View) -> Result<bool, Error> {
+    for row in rows::histories(tables) {
+        let (_, history) = row.map_err(fault)?;
+        if history.is_protected || history.newest_snapshot.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn is_key(admin: &Admin) -> bool {
+    admin.to_string().contains(WITH_KEY)
+}
+
 /// Refuses an admin whose credential also works for S3.
 pub(crate) fn refuse_key(admin: &Admin, what: &str) -> Result<(), Error> {
-    if !admin.to_string().contains(WITH_KEY) {
+    if !is_key(admin) {
         return Ok(());
     }
     audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for an access key");
@@ -107,18 +160,32 @@ pub(crate) fn require(admin: &Admin, role: AdminRole, what: &str) -> Result<(), 
 }
 
 /// Authorizes every call of these services.
-pub(crate) fn guarded(services: Routes) -> Routes {
-    let guard = async |request: Request, next: Next| {
-        let call = request.uri().path().rsplit('/').next().unwrap_or_default();
-        let admin = request.extensions().get::<Admin>();
-        let admin =
-            admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"));
-        match admin.and_then(|admin| authorize(admin, call)) {
+pub(crate) fn guarded(node: Administrator, services: Routes) -> Routes {
+    let guard = async |State(node): State<Administrator>, request: Request, next: Next| {
+        let call = request
+            .uri()
+            .path()
+            .rsplit('/')
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        let admin = request.extensions().get::<Admin>().cloned();
+        match admit(&node, admin, &call).await {
             Ok(()) => node_cluster::warnings::attach_to(next.run(request)).await,
             Err(status) => status.into_http(),
         }
     };
-    services.into_axum_router().layer(from_fn(guard)).into()
+    services
+        .into_axum_router()
+        .layer(from_fn_with_state(node, guard))
+        .into()
+}
+
+async fn admit(node: &Administrator, admin: Option<Admin>, call: &str) -> Result<(), Status> {
+    let admin =
+        admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))?;
+    authorize(&admin, call)?;
+    protect_history(node, &admin, call).await
 }
 
 #[cfg(test)]

@@ -60,7 +60,10 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(SignOnServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))
         .add_service(UsersServer::new(administrator.clone()));
-    crate::roles::guarded(with_admin_service(administrator.clone(), topics))
+    crate::roles::guarded(
+        administrator.clone(),
+        with_admin_service(administrator.clone(), topics),
+    )
 }
 
 /// The admin listeners. Dropping this stops accepting connections.

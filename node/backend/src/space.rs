@@ -1,5 +1,6 @@
 //! Free space of a file system, and the reserve that object data must leave for the metadata.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -30,6 +31,31 @@ pub struct Space {
     pub reserve: u64,
     /// Free for object data: above the reserve, and 0 if inodes are running out.
     pub usable: u64,
+    /// Not free, because this process has allocated it for bodies that are still arriving.
+    pub preallocated: u64,
+}
+
+/// Bytes by file system id. Global, because backends can share a file system.
+static PREALLOCATED: Mutex<BTreeMap<u64, u64>> = Mutex::new(BTreeMap::new());
+
+/// Counts towards [`Space::preallocated`] until it is dropped.
+pub(crate) struct Preallocation {
+    file_system: u64,
+    bytes: u64,
+}
+
+impl Preallocation {
+    pub(crate) fn new(file: impl AsFd, bytes: u64) -> Option<Self> {
+        let file_system = rustix::fs::fstatvfs(file).ok()?.f_fsid;
+        *PREALLOCATED.lock().entry(file_system).or_default() += bytes;
+        Some(Self { file_system, bytes })
+    }
+}
+
+impl Drop for Preallocation {
+    fn drop(&mut self) {
+        *PREALLOCATED.lock().entry(self.file_system).or_default() -= self.bytes;
+    }
 }
 
 impl Reserve {
@@ -73,6 +99,7 @@ impl Reserve {
             free,
             reserve,
             usable,
+            preallocated: PREALLOCATED.lock().get(&stat.f_fsid).copied().unwrap_or(0),
         })
     }
 }
@@ -95,6 +122,18 @@ mod tests {
         ] {
             assert_eq!(default_reserve(total), reserve);
         }
+    }
+
+    #[test]
+    fn a_preallocation_counts_until_it_is_dropped() {
+        // More than the puts of concurrent tests.
+        let bytes = 1 << 50;
+        let file = tempfile::tempfile().unwrap();
+        let counted = || Reserve::default().measure_open(&file).unwrap().preallocated;
+        let preallocation = Preallocation::new(&file, bytes);
+        assert!(counted() >= bytes);
+        drop(preallocation);
+        assert!(counted() < bytes);
     }
 
     #[test]

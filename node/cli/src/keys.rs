@@ -9,7 +9,7 @@ use api_admin::{AdminClient, CallError};
 use clap::Subcommand;
 
 use crate::follow::Follower;
-use crate::table::{bytes, moment, table, text};
+use crate::table::{bytes, counted, moment, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
 #[derive(Subcommand)]
@@ -118,8 +118,8 @@ async fn convert(
     let mut follower = Follower::new();
     let line = |now: &Conversion| {
         format!(
-            "{done} {} objects ({}); {} failed",
-            now.objects,
+            "{done} {} ({}); {} failed",
+            counted(now.objects, "object"),
             bytes(now.bytes),
             now.failed
         )
@@ -161,7 +161,7 @@ async fn convert(
     let why = match (end.paused, end.failed) {
         (true, _) => format!("the job is paused; `holdfast admin jobs resume {job}` continues it"),
         (false, 1..) => {
-            "the leader's log names the objects that failed and why; open uploads must be completed or aborted, then run this again".to_owned()
+            "the leader's log names the objects that failed and why; open uploads must be completed or aborted, and deleted buckets undeleted or left to expire, then run this again".to_owned()
         }
         (false, 0) => return Ok(()),
     };

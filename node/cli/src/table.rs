@@ -2,7 +2,7 @@
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
-pub(crate) use node_common::human::{bytes, moment, span};
+pub(crate) use node_common::human::{bytes, counted, moment, span};
 
 /// Spaces between two columns.
 const GAP: u16 = 2;

@@ -32,7 +32,7 @@ pub fn moment(millis: u64) -> String {
     format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
 }
 
-/// A time span in its two largest units.
+/// A time span in its two largest units, without a second one that is zero.
 pub fn span(millis: u64) -> String {
     let seconds = millis / 1000;
     let days = seconds / 86_400;
@@ -42,9 +42,16 @@ pub fn span(millis: u64) -> String {
         (0, 0, 0) if millis < 10_000 => format!("{:.1} s", millis as f64 / 1000.0),
         (0, 0, 0) => format!("{seconds} s"),
         (0, 0, _) => format!("{minutes} min"),
+        (0, _, 0) => format!("{hours} h"),
         (0, ..) => format!("{hours} h {minutes} min"),
+        (_, 0, _) => format!("{days} d"),
         _ => format!("{days} d {hours} h"),
     }
+}
+
+/// A number with a noun whose plural ends in "s".
+pub fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Escapes control characters other than line breaks, and bidirectional overrides, so that text from users cannot
@@ -75,6 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_one_is_singular() {
+        assert_eq!(
+            [0, 1, 2].map(|number| counted(number, "key")),
+            ["0 keys", "1 key", "2 keys"]
+        );
+    }
+
+    #[test]
     fn bytes_and_times_are_short_at_every_size() {
         for (amount, expected) in [
             (0, "0 B"),
@@ -93,7 +108,9 @@ mod tests {
             (9_940, "9.9 s"),
             (59_999, "59 s"),
             (60_000, "1 min"),
-            (3_600_000, "1 h 0 min"),
+            (3_600_000, "1 h"),
+            (3_660_000, "1 h 1 min"),
+            (14 * 86_400_000, "14 d"),
             (90_000_000, "1 d 1 h"),
         ] {
             assert_eq!(span(millis), expected);

@@ -184,6 +184,7 @@ impl Services {
             node: &self.0,
             seen,
         };
+        Box::pin(roles::protect_history(call.node, &call.admin, C::NAME)).await?;
         Ok(Box::pin(C::run(call, request)).await?)
     }
 

@@ -175,6 +175,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         incarnation.cluster,
         found(&summary)
     ))?;
+    super::recover::print_purge_reminder();
     finish(destination, local, &incarnation).map(|()| print_next_step())
 }
 

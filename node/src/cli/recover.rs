@@ -146,6 +146,14 @@ pub(super) fn automatic_backup(
     Ok(runtime()?.block_on(fetch(config, until, None, &warn))?)
 }
 
+/// Unconditional, because the metadata keeps no record of a purge.
+pub(super) fn print_purge_reminder() {
+    eprintln!(
+        "holdfast: purged keys can return in a recovery; if the audit log has `admin.history.purge` events, check those \
+         keys and repeat `holdfast admin buckets history purge`"
+    );
+}
+
 pub(super) fn warn(warning: String) {
     eprintln!("holdfast: warning: {}", node_common::human::printable(&warning));
 }

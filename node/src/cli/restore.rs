@@ -141,6 +141,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         eprintln!("holdfast: this was a dry run; nothing was changed");
         return Ok(());
     }
+    super::recover::print_purge_reminder();
     finish(destination, local, &staged.commit()?)
 }
 

@@ -110,6 +110,9 @@ pub struct SpaceDemand {
     /// Its size if it was refused; 0 if it only left too little for later writes.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
+    /// Whether `bytes` is only the length that the client declared. Nothing is deleted for that.
+    #[prost(bool, tag = "5")]
+    pub is_unsent: bool,
 }
 
 /// The space of a directory backend, in bytes.
@@ -121,6 +124,9 @@ pub struct DiskSpace {
     pub usable: u64,
     #[prost(uint64, tag = "2")]
     pub reserve: u64,
+    /// Allocated for bodies that are still arriving.
+    #[prost(uint64, tag = "3")]
+    pub preallocated: u64,
 }
 
 impl About {

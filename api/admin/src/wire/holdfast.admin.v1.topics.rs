@@ -3619,6 +3619,9 @@ pub struct PurgeKeyRequest {
     pub from_snapshots: bool,
     #[prost(bool, tag = "4")]
     pub dry_run: bool,
+    /// Erases only this deleted or overwritten version.
+    #[prost(string, optional, tag = "5")]
+    pub version_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

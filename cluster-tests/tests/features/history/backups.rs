@@ -30,7 +30,8 @@ async fn undelete_works_after_restoring_a_backup() {
     let drill = tools::succeed_within(machine.command(restore).arg("--dry-run"), PATIENCE);
     assert!(!drill.contains("cannot be read"), "{drill}");
     machine.wipe(&["var/metadata"]);
-    tools::succeed_within(&mut machine.command(restore), PATIENCE);
+    let output = tools::succeed_within(&mut machine.command(restore), PATIENCE);
+    assert!(output.contains("purged keys can return"), "{output}");
     machine.serve();
     let held = machine.until_admin("jobs held --resume --yes").await;
     assert!(held.contains("history"), "{held}");

@@ -111,7 +111,9 @@ fn resolve(
     };
     if let Some(time) = request.until_ms.map(MillisUtc) {
         if time.seconds() <= plan.at_ms / 1000 {
-            return Err(invalid("--until must be at least a second after --at"));
+            return Err(invalid(
+                "--until must be at least a second after --at or the snapshot",
+            ));
         }
         until = until.min(lookup::position(tables, &bucket, time)?);
     }

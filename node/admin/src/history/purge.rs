@@ -24,10 +24,22 @@ pub(super) async fn purge(
     request: PurgeKeyRequest,
 ) -> Result<PurgeReport, Error> {
     let key: ObjectKey = parse(&request.key)?;
+    let only = request
+        .version_id
+        .as_deref()
+        .map(parse::<VersionId>)
+        .transpose()?;
     service.gateway.prepare_purge().await.map_err(gateway_failed)?;
     let name = request.bucket.clone();
     let wanted = key.clone();
-    let (mut report, targets) = service.query(move |tables| find(tables, &name, &wanted)).await?;
+    let (mut report, targets) = service
+        .query(move |tables| find(tables, &name, &wanted, only))
+        .await?;
+    if let Some(version) = only.filter(|_| report.versions == 0) {
+        return Err(Error::NotFound(format!(
+            "the history of this key has no version {version}; if it is live, delete it with an S3 client first"
+        )));
+    }
     report.remains.extend(remains(service));
     if request.dry_run {
         return Ok(report);
@@ -39,7 +51,7 @@ pub(super) async fn purge(
         )));
     }
     // Logged first, because a purge that fails or is cancelled may have erased some versions.
-    audit!(WARN, "admin.history.purge", %admin, bucket = %request.bucket, key = loggable(service, &request.key), versions = report.versions, %snapshots, "admin is purging a key");
+    audit!(WARN, "admin.history.purge", %admin, bucket = %request.bucket, key = loggable(service, &request.key), version_id = request.version_id.as_deref(), versions = report.versions, %snapshots, "admin is purging a key");
     for (bucket, versions) in targets {
         for chunk in versions.chunks(MAX_TARGETS) {
             let targets = chunk
@@ -55,13 +67,22 @@ pub(super) async fn purge(
     Ok(report)
 }
 
-fn find(tables: &View, name: &str, key: &ObjectKey) -> Result<(PurgeReport, Targets), Error> {
+fn find(
+    tables: &View,
+    name: &str,
+    key: &ObjectKey,
+    only: Option<VersionId>,
+) -> Result<(PurgeReport, Targets), Error> {
     let mut report = PurgeReport::default();
     let mut targets = Vec::new();
     let mut has_external = false;
     let mut has_uploads = false;
     for bucket in lookup::all_named(tables, name)? {
-        let found = KeyVersions::read(tables, bucket.id, key).map_err(fault)?;
+        let found = match only {
+            Some(version) => KeyVersions::removed(tables, bucket.id, key, version),
+            None => KeyVersions::read(tables, bucket.id, key),
+        }
+        .map_err(fault)?;
         if let Some(version) = found.locked {
             return Err(Error::Refused(format!(
                 "nothing was erased, because Object Lock protects version {version}; `aws s3api head-object \

@@ -1,15 +1,18 @@
 //! The `History` service.
 
-use api_admin::port::Admin;
+use api_admin::port::{Admin, AdminRole};
 use api_admin::proto::history_server::History;
 use api_admin::proto::{RestorePlan, RestoreProgress};
+use node_storage::objects::history::KeyVersions;
 use node_storage::testing::{World, bytes};
+use raft_types::BucketId;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
 
 use super::admin_service;
-use crate::Administrator;
+use crate::servers::AdminServers;
+use crate::{Administrator, roles};
 
 /// A request about the world's bucket.
 fn request<T: DeserializeOwned>(mut fields: Value) -> Request<T> {
@@ -146,6 +149,65 @@ async fn snapshot_is_purged_and_copied() {
     for expected in [[1, 0], [0, 1]] {
         let done = admin.copy_snapshot(copy("copy")).await.unwrap().into_inner();
         assert_eq!([done.restored, done.unchanged], expected);
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn purge_of_one_version_spares_the_others() {
+    let (world, admin) = with_objects(&["a"]).await;
+    set_window(&admin, 3_600_000).await;
+    admin
+        .create_snapshot(request(json!({"name": "kept"})))
+        .await
+        .unwrap();
+    for seed in [2, 3] {
+        world.put("a", &bytes(seed, 10)).await.unwrap();
+    }
+    let versions = || {
+        KeyVersions::read(&world.metadata.local(), BucketId(1), &"a".parse().unwrap())
+            .unwrap()
+            .versions
+    };
+    let before = versions();
+    let purge = |index: usize| request(json!({"key": "a", "version_id": before[index].to_string()}));
+    assert_refused(admin.purge_key(purge(0)).await, "kept");
+    assert_refused(admin.purge_key(purge(2)).await, "if it is live");
+    admin.purge_key(purge(1)).await.unwrap();
+    assert_eq!(versions(), [before[0], before[2]]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn admin_key_cannot_get_around_protection() {
+    let (world, admin) = with_objects(&[]).await;
+    let key = roles::of_key("ann", AdminRole::Admin, None);
+    let invite = || roles::protect_history(&admin, &key, "InviteMachine");
+    let window = json!({"window_ms": 3_600_000, "is_protected": true});
+    admin.set_history_window(request(window)).await.unwrap();
+    assert_refused(invite().await, "protected window");
+    set_window(&admin, 3_600_000).await;
+    invite().await.unwrap();
+    admin
+        .create_snapshot(request(json!({"name": "s"})))
+        .await
+        .unwrap();
+    assert_refused(invite().await, "snapshot");
+
+    let api = AdminServers::new(admin.clone()).http_api();
+    let token = Admin::with_role("admin token", AdminRole::Admin);
+    for (caller, method, path, is_refused) in [
+        (&key, "POST", "v1/Admin/ApplySettings", true),
+        (&key, "DELETE", "backends/other", true),
+        (&key, "POST", "v1/History/PlanRestore", false),
+        (&token, "POST", "v1/Admin/ApplySettings", false),
+    ] {
+        let head = http::Request::builder()
+            .method(method)
+            .uri(format!("/admin/api/{path}"));
+        let response = Box::pin(api.answer(caller.clone(), head.body("".into()).unwrap())).await;
+        let text = String::from_utf8_lossy(response.body());
+        assert_eq!(text.contains("protected window"), is_refused, "{path}: {text}");
     }
     world.shutdown().await;
 }

@@ -23,6 +23,7 @@ use crate::body::{Body, BodyError};
 use crate::budget::{BodyMemory, SMALL_BATCH, Taken};
 use crate::error::ErrorKind;
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
+use crate::space::Preallocation;
 
 /// Spare memory by which a batch grows if it is available. Large enough that the thread handoff is negligible compared
 /// with the copy.
@@ -234,6 +235,7 @@ struct Pending {
     digest: Digest,
     /// `None` once the space for the whole body is allocated.
     headroom: Option<Headroom>,
+    preallocation: Option<Preallocation>,
     threads: Arc<Threads>,
 }
 
@@ -265,6 +267,7 @@ impl Pending {
             size: 0,
             digest,
             headroom: Some(headroom),
+            preallocation: None,
             threads: Arc::clone(tree.threads()),
         };
         if reserve > 0 {
@@ -298,6 +301,7 @@ impl Pending {
             }
             Err(_) => Ok(()),
             Ok(()) => {
+                self.preallocation = Preallocation::new(file, length);
                 // Concurrent puts may all have passed the first check.
                 self.check_headroom(0)?;
                 self.headroom = None;

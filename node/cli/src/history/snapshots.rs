@@ -13,7 +13,7 @@ use super::undelete::RestoreOptions;
 use super::{Client, windows};
 use crate::follow::{Follower, retried};
 use crate::show::UNKNOWN;
-use crate::table::{bytes, moment, table, text};
+use crate::table::{bytes, counted, moment, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
 #[derive(Subcommand)]
@@ -178,7 +178,11 @@ impl SnapshotArgs {
             follower.show(
                 1,
                 1,
-                format!("copied {} objects ({})", tally.changes(), bytes(tally.sum.bytes)),
+                format!(
+                    "copied {} ({})",
+                    counted(tally.changes(), "object"),
+                    bytes(tally.sum.bytes)
+                ),
             );
         }
         drop(follower);

@@ -4,7 +4,7 @@ use api_admin::proto::RestoreProgress;
 use serde::Serialize;
 
 use crate::AdminError;
-use crate::table::bytes;
+use crate::table::{bytes, counted};
 
 const FIRST_KEYS: usize = 10;
 /// Skipped keys in the result. Further ones go to standard error.
@@ -64,41 +64,41 @@ impl Tally {
     pub(super) fn show_as(&self, verb: &str) -> String {
         let sum = &self.sum;
         let mut lines = vec![format!(
-            "{verb} {} objects ({})",
-            sum.restored + sum.replaced,
+            "{verb} {} ({})",
+            counted(sum.restored + sum.replaced, "object"),
             bytes(sum.bytes)
         )];
         let removal = if self.dry_run {
-            "new objects would be removed"
+            "new objects to remove"
         } else {
-            "new objects were removed"
+            "new objects removed"
         };
         let counts = [
-            (sum.replaced, "of them replace a newer version"),
+            (sum.replaced, "of those, replacing a newer version"),
             (
                 sum.made_private,
-                "of them lose an ACL that the bucket no longer accepts",
+                "of those, losing an ACL that the bucket no longer accepts",
             ),
             (
                 sum.expiring,
-                "of them match a lifecycle rule, which may delete them again",
+                "of those, matching a lifecycle rule, which may delete them again",
             ),
             (sum.removed, removal),
-            (sum.unchanged, "objects are already there"),
+            (sum.unchanged, "already there"),
             (
                 sum.overwritten,
-                "overwritten objects are left alone; --overwrites rolls them back",
+                "overwritten, and left alone without --overwrites",
             ),
             (
                 sum.changed_later,
-                "keys are left alone because they changed after --until or the start of this command",
+                "left alone because of a change after --until or the start of this command",
             ),
         ];
         lines.extend(
             counts
                 .iter()
                 .filter(|(count, _)| *count > 0)
-                .map(|(count, what)| format!("{count} {what}")),
+                .map(|(count, what)| format!("{what}: {count}")),
         );
         if self.dry_run && self.changes() > 0 {
             lines.push("first keys:".to_owned());
@@ -125,7 +125,8 @@ impl Tally {
         match self.skipped_count {
             0 => Ok(()),
             count => Err(AdminError::Other(format!(
-                "{count} objects were skipped; the output says why"
+                "skipped {}; the output says why",
+                counted(count, "object")
             ))),
         }
     }

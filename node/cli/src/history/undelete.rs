@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_admin::proto::{RestoreObjectsRequest, RestorePlan, RestoreRequest};
 use api_admin::{AdminClient, CallError};
 use clap::Args;
-use node_common::human::printable;
+use node_common::human::{counted, printable};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
@@ -30,9 +30,6 @@ pub(crate) struct UndeleteArgs {
     /// Also roll back objects that were overwritten.
     #[arg(long)]
     overwrites: bool,
-    /// Leave keys alone that changed from this time on. Defaults to the start of this command.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    until: Option<u64>,
     /// Bring a deleted bucket back under another name.
     #[arg(long = "as", value_name = "NEWNAME")]
     new_name: Option<String>,
@@ -48,6 +45,9 @@ pub(crate) struct RestoreOptions {
     /// Delete the keys that did not exist then.
     #[arg(long)]
     remove_new: bool,
+    /// Leave keys alone that changed from this time on. Defaults to the start of this command.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<u64>,
     /// Show the preview and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -62,7 +62,6 @@ impl UndeleteArgs {
         request.bucket = self.bucket;
         request.at_ms = Some(self.at);
         request.overwrites = self.overwrites;
-        request.until_ms = self.until;
         request.new_name = self.new_name;
         self.options.run(Client::new(node.channel()), request, form).await
     }
@@ -77,6 +76,8 @@ impl RestoreOptions {
     ) -> Result<(), AdminError> {
         request.prefix = self.prefix.unwrap_or_default();
         request.remove_new = self.remove_new;
+        request.until_ms = self.until;
+        let planned_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
         let plan = retried(async || client.plan_restore(request.clone()).await).await?;
         eprintln!(
             "holdfast: comparing bucket {} with its state at {}",
@@ -96,6 +97,7 @@ impl RestoreOptions {
             client,
             request,
             plan,
+            planned_ms,
         };
         let mut tally = restore.preview().await?;
         let has_work = tally.changes() > 0 || restore.plan.is_deleted;
@@ -116,6 +118,7 @@ struct Restore {
     client: Client,
     request: RestoreRequest,
     plan: RestorePlan,
+    planned_ms: u64,
 }
 
 impl Restore {
@@ -141,7 +144,11 @@ impl Restore {
             if tally.sum.next.is_none() {
                 return Ok(tally);
             }
-            follower.show(1, 1, format!("found {} changes so far", tally.changes()));
+            follower.show(
+                1,
+                1,
+                format!("found {} so far", counted(tally.changes(), "change")),
+            );
         }
     }
 
@@ -152,6 +159,9 @@ impl Restore {
         }
         let began = Instant::now();
         let start = self.next_second().await?;
+        let continuation = continuation(&self.plan, self.request.clone(), self.planned_ms.min(start));
+        // A process that is killed cannot print it later.
+        eprintln!("holdfast: if this is interrupted, continue with: {continuation}");
         let mut tally = Tally::default();
         let result = self.all_pages(&mut tally, preview.changes()).await;
         if self.plan.window_ms > 0 {
@@ -170,15 +180,7 @@ impl Restore {
         }
         form.write(&tally, Tally::show)?;
         if result.is_err() {
-            if self.request.snapshot.is_none() {
-                // The next run must also spare what clients have written during this one.
-                self.request.until_ms.get_or_insert(start);
-            }
-            // An age would mean another time by now.
-            eprintln!(
-                "holdfast: to continue: {}",
-                command_line(&self.plan.bucket, &self.request)
-            );
+            eprintln!("holdfast: to continue: {continuation}");
         }
         result.and_then(|()| tally.check_complete())
     }
@@ -209,10 +211,21 @@ impl Restore {
             follower.show(
                 total,
                 total.saturating_sub(done),
-                format!("{done} of {total} objects"),
+                format!("{done} of {}", counted(total, "object")),
             );
         }
     }
+}
+
+/// The command that finishes a restore, and spares what clients have written since it was planned.
+fn continuation(plan: &RestorePlan, mut request: RestoreRequest, planned_ms: u64) -> String {
+    // `--until` needs a window. Without one, a restore replaces and removes nothing.
+    if plan.window_ms > 0 {
+        request
+            .until_ms
+            .get_or_insert(planned_ms.max(plan.at_ms + 1000) / 1000 * 1000);
+    }
+    command_line(&plan.bucket, &request)
 }
 
 fn command_line(bucket: &str, request: &RestoreRequest) -> String {
@@ -250,6 +263,30 @@ fn shell_word(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn continuation_spares_writes_since_the_first_run() {
+        let mut plan = RestorePlan::default();
+        plan.bucket = "b".to_owned();
+        let mut request = RestoreRequest::default();
+        request.snapshot = Some("s".to_owned());
+        assert_eq!(
+            continuation(&plan, request.clone(), 5500),
+            "holdfast admin snapshots restore b s"
+        );
+        plan.window_ms = 60_000;
+        for snapshot in [Some("s".to_owned()), None] {
+            request.snapshot = snapshot;
+            for (given, planned, second) in [(None, 5500, 5), (None, 500, 1), (Some(3000), 5500, 3)] {
+                request.until_ms = given;
+                let line = continuation(&plan, request.clone(), planned);
+                assert!(
+                    line.ends_with(&format!(" --until 1970-01-01T00:00:0{second}Z")),
+                    "{line}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn printed_command_quotes_the_prefix() {

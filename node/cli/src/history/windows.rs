@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use super::Client;
 use super::time::parse_millis;
 use crate::show::UNKNOWN;
-use crate::table::{bytes, moment, span, table, text};
+use crate::table::{bytes, counted, moment, span, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
 #[derive(Subcommand)]
@@ -59,6 +59,9 @@ pub(crate) struct PurgeArgs {
     bucket: String,
     /// Key of the object.
     key: String,
+    /// Erase only this deleted or overwritten version, such as one that `backends lost` lists.
+    #[arg(long, value_name = "ID")]
+    version_id: Option<String>,
     /// Also erase it from the snapshots that hold it.
     #[arg(long)]
     from_snapshots: bool,
@@ -184,6 +187,7 @@ impl PurgeArgs {
         let mut request = PurgeKeyRequest::default();
         request.bucket = self.bucket;
         request.key = self.key;
+        request.version_id = self.version_id;
         request.from_snapshots = self.from_snapshots;
         request.dry_run = true;
         let found = client.purge_key(request.clone()).await?.into_inner();
@@ -215,8 +219,8 @@ impl PurgeArgs {
 
 fn show_purge(verb: &str, report: &PurgeReport) -> String {
     let mut lines = vec![format!(
-        "{verb} {} versions ({})",
-        report.versions,
+        "{verb} {} ({})",
+        counted(report.versions, "version"),
         bytes(report.bytes)
     )];
     if !report.snapshots.is_empty() {

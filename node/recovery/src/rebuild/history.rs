@@ -3,11 +3,11 @@
 use node_storage::rows::{self, RemovedObject};
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
-use raft_machine::queries::{self, Lookup};
+use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_machine::{Fault, history};
 use raft_types::history::{ExpireHistory, HistoryChange, VersionTarget, VersionTargets};
 use raft_types::records::{Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName};
-use raft_types::{BucketId, BucketName, ObjectKey, VersionId};
+use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, VersionId};
 
 use super::backup::{Backup, blobs_of, have_replicas, is_readable};
 use super::draft::Draft;
@@ -194,4 +194,47 @@ fn finding(bucket: &BucketName, row: &RemovedObject, detail: String) -> FindingR
         detail,
         ..FindingRecord::default()
     }
+}
+
+/// A purge leaves no record. It shows as a version that `newer` lacks although its history reaches back far enough.
+pub(crate) fn report_purges(
+    newer: &View,
+    restored: &View,
+    taken: MillisUtc,
+    mut report: impl FnMut(&BucketName, String) -> Result<(), RebuildError>,
+) -> Result<(), RebuildError> {
+    for (bucket, record) in queries::live_and_deleted_buckets(restored)? {
+        let later = history::record(newer, bucket)?;
+        let is_same = history::live_or_deleted_bucket(newer, bucket)?
+            .is_some_and(|other| other.created == record.created);
+        if !is_same || later.window_millis == 0 {
+            continue;
+        }
+        let mut check = |key: &ObjectKey,
+                         object: &ObjectRecord,
+                         live_at: MillisUtc|
+         -> Result<(), RebuildError> {
+            if live_at >= later.complete_from && same_version(newer, bucket, key, object)?.is_none() {
+                report(
+                    &record.name,
+                    format!(
+                        "version {} of {key:?} in bucket {} returns, but was probably purged after the backup; \
+                     if so, repeat `holdfast admin buckets history purge`",
+                        object.version, record.name
+                    ),
+                )?;
+            }
+            Ok(())
+        };
+        for row in rows::versions(restored, bucket, VersionStart::Beginning) {
+            if let (key, VersionEntry::Object(object)) = row? {
+                check(&key, &object, taken)?;
+            }
+        }
+        for row in rows::removed_objects(restored, bucket) {
+            let row = row?;
+            check(&row.key, &row.object, row.removed.time)?;
+        }
+    }
+    Ok(())
 }

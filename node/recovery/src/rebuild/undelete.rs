@@ -144,7 +144,10 @@ pub(super) fn run(scan: &Scan<'_>, draft: &mut Draft, earlier: &Backup) -> Resul
             history::note_changed_snapshots(draft, earlier, bucket, &record.name)?;
         }
     }
-
+    let taken = queries::clock(&earlier.view)?;
+    history::report_purges(&scan.backup.view, &draft.view(), taken, |name, detail| {
+        history::note_bucket(draft, name, detail)
+    })?;
     Ok(count)
 }
 

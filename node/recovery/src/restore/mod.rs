@@ -85,8 +85,10 @@ impl Staged {
         report: &Report<'_>,
     ) -> Result<(), RebuildError> {
         self.totals.lost_versions += losses::list_absent(newer, &self.draft.view(), is_expected, report)?;
-        later_history::warn_of_purges(newer, &self.draft.view(), self.taken, report)?;
-        Ok(())
+        history::report_purges(newer, &self.draft.view(), self.taken, |_, warning| {
+            (report.warn)(warning);
+            Ok(())
+        })
     }
 
     pub fn commit(self) -> Result<NewLife, RebuildError> {

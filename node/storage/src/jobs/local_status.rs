@@ -186,6 +186,7 @@ impl LocalNodeStatus {
                     DiskSpace {
                         usable: space.usable,
                         reserve: space.reserve,
+                        preallocated: space.preallocated,
                     },
                 );
             }

@@ -44,6 +44,7 @@ mod lock_clock;
 mod lost_copies;
 mod memory;
 mod multipart;
+mod no_space;
 mod old_versions;
 mod owners;
 mod past;

@@ -141,13 +141,25 @@ impl Gateway {
                     let open = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
                     check_algorithm(view.tables(), *algorithm)?;
                     gateway.check_bucket_quota(view.tables(), caller, &open.bucket, None, *length)?;
-                    let route = gateway
-                        .place(view.tables(), &open.bucket, open.record.placement, *length)?
-                        .pinned_to(&open.record.backends);
+                    let route = gateway.place(view.tables(), &open.bucket, open.record.placement, *length);
                     Ok((open, route))
                 },
             )
             .await?;
+        let route = match route {
+            Ok(route) => route.pinned_to(&open.record.backends),
+            Err(refusal) => {
+                Box::pin(self.request_space(
+                    view,
+                    &open.bucket,
+                    open.record.placement,
+                    body,
+                    source_memory > 0,
+                ))
+                .await?;
+                return Err(refusal);
+            }
+        };
         let wanted = open.record.algorithm.map(translate::port_algorithm);
         let computed = match (wanted, body.declared_checksum()) {
             (Some(wanted), Some(declared)) if wanted != declared => return Err(Error::ChecksumKindMismatch),

@@ -28,7 +28,7 @@ use super::gateway::Gateway;
 use super::storage_class::ChosenClass;
 use super::translate;
 use crate::metadata::RequestView;
-use crate::replicas::{BodyFacts, Route, WrittenBody};
+use crate::replicas::{BodyFacts, ClientWrite, Route, WrittenBody};
 
 /// Whose bytes a body is.
 pub(super) struct BodyOf<'a> {
@@ -50,7 +50,7 @@ struct AcceptedPut {
     bucket: UsableBucket,
     key: ObjectKey,
     class: ChosenClass,
-    route: Route,
+    route: Result<Route, Error>,
     attributes: ObjectAttributes,
 }
 
@@ -88,6 +88,13 @@ impl Gateway {
             route,
             attributes,
         } = accepted;
+        let route = match route {
+            Ok(route) => route,
+            Err(refusal) => {
+                Box::pin(self.request_space(view, &bucket, class.placement, body, source_memory > 0)).await?;
+                return Err(refusal);
+            }
+        };
         let body = Layered::new(body, customer_key::unlock(Some(&attributes), &caller)?.as_ref())?;
         if self
             .prepare_write(&view, &bucket, &request.key, &request.conditions)
@@ -185,7 +192,7 @@ impl Gateway {
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
         self.check_bucket_quota(view.tables(), caller, &bucket, Some(&key), length)?;
         let class = self.choose_class(caller, &bucket.record.name)?;
-        let route = self.place(view.tables(), &bucket, class.placement, length)?;
+        let route = self.place(view.tables(), &bucket, class.placement, length);
         Ok(AcceptedPut {
             bucket,
             key,
@@ -277,7 +284,10 @@ impl Gateway {
         length: u64,
     ) -> Result<Route, Error> {
         Route::plan_for(
-            Some(bucket.id),
+            Some(ClientWrite {
+                bucket: bucket.id,
+                is_received: false,
+            }),
             &self.parts.backends,
             tables,
             &bucket.record.name,

@@ -74,6 +74,13 @@ impl Capacity {
             .any(|backend| self.is_under_pressure(*backend))
     }
 
+    /// The space that a backend's disk would regain if the bodies in flight never arrived.
+    pub(crate) fn preallocated(&self, backend: BackendId) -> u64 {
+        self.disks
+            .get(&backend)
+            .map_or(0, |disk| disk.reported.preallocated)
+    }
+
     pub(crate) fn lacks(&self, candidate: &Candidate, bytes: u64) -> bool {
         self.space(candidate).is_some_and(|disk| disk.usable <= bytes)
     }

@@ -18,8 +18,17 @@ pub(crate) fn headroom(capacity: u64) -> u64 {
     (capacity / 32).min(MAX_HEADROOM)
 }
 
-/// The last part is the size's order of magnitude, so that a body that can never fit does not hide one that can.
-type WriteKind = (BucketId, StorageClass, u32);
+/// A client's write.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientWrite {
+    pub(crate) bucket: BucketId,
+    /// Whether its whole body has arrived.
+    pub(crate) is_received: bool,
+}
+
+/// Ends with the size's order of magnitude and `is_unsent`, so that a body that can never fit, or was not sent, does not
+/// hide another.
+type WriteKind = (BucketId, StorageClass, u32, bool);
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands(Mutex<BTreeMap<WriteKind, (Instant, SpaceDemand)>>);
@@ -33,8 +42,10 @@ impl Demands {
         bytes: u64,
         demand: Option<SpaceDemand>,
     ) {
-        let kind = (bucket, class, bytes.leading_zeros());
+        let is_unsent = demand.as_ref().is_some_and(|demand| demand.is_unsent);
+        let kind = (bucket, class, bytes.leading_zeros(), is_unsent);
         let mut demands = self.0.lock();
+        demands.remove(&(bucket, class, bytes.leading_zeros(), true));
         demands.remove(&kind);
         let Some(demand) = demand else { return };
         let oldest = demands
@@ -45,6 +56,12 @@ impl Demands {
             demands.remove(&oldest);
         }
         demands.insert(kind, (Instant::now(), demand));
+    }
+
+    /// The demand of a write that was just refused before its body, if it lacked space.
+    pub(crate) fn unsent(&self, bucket: BucketId, class: StorageClass, bytes: u64) -> Option<SpaceDemand> {
+        let kind = (bucket, class, bytes.leading_zeros(), true);
+        self.0.lock().get(&kind).map(|(_, demand)| demand.clone())
     }
 
     pub(crate) fn report(&self) -> Vec<SpaceDemand> {

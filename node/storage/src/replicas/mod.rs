@@ -53,7 +53,7 @@ pub(crate) use checked::CheckedBody;
 pub use classes::ClassPlacement;
 pub(crate) use classes::spans_domains;
 pub use commit::commit;
-pub(crate) use demand::headroom;
+pub(crate) use demand::{ClientWrite, headroom};
 pub(crate) use destination::{BeginError, Destination, VerifiedReplica};
 pub(crate) use epoch::{AdvanceError, EpochsError};
 pub use epoch::{EpochLimits, Epochs};

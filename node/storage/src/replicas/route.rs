@@ -9,12 +9,12 @@ use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
-use raft_types::{BackendId, BlobId, BucketId, BucketName};
+use raft_types::{BackendId, BlobId, BucketName};
 
 use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
 use super::classes::spans_domains;
-use super::demand::headroom;
+use super::demand::{ClientWrite, headroom};
 use super::destination::{BeginError, Destination};
 use super::epoch::Epochs;
 use super::writer::REPLAY;
@@ -120,9 +120,9 @@ impl Route {
         Self::plan_for(None, backends, tables, bucket, class, bytes)
     }
 
-    /// Like [`plan`](Self::plan). For a client's write to the bucket `writer`, it also reports a lack of space.
+    /// Like [`plan`](Self::plan). For a client's write, it also reports a lack of space.
     pub(crate) fn plan_for(
-        writer: Option<BucketId>,
+        writer: Option<ClientWrite>,
         backends: &Arc<Backends>,
         tables: &View,
         bucket: &BucketName,
@@ -199,7 +199,7 @@ impl Route {
         if let Some(writer) = writer {
             backends
                 .demands
-                .record(writer, class, bytes, route.demand(writer));
+                .record(writer.bucket, class, bytes, route.demand(writer));
         }
         let needed = route.fewest();
         let usable = route.usable();
@@ -223,7 +223,7 @@ impl Route {
     }
 
     /// The space that this write lacks, or leaves later writes without. A backend that is down counts as a place to go.
-    fn demand(&self, bucket: BucketId) -> Option<SpaceDemand> {
+    fn demand(&self, write: ClientWrite) -> Option<SpaceDemand> {
         let suffice = |fits: &dyn Fn(&Candidate) -> bool| {
             self.active().filter(|one| fits(one)).count() >= self.fewest()
                 && self.is_spread(|id| self.active().any(|one| one.backend == id && fits(one)))
@@ -241,10 +241,11 @@ impl Route {
         }
         let is_accepted = suffice(&|one| one.has_room(self.bytes));
         Some(SpaceDemand {
-            bucket: bucket.0,
+            bucket: write.bucket.0,
             backends: full.iter().map(|one| one.backend.0).collect(),
             missing: missing as u32,
             bytes: if is_accepted { 0 } else { self.bytes },
+            is_unsent: !is_accepted && !write.is_received && self.bytes > 0,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use node_storage::rows;
 use raft_types::BucketId;
-use raft_types::history::{CreateSnapshot, HistoryChange, Window};
+use raft_types::history::{CreateSnapshot, HistoryChange, VersionTarget, VersionTargets, Window};
 
 use super::*;
 
@@ -102,5 +102,29 @@ async fn missing_bytes_shorten_the_history_but_are_a_loss_in_a_snapshot() {
     let removed = queries::losses_with_history(&view, &[], &live.next.unwrap(), 100).unwrap();
     assert_eq!((live.losses.len(), removed.losses.len()), (0, 1));
     drop(view);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn until_reports_the_purges_that_it_undoes() {
+    let mut site = site().await;
+    // The history starts a millisecond after its window is set.
+    tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    site.put("deleted", 2).await;
+    site.earlier = Some(site.old.metadata.local()).into();
+    site.old.delete("deleted").await.unwrap();
+    let key = "old".parse().unwrap();
+    let version = queries::current(&site.old.metadata.local(), BUCKET, &key)
+        .unwrap()
+        .unwrap()
+        .version;
+    let targets = vec![VersionTarget { key, version }];
+    change(&site, HistoryChange::Purge(VersionTargets { targets })).await;
+    site.back_up().await;
+    let world = site.rebuild().await;
+    let mut notes = queries::findings(&world.metadata.local(), FindingKind::Bucket, None, 10).unwrap();
+    notes.retain(|(_, note)| note.detail.contains("history purge"));
+    assert_eq!(notes.len(), 1);
+    assert!(notes[0].1.detail.contains(&version.to_string()));
     world.shutdown().await;
 }

@@ -98,3 +98,16 @@ fn time_alias_shows_each_second_of_the_window() {
     world.advance(DAY);
     assert!(read(1).text().contains("history window"));
 }
+
+#[test]
+fn conversion_fails_while_a_deleted_bucket_has_plaintext() {
+    let mut world = World::new(PAST);
+    world.send("PUT /gone", &[], b"").ok();
+    world.put_and_delete("gone", &[], b"plain");
+    world.send("DELETE /gone", &[], b"").ok();
+    operators::toggle_encryption(&mut world).unwrap();
+    let refusal = world
+        .admin_beside("encrypt-existing", "keys encrypt-existing")
+        .unwrap_err();
+    assert!(refusal.contains("deleted buckets"), "{refusal}");
+}

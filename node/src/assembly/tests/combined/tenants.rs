@@ -110,6 +110,19 @@ fn new_user_inherits_no_acl_from_history() {
 }
 
 #[test]
+fn deleted_bucket_cannot_return_under_a_granted_name() {
+    let mut world = World::new(PAST);
+    world.send("PUT /team", &[], b"").ok();
+    world.put_and_delete("team", &[], b"secret");
+    let at = jiff::Timestamp::from_millisecond(world.now().cast_signed()).unwrap();
+    world.send("DELETE /team", &[], b"").ok();
+    world.tenant("bob", "--buckets granted");
+    let refusal = world.admin_refusal(&format!("undelete team --at {at} --as granted --yes"));
+    assert!(refusal.contains("granted to bob"), "{refusal}");
+    assert_eq!(world.get("/granted/key").status, 404);
+}
+
+#[test]
 fn file_user_returns_only_with_its_key() {
     let mut world = World::new(0);
     let ann = Login("first-key".to_owned(), SECRET.to_owned());

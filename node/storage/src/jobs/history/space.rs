@@ -99,9 +99,13 @@ impl Relief {
     /// The usable backends, those with the most space first.
     fn spaces(&mut self, shared: &Shared, view: &View) -> Result<Vec<Space>, Fault> {
         let mut spaces = Vec::new();
-        for candidate in shared.backends.candidates(view)? {
+        for (candidate, row) in shared.backends.survey(view)? {
             let backend = candidate.backend;
-            let seen = (candidate.quota.unwrap_or(u64::MAX), Instant::now());
+            // Otherwise a stalled upload would cost history by its declared length.
+            let preallocated = shared.backends.capacity.load().preallocated(backend);
+            let capacity = candidate.quota.unwrap_or(u64::MAX).saturating_add(preallocated);
+            let quota = shared.backends.quotas().limit(&row.name).unwrap_or(u64::MAX);
+            let seen = (capacity.min(quota), Instant::now());
             let peak = self.capacities.entry(backend).or_insert(seen);
             if seen.0 >= peak.0 || peak.1.elapsed() > REPORT_LAG {
                 *peak = seen;
@@ -145,7 +149,11 @@ fn plan_all(
     let histories = rows::histories(&view)
         .filter(|row| !matches!(row, Ok((_, record)) if record.bytes == 0))
         .collect::<Result<_, _>>()?;
-    let writers = demands.iter().map(|demand| BucketId(demand.bucket)).collect();
+    let writers = demands
+        .iter()
+        .filter(|demand| !demand.is_unsent)
+        .map(|demand| BucketId(demand.bucket))
+        .collect();
     let eviction = Eviction {
         view,
         histories,
@@ -156,7 +164,9 @@ fn plan_all(
     let mut plan = Plan::default();
     let mut seen = BTreeSet::new();
     for demand in demands {
-        if plan.cuts.is_empty() && seen.insert((&demand.backends, demand.missing, demand.bytes)) {
+        if plan.cuts.is_empty()
+            && seen.insert((&demand.backends, demand.missing, demand.bytes, demand.is_unsent))
+        {
             plan.add(&eviction, demand, spaces)?;
         }
     }
@@ -181,7 +191,8 @@ impl Plan {
             if chosen.len() < missing
                 && let Some(cuts) = eviction.plan(space.backend, excess(0), excess(headroom))?
             {
-                let needs_garbage = excess(headroom + space.garbage) > 0;
+                let unsent = if demand.is_unsent { demand.bytes } else { 0 };
+                let needs_garbage = excess(headroom + space.garbage) > unsent;
                 chosen.push((needs_garbage.then_some(space.backend), cuts));
             }
         }
@@ -191,7 +202,7 @@ impl Plan {
         }
         for (backend, cuts) in chosen {
             self.backends.extend(backend);
-            for (bucket, before) in cuts {
+            for (bucket, before) in cuts.into_iter().filter(|_| !demand.is_unsent) {
                 let cut = self.cuts.entry(bucket).or_default();
                 *cut = before.max(*cut);
             }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use api_s3::port::WriteConditions;
 use raft_machine::{history, queries};
 use raft_types::BucketId;
 use raft_types::current::{Command, Outcome};
@@ -51,7 +52,7 @@ async fn buckets_follow_the_default_window() {
 }
 
 #[tokio::test]
-async fn only_a_write_that_can_fit_shortens_an_unprotected_window() {
+async fn only_a_sent_write_that_can_fit_shortens_an_unprotected_window() {
     let world = World::new().await;
     set_window(&world, false).await;
     for seed in 0..4 {
@@ -67,6 +68,19 @@ async fn only_a_write_that_can_fit_shortens_an_unprotected_window() {
         assert_eq!(step(&world).await.versions, 3);
     }
 
+    let (feeder, partial) = TestBody::fed(25_000);
+    feeder.send(bytes(0, 10));
+    drop(feeder);
+    // This one never ends, so it must be refused unread.
+    let (_feeder, oversized) = TestBody::fed(100_000);
+    for body in [partial, oversized] {
+        world
+            .put_body("unsent", body, WriteConditions::default())
+            .await
+            .unwrap_err();
+        assert_eq!(step(&world).await.versions, 3);
+    }
+
     set_window(&world, true).await;
     world.put("small", &bytes(0, 5_000)).await.unwrap_err();
     assert_eq!(step(&world).await.versions, 3);
@@ -74,6 +88,7 @@ async fn only_a_write_that_can_fit_shortens_an_unprotected_window() {
     assert!(problems.concat().contains("protected history"), "{problems:?}");
 
     set_window(&world, false).await;
+    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
     assert!(step(&world).await.shortened.is_some());
     // The garbage of the first step counts as space.
     assert_eq!(step(&world).await.versions, 2);

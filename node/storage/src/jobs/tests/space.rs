@@ -31,6 +31,7 @@ fn report(world: &World, usable: &[u64]) {
         (
             row.name.to_string(),
             DiskSpace {
+                preallocated: 0,
                 usable,
                 reserve: 1000,
             },

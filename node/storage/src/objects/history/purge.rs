@@ -63,6 +63,24 @@ impl KeyVersions {
         }
     }
 
+    /// One removed version, if the bucket has it. Blocks on the disk.
+    pub fn removed(
+        tables: &View,
+        bucket: BucketId,
+        key: &ObjectKey,
+        version: VersionId,
+    ) -> Result<Self, Fault> {
+        let mut found = Self::default();
+        if let Some(row) = history::removed_version(tables, bucket, key, version)? {
+            found.add(
+                &row.entry,
+                row.removed.position,
+                &history::snapshots(tables, bucket)?,
+            );
+        }
+        Ok(found)
+    }
+
     fn add(
         &mut self,
         entry: &VersionEntry,
