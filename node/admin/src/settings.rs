@@ -55,7 +55,6 @@ impl AdminService {
         if new.history_window < old.history_window {
             crate::roles::refuse_key(admin, "shortening history.window")?;
         }
-        raft::failpoint::reach(&["cp_b4"]).await;
         self.agreement.validate(&new).map_err(refused)?;
         let changes = old
             .changes_to(&new)

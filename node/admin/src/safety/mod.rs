@@ -49,6 +49,7 @@ impl Safety for Administrator {
             Some(yaml) => {
                 crate::roles::require(&admin, AdminRole::Admin, "a preview of settings")?;
                 let new = service.revised(&old, yaml)?;
+                raft::failpoint::reach(&["cp_b4"]).await;
                 service.agreement.validate(&new).map_err(refused)?;
                 new
             }
