@@ -122,8 +122,7 @@ pub(crate) fn refuse_key(admin: &Admin, what: &str) -> Result<(), Error> {
     }
     audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for an access key");
     Err(Error::Refused(format!(
-        "{what} can destroy history, so access keys and sign-on sessions cannot use it; use `holdfast admin`, the \
-         admin token or the console's admin login"
+        "{what} can destroy history, so access keys and sign-on sessions cannot use it; use `holdfast admin`"
     )))
 }
 

@@ -332,3 +332,14 @@ async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves
     );
     serves();
 }
+
+#[test]
+fn http_admin_reference_lists_every_service() {
+    let text = section("docs/reference/http-admin-api.md", "Make a call");
+    let lines = api_admin::PROTO_FILES
+        .iter()
+        .flat_map(|(_, source)| source.lines());
+    for service in lines.filter_map(|line| line.strip_prefix("service ")?.strip_suffix(" {")) {
+        assert!(text.contains(&format!("`{service}`")), "{service}");
+    }
+}

@@ -1,6 +1,7 @@
 //! History, undelete and snapshots on clusters from `init`.
 
 mod backups;
+mod failover;
 mod snapshots;
 mod space;
 mod undelete;

@@ -93,11 +93,8 @@ fn resolve(
     plan.bucket = request.new_name.as_ref().unwrap_or(&request.bucket).clone();
     plan.is_deleted = history.deleted.is_some();
     plan.window_ms = history.window_millis;
-    if plan.is_deleted && lookup::find(tables, &plan.bucket)?.is_some() {
-        return Err(Error::Refused(format!(
-            "another bucket is named {} now; bring the deleted one back under a free name with --as NEWNAME",
-            plan.bucket
-        )));
+    if plan.is_deleted {
+        check_name_is_free(tables, &plan.bucket)?;
     }
     if !plan.is_deleted && request.new_name.is_some() {
         return Err(invalid(
@@ -117,10 +114,33 @@ fn resolve(
         }
         until = until.min(lookup::position(tables, &bucket, time)?);
     }
-    plan.until_position = until.to_string();
+    plan.until_position = format!("{until}{}", incarnation_suffix(tables)?);
     plan.request = Some(request);
     scope(tables, &plan)?;
     Ok((plan, bucket))
+}
+
+pub(super) fn check_name_is_free(tables: &View, name: &str) -> Result<(), Error> {
+    match lookup::find(tables, name)? {
+        Some(_) => Err(Error::Refused(format!(
+            "another bucket is named {name} now; start again, and bring the deleted one back under a free name with --as NEWNAME"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Ties a plan to its incarnation. The position cannot: with `until_ms`, it may be of an earlier one.
+fn incarnation_suffix(tables: &View) -> Result<String, Error> {
+    let identity = queries::identity(tables).map_err(fault)?;
+    Ok(identity.map_or_else(String::new, |identity| format!("@{}", identity.incarnation)))
+}
+
+/// Fails in another incarnation, where the plan's bucket id and positions may mean something else.
+pub(super) fn until_position(tables: &View, plan: &RestorePlan) -> Result<VersionId, Error> {
+    let suffix = incarnation_suffix(tables)?;
+    let why = "the cluster's metadata was restored, rebuilt or recovered after this preview; start again";
+    let position = plan.until_position.strip_suffix(suffix.as_str());
+    parse(position.ok_or_else(|| Error::Refused(why.to_owned()))?)
 }
 
 /// Fails once the plan's time has left the window or its snapshot is gone, because versions would be missing.
@@ -129,6 +149,7 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
         .request
         .as_ref()
         .ok_or_else(|| invalid("pass the plan that PlanRestore returned"))?;
+    let until = until_position(tables, plan)?;
     let prefix = request.key.as_ref().unwrap_or(&request.prefix);
     if request.key.is_some() && !request.prefix.is_empty() || prefix.len() > ObjectKey::MAX_LENGTH {
         return Err(invalid("name either a key or a prefix, of at most 1,024 bytes"));
@@ -162,7 +183,7 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
         prefix: prefix.clone(),
         is_exact: request.key.is_some(),
         at,
-        until: parse(&plan.until_position)?,
+        until,
         overwrites: request.overwrites,
         remove_new: request.remove_new,
     })

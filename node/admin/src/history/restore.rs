@@ -13,7 +13,7 @@ use raft_types::history::HistoryChange;
 use raft_types::{BucketId, BucketName, ObjectKey};
 
 use super::lookup;
-use super::plan::scope;
+use super::plan::{check_name_is_free, scope, until_position};
 use super::shared::{check_name, execute, gateway_failed, invalid, key_note, loggable, parse};
 use crate::service::{AdminService, fault, require};
 
@@ -29,14 +29,24 @@ pub(super) async fn bucket(
     let name: BucketName = parse(&plan.bucket)?;
     let pinned = plan.clone();
     let found = service.query(move |tables| {
-        Ok((
-            scope(tables, &pinned)?.bucket,
-            lookup::find(tables, &pinned.bucket)?,
-        ))
+        let bucket = scope(tables, &pinned)?.bucket;
+        let is_deleted = history::record(tables, bucket.id)
+            .map_err(fault)?
+            .deleted
+            .is_some();
+        let current = bucket.record.name.as_str();
+        if is_deleted {
+            check_name_is_free(tables, &pinned.bucket)?;
+        } else if current != pinned.bucket {
+            return Err(Error::Refused(format!(
+                "the bucket is already back as {current}; start again without --as"
+            )));
+        }
+        Ok((bucket, is_deleted))
     });
-    let (bucket, live) = found.await?;
+    let (bucket, is_deleted) = found.await?;
     plan.is_deleted = false;
-    if live.is_some_and(|live| live.id == bucket.id) {
+    if !is_deleted {
         return Ok(plan);
     }
     check_name(service, &bucket.record, &name).await?;
@@ -141,10 +151,14 @@ fn progress(page: &RestorePage) -> RestoreProgress {
 /// from which this node's clock may differ.
 pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Result<HistoryTime, Error> {
     service.query(|tables| require(tables, Feature::History)).await?;
+    let bucket = BucketId(plan.bucket_id);
+    if !plan.until_position.is_empty() {
+        service.query(move |tables| until_position(tables, &plan)).await?;
+    }
     let mut second = None;
     for _ in 0..CLOCK_ATTEMPTS {
         // Only a command advances that time. This one does at most what the `history` job is about to do.
-        execute(service, BucketId(plan.bucket_id), HistoryChange::FollowDefault).await?;
+        execute(service, bucket, HistoryChange::FollowDefault).await?;
         let now = service
             .query(|tables| queries::clock(tables).map_err(fault))
             .await?;

@@ -105,8 +105,13 @@ async fn deleted_bucket_returns_beside_its_successor() {
     let at = second.await.unwrap().into_inner().time_ms;
     world.delete("a").await.unwrap();
     world.delete_bucket().await.unwrap();
+    let stale = plan(&admin, json!({"at_ms": at})).await.unwrap();
     world.create_bucket().await;
 
+    assert_refused(
+        admin.restore_bucket(request(json!(stale))).await,
+        "another bucket is named bucket",
+    );
     assert_refused(plan(&admin, json!({"at_ms": 1000})).await, "did not exist");
     assert_refused(plan(&admin, json!({"at_ms": at})).await, "--as");
     let renamed = plan(&admin, json!({"at_ms": at, "new_name": "old"}))
@@ -121,6 +126,34 @@ async fn deleted_bucket_returns_beside_its_successor() {
     let off = json!({"bucket": "old", "window_ms": 0});
     admin.set_history_window(request(off)).await.unwrap();
     assert_refused(restore(&admin, &renamed).await, "keeps no history");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn outdated_plan_is_refused_with_its_cause() {
+    let (world, admin) = with_objects(&["a"]).await;
+    admin
+        .create_snapshot(request(json!({"name": "s"})))
+        .await
+        .unwrap();
+    world.delete("a").await.unwrap();
+    let mut outdated = plan(&admin, json!({"snapshot": "s"})).await.unwrap();
+    outdated.bucket = "renamed".to_owned();
+    assert_refused(
+        admin.restore_bucket(request(json!(outdated))).await,
+        "already back as bucket",
+    );
+
+    // The last digit of the incarnation's tag.
+    let digit = outdated.until_position.pop();
+    outdated
+        .until_position
+        .push(if digit == Some('0') { '1' } else { '0' });
+    let cause = "metadata was restored";
+    assert_refused(admin.restore_bucket(request(json!(outdated))).await, cause);
+    assert_refused(admin.await_next_second(request(json!(outdated))).await, cause);
+    assert_refused(restore(&admin, &outdated).await, cause);
+    assert!(world.get("a").await.is_err());
     world.shutdown().await;
 }
 
@@ -193,6 +226,13 @@ async fn admin_key_cannot_get_around_protection() {
         .await
         .unwrap();
     assert_refused(invite().await, "snapshot");
+    assert!(
+        invite()
+            .await
+            .unwrap_err()
+            .message()
+            .ends_with("use `holdfast admin`")
+    );
 
     let api = AdminServers::new(admin.clone()).http_api();
     let token = Admin::with_role("admin token", AdminRole::Admin);

@@ -1,5 +1,6 @@
 //! `holdfast admin undelete`, `snapshots` and `buckets history`.
 
+mod connection;
 mod snapshots;
 mod tally;
 mod time;

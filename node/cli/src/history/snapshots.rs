@@ -1,17 +1,18 @@
 //! `holdfast admin snapshots`.
 
-use api_admin::AdminClient;
 use api_admin::proto::{
     BucketHistory, CopySnapshotRequest, CreateSnapshotRequest, DeleteSnapshotRequest, RestoreRequest,
     SetSnapshotScheduleRequest, SnapshotSchedule,
 };
 use clap::{ArgGroup, Args, Subcommand};
 
+use super::connection::Connection;
 use super::tally::Tally;
 use super::time::{parse_millis, parse_time};
 use super::undelete::RestoreOptions;
 use super::{Client, windows};
-use crate::follow::{Follower, retried};
+use crate::connect::Transport;
+use crate::follow::Follower;
 use crate::show::UNKNOWN;
 use crate::table::{bytes, counted, moment, table, text};
 use crate::{AdminError, OutputFormat, consent};
@@ -93,8 +94,9 @@ pub(crate) struct ScheduleArgs {
 }
 
 impl SnapshotsCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
-        let mut client = Client::new(node.channel());
+    pub(crate) async fn at(self, transport: &Transport, form: OutputFormat) -> Result<(), AdminError> {
+        let node = Connection::open(transport).await?;
+        let mut client = node.client.clone();
         match self {
             Self::Create {
                 snapshot,
@@ -127,9 +129,9 @@ impl SnapshotsCommand {
                 request.bucket = snapshot.bucket;
                 request.snapshot = Some(snapshot.name);
                 request.overwrites = true;
-                options.run(client, request, form).await
+                options.run(node, request, form).await
             }
-            Self::Copy { snapshot, new_bucket } => snapshot.copy(client, new_bucket, form).await,
+            Self::Copy { snapshot, new_bucket } => snapshot.copy(node, new_bucket, form).await,
         }
     }
 }
@@ -159,7 +161,7 @@ impl SnapshotArgs {
 
     async fn copy(
         self,
-        mut client: Client,
+        mut node: Connection<'_>,
         new_bucket: String,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -170,7 +172,10 @@ impl SnapshotArgs {
         let mut tally = Tally::default();
         let mut follower = Follower::new();
         loop {
-            tally.add(retried(async || client.copy_snapshot(request.clone()).await).await?);
+            tally.add(
+                node.call(async |client| client.copy_snapshot(request.clone()).await)
+                    .await?,
+            );
             request.after.clone_from(&tally.sum.next);
             if request.after.is_none() {
                 break;

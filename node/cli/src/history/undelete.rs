@@ -4,16 +4,16 @@ use std::pin::pin;
 use std::time::Duration;
 
 use api_admin::proto::{RestoreObjectsRequest, RestorePlan, RestoreRequest};
-use api_admin::{AdminClient, CallError};
 use clap::Args;
 use node_common::human::{counted, printable};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
-use super::Client;
+use super::connection::Connection;
 use super::tally::Tally;
 use super::time::{argument, parse_time};
-use crate::follow::{Follower, retried};
+use crate::connect::Transport;
+use crate::follow::Follower;
 use crate::table::moment;
 use crate::{AdminError, OutputFormat, consent};
 
@@ -57,20 +57,21 @@ pub(crate) struct RestoreOptions {
 }
 
 impl UndeleteArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, transport: &Transport, form: OutputFormat) -> Result<(), AdminError> {
         let mut request = RestoreRequest::default();
         request.bucket = self.bucket;
         request.at_ms = Some(self.at);
         request.overwrites = self.overwrites;
         request.new_name = self.new_name;
-        self.options.run(Client::new(node.channel()), request, form).await
+        let node = Connection::open(transport).await?;
+        self.options.run(node, request, form).await
     }
 }
 
 impl RestoreOptions {
     pub(super) async fn run(
         self,
-        mut client: Client,
+        mut node: Connection<'_>,
         mut request: RestoreRequest,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -78,7 +79,9 @@ impl RestoreOptions {
         request.remove_new = self.remove_new;
         request.until_ms = self.until;
         let planned_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-        let plan = retried(async || client.plan_restore(request.clone()).await).await?;
+        let plan = node
+            .call(async |client| client.plan_restore(request.clone()).await)
+            .await?;
         eprintln!(
             "holdfast: comparing bucket {} with its state at {}",
             request.bucket,
@@ -94,7 +97,7 @@ impl RestoreOptions {
             eprintln!("holdfast: warning: {}", printable(warning));
         }
         let mut restore = Restore {
-            client,
+            node,
             request,
             plan,
             planned_ms,
@@ -114,29 +117,36 @@ impl RestoreOptions {
     }
 }
 
-struct Restore {
-    client: Client,
+struct Restore<'a> {
+    node: Connection<'a>,
     request: RestoreRequest,
     plan: RestorePlan,
     planned_ms: u64,
 }
 
-impl Restore {
-    async fn next_page(&mut self, tally: &mut Tally) -> Result<(), CallError> {
+impl Restore<'_> {
+    async fn next_page(&mut self, tally: &mut Tally) -> Result<(), AdminError> {
         let mut request = RestoreObjectsRequest::default();
         request.plan = Some(self.plan.clone());
         request.after.clone_from(&tally.sum.next);
         request.dry_run = tally.dry_run;
-        tally.add(retried(async || self.client.restore_objects(request.clone()).await).await?);
+        tally.add(
+            self.node
+                .call(async |client| client.restore_objects(request.clone()).await)
+                .await?,
+        );
         Ok(())
     }
 
-    async fn next_second(&mut self) -> Result<u64, CallError> {
-        let time = retried(async || self.client.await_next_second(self.plan.clone()).await).await?;
+    async fn next_second(&mut self) -> Result<u64, AdminError> {
+        let time = self
+            .node
+            .call(async |client| client.await_next_second(self.plan.clone()).await)
+            .await?;
         Ok(time.time_ms)
     }
 
-    async fn preview(&mut self) -> Result<Tally, CallError> {
+    async fn preview(&mut self) -> Result<Tally, AdminError> {
         let mut tally = Tally::preview();
         let mut follower = Follower::new();
         loop {
@@ -154,7 +164,9 @@ impl Restore {
 
     async fn apply(&mut self, preview: &Tally, form: OutputFormat) -> Result<(), AdminError> {
         if self.plan.is_deleted {
-            retried(async || self.client.restore_bucket(self.plan.clone()).await).await?;
+            self.node
+                .call(async |client| client.restore_bucket(self.plan.clone()).await)
+                .await?;
             eprintln!("holdfast: bucket {} is back", self.plan.bucket);
         }
         let began = Instant::now();

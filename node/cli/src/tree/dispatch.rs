@@ -45,8 +45,8 @@ pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Resu
             return command.at(&mut open().await?, form).await;
         }
         AdminCommand::Buckets(BucketsGroup::History(command)) => command.at(&open().await?, form).await?,
-        AdminCommand::Undelete(arguments) => Box::pin(arguments.at(&open().await?, form)).await?,
-        AdminCommand::Snapshots(command) => Box::pin(command.at(&open().await?, form)).await?,
+        AdminCommand::Undelete(arguments) => Box::pin(arguments.at(transport, form)).await?,
+        AdminCommand::Snapshots(command) => Box::pin(command.at(transport, form)).await?,
         AdminCommand::Access(command) => return command.at(&open().await?, form).await,
         AdminCommand::Keys(command) => command.at(&mut open().await?, form).await?,
         AdminCommand::Transfers {

@@ -1,6 +1,9 @@
 //! Runs a restore with one page of keys per request. `steps.js` posts the steps, and each can be repeated.
 
 use api_admin::proto::{RestoreObjectsRequest, RestoreRequest};
+use http::StatusCode;
+use node_admin::service::fault;
+use raft_types::BucketId;
 
 use super::run::{Run, Stage};
 use super::{check_same_bucket, name_fields, report, time};
@@ -42,7 +45,16 @@ pub(crate) async fn step(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
     if context.params.has("stop") {
         run.stage = Stage::Stopped;
     }
-    advance(context, run).await
+    if run.stage == Stage::Confirming && current_window(context, &run)? < run.plan.window_ms {
+        let why = "The bucket's history window is now shorter than this preview says. Start again.";
+        return Err(Problem::new(StatusCode::CONFLICT, why));
+    }
+    advance(context, run).await.map_err(name_fields)
+}
+
+fn current_window(context: &ConsoleContext<'_>, run: &Run) -> Result<u64, Problem> {
+    let record = raft_machine::history::record(&context.tables(), BucketId(run.plan.bucket_id));
+    Ok(record.map_err(fault)?.window_millis)
 }
 
 async fn advance(context: &ConsoleContext<'_>, mut run: Run) -> Result<Done, Problem> {
@@ -62,6 +74,7 @@ async fn advance(context: &ConsoleContext<'_>, mut run: Run) -> Result<Done, Pro
         let end = context.call::<calls::AwaitNextSecond>(run.plan.clone()).await?;
         run.end_ms = Some(end.time_ms);
     }
+    run.plan.window_ms = current_window(context, &run)?;
     Ok(Done::details(report::show(&run)))
 }
 

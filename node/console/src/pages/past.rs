@@ -1,16 +1,18 @@
 //! One page of a bucket's objects at an earlier time or in a snapshot, read through its alias.
 
 use api_s3::port::{BucketName, ListCursor, ListObjects, ListPage};
+use http::StatusCode;
 use maud::{Markup, html};
 use node_common::human::{bytes, moment};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
+use raft::{Clock, SystemClock};
 use raft_types::MillisUtc;
 use raft_types::history::SnapshotName;
 
 use super::browse::path_title;
 use crate::calls;
 use crate::context::ConsoleContext;
-use crate::history::{BucketHistory, time};
+use crate::history::{BucketHistory, earliest, time};
 use crate::html::{Page, empty, hidden, name, next_page, notice, prose, table, url};
 use crate::objects::folder_of;
 use crate::objects::selection::MAX_ROWS;
@@ -38,11 +40,17 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         limit: MAX_ROWS as u32,
     };
     let listed = context.store.list(request).await.map_err(Problem::from);
+    let outside = past.outside_window();
     let listing = match &listed {
         Ok(page) => past.listing(page, prefix),
         // The form stays, so that the user can choose another time or prefix.
-        Err(problem) => empty("No listing", prose(&problem.message)),
+        Err(problem) => empty("No listing", prose(outside.as_ref().unwrap_or(&problem.message))),
     };
+    // A policy can deny an admin the listing, but not the restore.
+    let is_denied = listed
+        .as_ref()
+        .is_err_and(|problem| problem.status == StatusCode::FORBIDDEN);
+    let can_restore = listed.is_ok() || (is_denied && outside.is_none());
     let restore = if folder.is_empty() {
         "Restore bucket"
     } else {
@@ -55,13 +63,13 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 (path_title(bucket, folder, &|prefix| past.url("past", &[("prefix", prefix)])))
             }
             div.controls {
-                (past.restore(restore, &[("prefix", folder)]))
+                @if can_restore { (past.restore(restore, &[("prefix", folder)])) }
                 @if listed.is_ok() { a.button href=(url("zip", &[("bucket", past.alias.as_str()), ("prefix", folder)])) { "Download ZIP" } }
                 a.button href=(url("browse", &[("bucket", bucket), ("prefix", folder)])) { "Browse the present" }
             }
         }
         (notice("warn", format!("You are viewing the past: {}", past.label), html! {
-            p { "This view is read-only. S3 clients can read it as the bucket " code { (past.alias.as_str()) } "." }
+            @if listed.is_ok() { p { "This view is read-only. S3 clients can read it as the bucket " code { (past.alias.as_str()) } "." } }
         }))
         section.card {
             form.filters action="past" role="search" {
@@ -102,6 +110,17 @@ impl<'a> Past<'a> {
             alias,
             label,
         })
+    }
+
+    /// Replaces the gateway's refusal of a time, which spells times as in an alias.
+    fn outside_window(&self) -> Option<String> {
+        let at = time::parse(self.context.params.get("time")).ok()?;
+        let start = earliest(&self.bucket.record)?;
+        let now = SystemClock.now().0;
+        if at > now {
+            return Some(format!("This time is in the future. It is now {}.", moment(now)));
+        }
+        (at < start).then(|| format!("The history only reaches back to {}.", moment(start)))
     }
 
     /// A link with this bucket and its time or snapshot.

@@ -1,0 +1,32 @@
+"""Browsing and restoring a bucket's past."""
+
+import re
+
+import pytest
+from browser import expect
+
+
+def set_window(cluster, bucket, window):
+    cluster.admin("buckets", "history", "set", bucket, "--window", window, "--yes")
+
+
+@pytest.mark.parametrize(("year", "cause"), [(2020, "only reaches back to"), (2999, "It is now")])
+def test_time_outside_the_window_offers_no_restore(ui, cluster, bucket, year, cause):
+    set_window(cluster, bucket, "1h")
+    ui.open(f"past?bucket={bucket}&time={year}-01-01T00:00")
+    expect(ui.page.locator("body")).to_contain_text(re.compile(cause + r" [\d-]+ [\d:]+ UTC"))
+    expect(ui.page.get_by_role("link", name="Restore bucket")).to_have_count(0)
+
+
+@pytest.mark.parametrize(("window", "result"), [("1h", "shorter than this preview"), ("3h", "for up to 3 h")])
+def test_confirmation_goes_by_the_current_window(ui, cluster, s3, bucket, window, result):
+    set_window(cluster, bucket, "2h")
+    s3.put_object(Bucket=bucket, Key="a", Body=b"data")
+    cluster.admin("snapshots", "create", bucket, "one")
+    s3.delete_object(Bucket=bucket, Key="a")
+    ui.open(f"restore-past?bucket={bucket}&snapshot=one")
+    ui.page.get_by_role("button", name="Preview", exact=True).click()
+    expect(ui.page.locator("body")).to_contain_text("for up to 2 h")
+    set_window(cluster, bucket, window)
+    ui.page.get_by_role("button", name="Restore", exact=True).click()
+    expect(ui.page.locator("body")).to_contain_text(result)
