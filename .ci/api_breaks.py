@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from api_exports import exports, inline_reexports, public_items
+from api_exports import DOC_HIDDEN, exports, inline_reexports, public_items
 
 LINT_FAILURE_EXIT_CODE = 100
 
@@ -71,9 +71,11 @@ def other_breaks(old: Any, new: Any) -> Iterator[Break]:
 
 
 def crate_breaks(tool: str, baseline: Path, current: Path, new_crates: Mapping[str, Path]) -> set[Break]:
+    old = json.loads(baseline.read_bytes())
+    if DOC_HIDDEN in old["index"][str(old["root"])]["attrs"]:
+        return set()
     if not current.exists():
         return {Break("crate_missing", baseline.stem)}
-    old = json.loads(baseline.read_bytes())
     new = json.loads(current.read_bytes())
     inline_reexports(new, new_crates)
     with tempfile.TemporaryDirectory() as directory:

@@ -5,7 +5,7 @@
 //! directory. Each ancestor directory is synced into its parent before the first put that depends on it succeeds. A
 //! delete is synced before it is acknowledged.
 //!
-//! With [`Packing`] enabled, small attempts share files instead (see the module `pack`). Packs are always readable.
+//! With `Packing` enabled, small attempts share files instead (see the module `pack`). Packs are always readable.
 //!
 //! All paths are resolved relative to an open root directory without following symbolic links, so no entry can lead
 //! outside the root. Directories and files are accessible to their owner only. Entries that map to no key (links,
@@ -81,6 +81,7 @@ pub struct FsOptions {
 
 /// Whether new small attempts are packed. Off by default, because releases before feature level 7 cannot read packs.
 /// Clones share the setting.
+#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Packing(Arc<AtomicBool>);
 
@@ -145,6 +146,7 @@ impl FsBackend {
     }
 
     /// Packs small attempts once `packing` is enabled. Only for a directory that a single machine uses.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_packing(self, packing: Packing) -> Self {
         Self { packing, ..self }

@@ -32,12 +32,14 @@ pub struct Domain(pub u32);
 /// [`Candidate`] is a released type without a field for the machine, so a tagged number holds both levels.
 impl Domain {
     /// The backend that holds an extra copy of every blob, and no ordinary replicas or shards.
+    #[doc(hidden)]
     pub const OFFSITE: Self = Self(0xA4 << 24);
 
     const NESTED: u32 = 0xA5;
     const LEVEL: u32 = 0xFFF;
 
     /// A machine within a zone. Above 4,095, only the zone counts.
+    #[doc(hidden)]
     pub fn nested(zone: u32, machine: u32) -> Self {
         if zone == machine || zone.max(machine) > Self::LEVEL {
             return Self(zone);
@@ -46,12 +48,14 @@ impl Domain {
     }
 
     /// The outer level. A domain that is not nested is both.
+    #[doc(hidden)]
     #[must_use]
     pub fn zone(self) -> Self {
         self.level(12)
     }
 
     /// The inner level.
+    #[doc(hidden)]
     #[must_use]
     pub fn machine(self) -> Self {
         self.level(0)

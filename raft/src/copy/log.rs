@@ -48,6 +48,7 @@ impl MetadataHandle {
     ///
     /// # Errors
     /// The log cannot be read.
+    #[doc(hidden)]
     pub fn read_log_into(
         &self,
         segment: &mut LogSegment,

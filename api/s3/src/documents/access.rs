@@ -38,6 +38,7 @@ impl PublicAccessBlock {
     pub const BY_ADMIN: &'static str = "<!-- set by an admin -->";
 
     /// Whether it blocks at least what `other` does.
+    #[doc(hidden)]
     #[must_use]
     pub fn includes(self, other: Self) -> bool {
         self.block_public_acls >= other.block_public_acls

@@ -120,6 +120,7 @@ permissions! {
 
 impl Permission {
     /// [`ALL`](Self::ALL), and Holdfast's own permissions.
+    #[doc(hidden)]
     pub fn with_extensions() -> impl Iterator<Item = Self> {
         Self::ALL.iter().copied().chain([Self::ReadHistory])
     }

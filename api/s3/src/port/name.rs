@@ -69,6 +69,7 @@ impl BucketName {
     ///
     /// # Errors
     /// [`InvalidName::Bucket`].
+    #[doc(hidden)]
     pub fn or_alias(name: &str) -> Result<Self, InvalidName> {
         let Some((bucket, point)) = split_alias(name) else {
             return Self::new(name);
@@ -83,6 +84,7 @@ impl BucketName {
     }
 
     /// The `BUCKET` and `POINT` of an [alias](Self::or_alias).
+    #[doc(hidden)]
     #[must_use]
     pub fn alias(&self) -> Option<(&str, &str)> {
         split_alias(&self.0)

@@ -53,6 +53,7 @@ impl DiskServer {
     }
 
     /// Whether these disks pack small replicas.
+    #[doc(hidden)]
     pub fn packing(&self) -> &Packing {
         &self.packing
     }

@@ -105,6 +105,7 @@ impl Policy {
     }
 
     /// The backend that holds an extra copy of every blob.
+    #[doc(hidden)]
     pub fn offsite(&self) -> Option<&Candidate> {
         self.backends
             .iter()

@@ -28,11 +28,13 @@ pub fn users(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, UserRecord)
 }
 
 /// A person who has signed on.
+#[doc(hidden)]
 pub fn person(tables: &impl ReadTables, name: &PrincipalName) -> Result<Option<PersonRecord>, Fault> {
     rows::get(tables, &PersonKey { name: name.clone() })
 }
 
 /// All people who have signed on, in the order of their user names.
+#[doc(hidden)]
 pub fn people(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, PersonRecord)>, Fault> {
     let rows = rows::page::<PersonKey>(tables, &KeyRange::of_table(PersonKey::table()), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, person)| (key.name, person)).collect())

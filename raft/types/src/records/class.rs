@@ -59,6 +59,7 @@ impl StorageClass {
 
     /// Whether a lifecycle rule may move a version of this class to `target`. AWS puts `INTELLIGENT_TIERING` after
     /// `STANDARD_IA`, unlike the stored numbers.
+    #[doc(hidden)]
     pub fn moves_to(self, target: Self) -> bool {
         let position = |class| match class {
             Self::IntelligentTiering => Self::StandardIa,

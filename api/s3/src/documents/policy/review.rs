@@ -37,6 +37,7 @@ impl Policy {
     }
 
     /// Whether it names `holdfast:ReadHistory`, which a node at feature level 6 cannot parse.
+    #[doc(hidden)]
     #[must_use]
     pub fn names_history(&self) -> bool {
         self.statements.iter().any(|statement| statement.names_history)
