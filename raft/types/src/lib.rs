@@ -16,6 +16,8 @@ pub mod checksum;
 pub mod codec;
 pub mod commands;
 pub mod current;
+#[doc(hidden)]
+pub mod document;
 pub mod feature_level;
 #[doc(hidden)]
 pub mod history;

@@ -79,6 +79,7 @@ pub(super) fn delete<T: ReadTables>(
         return Err(Rejection::BucketNotEmpty.into());
     }
     super::transfer::delete_all(context, bucket, &record)?;
+    super::document::delete_all(context, bucket)?;
     if record.lock.is_some() {
         super::lock::remove_bucket(context)?;
     }

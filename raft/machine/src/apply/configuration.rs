@@ -6,8 +6,10 @@ use raft_types::keys::{BucketDocumentsKey, BucketKey, CurrentKey, Table, Version
 use raft_types::records::{Content, DocumentKind, VersionEntry, Versioning};
 use raft_types::{Record, limits};
 
+use super::changes::ChangeKind;
 use super::context::Context;
 use super::stop::Stop;
+use super::versions::Place;
 use super::{bucket, lock};
 use crate::port::ReadTables;
 
@@ -92,6 +94,12 @@ pub(super) fn change_object<T: ReadTables>(
     };
     let mut attributes = object.attributes().cloned().unwrap_or_default();
     let before = attributes.retention;
+    let kind = match change {
+        ObjectChange::Tags(_) => ChangeKind::Tags,
+        ObjectChange::Acl(_) => ChangeKind::Acl,
+        ObjectChange::Retention(_) | ObjectChange::NoRetention => ChangeKind::Retention,
+        ObjectChange::LegalHold(_) => ChangeKind::LegalHold,
+    };
     match change {
         ObjectChange::Tags(set) => attributes.tags = set.tags,
         ObjectChange::Acl(acl) => attributes.grants = acl.grants,
@@ -106,6 +114,8 @@ pub(super) fn change_object<T: ReadTables>(
     if object.encoded_len() > limits::OBJECT_RECORD {
         return Err(Rejection::RecordTooLarge.into());
     }
+    let place = Place::new(bucket, &settings, &current_key.key);
+    context.changes.object(kind, &place, &object);
     if is_current {
         context.put(&current_key, &object);
     } else {

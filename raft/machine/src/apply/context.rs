@@ -6,6 +6,7 @@ use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{CountersRecord, IncidentRecord, RevisionRecord};
 use raft_types::{BlobId, IncarnationCounter, MillisUtc, Record, RowId, SessionId, VersionId, limits};
 
+use super::changes::Changes;
 use super::counters::Deltas;
 use super::references::References;
 use super::stop::{Broken, Stop};
@@ -37,6 +38,7 @@ pub(super) struct Context<'c, 't, T> {
     pub(super) deltas: Deltas,
     /// Changes of reference counts.
     pub(super) references: References,
+    pub(super) changes: Changes,
     pub(super) effects: Vec<Effect>,
     /// Blobs that need no whole replica, because the same recovery step adds their shards.
     pub(super) sharded: Vec<BlobId>,
@@ -70,6 +72,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
             unreferenced_since: at.now,
             deltas: Deltas::default(),
             references: References::default(),
+            changes: Changes::default(),
             effects: Vec::new(),
             sharded: Vec::new(),
             incidents: Vec::new(),
@@ -205,6 +208,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         self.unreferenced_since = self.now;
         self.deltas = Deltas::default();
         self.references = References::default();
+        self.changes = Changes::default();
         self.effects.clear();
         self.incidents.clear();
     }

@@ -60,6 +60,7 @@ pub(super) fn append<T: ReadTables>(
     bucket: &BucketRecord,
     events: Vec<Event>,
 ) -> Result<(), Stop> {
+    context.changes.cause = Some(kind);
     let queue = context.get(&EventQueueKey)?;
     let Some(mut queue) =
         queue.filter(|queue| !queue.cursors.is_empty() && !events.is_empty() && !context.adopts())

@@ -10,6 +10,7 @@ mod backend;
 mod backup;
 mod blob;
 mod bucket;
+mod changes;
 mod class;
 mod class_counts;
 mod cluster;
@@ -23,6 +24,7 @@ mod copy;
 mod counters;
 mod declaration;
 mod delete;
+mod document;
 mod drain;
 mod events;
 mod history;
@@ -176,6 +178,7 @@ fn attempt<'c, 't, T: ReadTables>(
         if context.tx.written() > limits::ROWS_WRITTEN - limits::ROWS_OF_NUMBER {
             return Err(Rejection::TooLarge.into());
         }
+        changes::settle(context)?;
         Ok(outcome)
     });
     let stop = match result {

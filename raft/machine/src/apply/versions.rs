@@ -13,6 +13,7 @@ use raft_types::records::{
 };
 use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, PrincipalName, Record, VersionId, limits};
 
+use super::changes::ChangeKind;
 use super::class;
 use super::context::Context;
 use super::counters::signed;
@@ -99,6 +100,7 @@ pub(super) fn put_current<T: ReadTables>(
     }
     displace(context, place, existing)?;
     context.put(&place.current(), record);
+    context.changes.object(ChangeKind::Created, place, record);
     class::enter(context, place.bucket, record.placement)?;
     context.references.label(record);
     let delta = context.deltas.bucket(place.bucket);
@@ -149,6 +151,7 @@ pub(super) fn put_back<T: ReadTables>(
     let existing = current(context, place)?;
     context.delete(&place.current());
     displace(context, place, existing)?;
+    context.changes.entry(ChangeKind::Returned, place, &entry);
     insert(context, place, entry);
     promote(context, place)
 }
@@ -191,7 +194,9 @@ pub(super) fn delete_current_at<T: ReadTables>(
         modified,
         owner: owner.cloned(),
     };
-    insert(context, place, VersionEntry::DeleteMarker(marker));
+    let entry = VersionEntry::DeleteMarker(marker);
+    context.changes.entry(ChangeKind::Created, place, &entry);
+    insert(context, place, entry);
     Ok(Gone {
         removed: None,
         removed_marker: false,
@@ -281,6 +286,7 @@ fn drop_entry<T: ReadTables>(
         delta.bytes = delta.bytes.saturating_sub(signed(object.size));
         super::transfer::let_go(context, place.bucket, object)?;
     }
+    context.changes.entry(ChangeKind::Removed, place, &entry);
     removed::keep_or_drop(context, place, entry)
 }
 
@@ -375,6 +381,7 @@ fn promote<T: ReadTables>(context: &mut Context<'_, '_, T>, place: &Place<'_>) -
     if let VersionEntry::Object(object) = &entry {
         take_out(context, place, &entry);
         context.put(&place.current(), object);
+        context.changes.object(ChangeKind::Promoted, place, object);
         context.deltas.bucket(place.bucket).objects += 1;
     }
     Ok(())

@@ -526,6 +526,7 @@ impl Model {
             Command::AddUsage(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
+            | Command::PutDocument(_)
             | Command::PutFormerName(_)
             | Command::PutUser(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),

@@ -1,6 +1,8 @@
 //! Bucket documents, the lock clock and the event queue.
 
-use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, LockClockKey};
+use raft_types::current::{DocumentKind, Table};
+use raft_types::document::{DocumentKey, DocumentRecord};
+use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, KeyRange, LockClockKey};
 use raft_types::records::{BucketDocument, EventQueueRecord, EventsRecord};
 use raft_types::{BucketId, MillisUtc};
 
@@ -13,6 +15,34 @@ pub fn bucket_documents(tables: &impl ReadTables, bucket: BucketId) -> Result<Ve
     Ok(rows::get(tables, &BucketDocumentsKey { bucket })?
         .unwrap_or_default()
         .documents)
+}
+
+/// A bucket's notification, replication or website document.
+#[doc(hidden)]
+pub fn document(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    kind: DocumentKind,
+) -> Result<Option<DocumentRecord>, Fault> {
+    rows::get(tables, &DocumentKey { kind, bucket })
+}
+
+/// The documents of one such kind in all buckets. The revision of `documents` tells when they change.
+#[doc(hidden)]
+pub fn documents_of_kind(
+    tables: &impl ReadTables,
+    kind: DocumentKind,
+) -> Result<Vec<(BucketId, DocumentRecord)>, Fault> {
+    let rows = rows::page::<DocumentKey>(
+        tables,
+        &KeyRange::under(Table::Documents, &kind),
+        None,
+        usize::MAX,
+    )?;
+    Ok(rows
+        .into_iter()
+        .map(|(key, record)| (key.bucket, record))
+        .collect())
 }
 
 /// The time by which retentions end; `None` while no bucket has Object Lock.

@@ -4,6 +4,7 @@ use super::*;
 use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
 use crate::codec::extensible;
+use crate::document::PutDocument;
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
 
@@ -195,6 +196,8 @@ extensible! {
         230 => IfUnchanged(Box<IfUnchanged>),
         /// Changes or uses the history of a bucket.
         240 => ChangeHistory(Box<ChangeHistory>),
+        /// Stores or deletes a notification, replication or website document.
+        241 => PutDocument(Box<PutDocument>),
     }
 }
 

@@ -98,4 +98,10 @@ features! {
     Packs since 7: "packed small replicas",
     /// Buckets keep removed versions and have snapshots. Garbage from a release dates from the release.
     History since 7: "history, undelete and snapshots",
+    /// The settings may name targets, and buckets have replication rules, notification rules and a change feed.
+    Targets since 7: "bucket replication, notification rules and the change feed",
+    /// Buckets can be websites, and objects can redirect.
+    Websites since 7: "static websites",
+    /// Objects can be encrypted under named keys.
+    NamedKeys since 7: "SSE-KMS",
 }

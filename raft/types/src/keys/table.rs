@@ -111,6 +111,8 @@ extensible! {
         0x6b => TimeMarks,
         /// Snapshots of buckets.
         0x6c => Snapshots,
+        /// Notification, replication and website documents.
+        0x70 => Documents,
     }
 }
 
@@ -170,6 +172,7 @@ impl Table {
             Table::Removals => "removals",
             Table::TimeMarks => "time_marks",
             Table::Snapshots => "snapshots",
+            Table::Documents => "documents",
         }
     }
 }

@@ -21,5 +21,12 @@ extensible! {
         /// The options of its encryption rule. Needs [`Feature::EncryptionRules`](crate::current::Feature::EncryptionRules).
         8 => Encryption,
     }
-    added {}
+    added {
+        /// Notification rules.
+        9 => Notification,
+        /// Replication rules.
+        10 => Replication,
+        /// The website configuration.
+        11 => Website,
+    }
 }

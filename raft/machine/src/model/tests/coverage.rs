@@ -135,6 +135,7 @@ const UNREACHED: &[Table] = &[
     Table::Logouts,
     Table::FormerNames,
     Table::Relabels,
+    Table::Documents,
     Table::BucketDocuments,
     Table::Events,
 ];
