@@ -84,6 +84,12 @@ pub struct RequestContext {
     pub attributes: ObjectAttributes,
     /// Whether a copy gets the tags of `attributes` instead of its source's.
     pub replaces_tags: bool,
+    /// `x-amz-website-redirect-location` of a new object.
+    #[doc(hidden)]
+    pub website_redirect: Option<String>,
+    /// Whether a copy gets `website_redirect` instead of its source's. As on AWS, every S3 request does.
+    #[doc(hidden)]
+    pub replaces_redirect: bool,
     /// The storage class of a new object, unless it is `STANDARD`.
     pub storage_class: Option<String>,
     /// The key that encrypts the object.

@@ -204,7 +204,8 @@ pub struct Head {
     pub modified_ms: u64,
     /// `content-type` and the other headers that S3 stores, by their lower-case names.
     pub headers: BTreeMap<String, String>,
-    /// User metadata, without `x-amz-meta-`. Values are text: RFC 2047 words are decoded.
+    /// User metadata, without `x-amz-meta-`. Values are text: RFC 2047 words are decoded. The entry
+    /// `:website-redirect` holds `x-amz-website-redirect-location`.
     pub metadata: BTreeMap<String, String>,
 }
 

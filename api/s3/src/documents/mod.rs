@@ -19,6 +19,8 @@ mod policy;
 mod tagging;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod website;
 mod xml;
 
 use raft_types::records::{AclGrant, BucketDocument, DocumentKind, MetadataPair};

@@ -21,8 +21,25 @@ pub struct ObjectMetadata {
     /// `Expires`, as sent.
     pub expires: Option<String>,
     /// `x-amz-meta-*`: names in lower case without the prefix, in order of arrival, each once.
-    /// Names and values together are at most 2 KiB.
+    /// Names and values together are at most 2 KiB. Entries whose names begin with `:` hold other properties of the
+    /// object, and do not count; store them like the rest.
     pub user: Vec<(String, String)>,
+}
+
+impl ObjectMetadata {
+    /// The value of a name from `raft_types::reserved`.
+    #[doc(hidden)]
+    pub fn reserved(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.user.iter().find(|(known, _)| known == name)?;
+        Some(value)
+    }
+
+    /// Sets or removes the value of a name from `raft_types::reserved`.
+    #[doc(hidden)]
+    pub fn set_reserved(&mut self, name: &str, value: Option<String>) {
+        self.user.retain(|(known, _)| known != name);
+        self.user.extend(value.map(|value| (name.to_owned(), value)));
+    }
 }
 
 /// Whether bytes are encrypted by the cluster before they leave the node.

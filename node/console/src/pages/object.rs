@@ -8,9 +8,9 @@ use maud::{Markup, html};
 use node_admin::objects::shard_of;
 use node_common::human::{bytes, moment, printable};
 use raft::{Clock, SystemClock};
-use raft_types::Record;
 use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::records::{Action, MetadataPair, ObjectAttributes, Retention};
+use raft_types::{Record, reserved};
 
 use super::browse::Browser;
 use crate::context::ConsoleContext;
@@ -34,6 +34,8 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let version = context.params.get("version");
     let here = [("key", key), ("version", version)];
     let kind = info.metadata.content_type.as_deref().unwrap_or_default();
+    let mut user_metadata = info.metadata.user.clone();
+    user_metadata.retain(|(field, _)| !reserved::is_reserved(field));
     let ObjectDetails {
         attributes,
         storage_class,
@@ -79,9 +81,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 ]))
                 @if attributes.grants.iter().any(|grant| grant.is_public()) { p { (badge("warn", "Public ACL")) } }
                 @if let Some((time, rule)) = &expiration { p { "Expires " (moment(time.0)) " by the rule " (name(rule)) "." } }
-                @if !info.metadata.user.is_empty() {
+                @if let Some(location) = info.metadata.reserved(reserved::WEBSITE_REDIRECT) { p { "A website redirects it to " (name(location)) "." } }
+                @if !user_metadata.is_empty() {
                     h3 { "User metadata" }
-                    dl { @for (field, value) in &info.metadata.user { dt { (name(field)) } dd { (name(value)) } } }
+                    dl { @for (field, value) in &user_metadata { dt { (name(field)) } dd { (name(value)) } } }
                 }
             }))
         }

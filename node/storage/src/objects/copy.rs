@@ -12,6 +12,7 @@ use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{ObjectAttributes, ObjectRecord};
+use raft_types::reserved::WEBSITE_REDIRECT;
 
 use super::access::UsableBucket;
 use super::authorize::Guarded;
@@ -91,7 +92,11 @@ impl Gateway {
                 gateway.authorize_write(view.tables(), caller, guarded, key.as_str())
             });
             let ((_, caller, Guarded { bucket, .. }, _), attributes) = accepted.await?;
-            let source = source?;
+            let mut source = source?;
+            if caller.context().replaces_redirect {
+                let location = caller.context().website_redirect.clone();
+                source.info.metadata.set_reserved(WEBSITE_REDIRECT, location);
+            }
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
                 source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use node_backend::plain::Head;
 use node_backend::{BackendKey, Class, ReadBody};
 use raft_machine::queries;
-use raft_types::ObjectKey;
+use raft_types::{ObjectKey, reserved};
 
 use super::copy_source::copy_source;
 use super::external::Source;
@@ -45,6 +45,7 @@ fn note_etag(head: &mut Head) {
     let used: usize = head
         .metadata
         .iter()
+        .filter(|(name, _)| !reserved::is_reserved(name))
         .map(|(name, value)| name.len() + value.len())
         .sum();
     if used + ETAG_METADATA.len() + etag.len() <= METADATA_BYTES {
@@ -80,7 +81,11 @@ impl Source {
             etag: Some(object.etag.to_string()),
             modified_ms: object.modified.0,
             headers: super::footer::http_headers(object.headers.clone().unwrap_or_default()).collect(),
-            metadata: shown.user.into_iter().collect(),
+            metadata: shown
+                .user
+                .into_iter()
+                .filter(|(name, _)| reserved::is_portable(name))
+                .collect(),
         };
         let target = self.spec.store_key(key.as_str());
         // An object that was migrated back from an export has a note of its own.

@@ -14,7 +14,7 @@ use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObj
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{Content, MetadataPair, ObjectRecord, StorageClass, TransferSpec};
-use raft_types::{BackendName, BucketId, ETag, MillisUtc, ObjectKey, Record, TransferId, limits};
+use raft_types::{BackendName, BucketId, ETag, MillisUtc, ObjectKey, Record, TransferId, limits, reserved};
 
 use super::body::{ObjectBody, source_memory};
 use super::errors::{execute_failed, state_fault, store_failed, unexpected};
@@ -136,6 +136,7 @@ pub(super) fn found_original(key: &ObjectKey, head: Head) -> Result<FoundOrigina
         headers: Some(headers_of_footer(&Vec::from_iter(headers))),
         metadata: metadata
             .into_iter()
+            .filter(|(name, _)| reserved::is_portable(name))
             .map(|(name, value)| MetadataPair { name, value })
             .collect(),
         checksums: Vec::new(),

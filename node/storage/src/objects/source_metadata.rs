@@ -8,6 +8,7 @@ use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Command, Outcome};
 use raft_types::keys::TransferKey;
 use raft_types::records::{ObjectAttributes, ObjectRecord, Retention, RetentionMode};
+use raft_types::reserved::is_portable;
 
 use super::errors::execute_failed;
 use super::external::{Source, found_original};
@@ -81,7 +82,8 @@ pub(super) fn check_headers(key: &ObjectKey, source: &Head, copy: &ObjectRecord)
     let wanted = found_original(key, source.clone())?.object;
     let mut headers = copy.headers.clone().unwrap_or_default();
     headers.attributes = None;
-    if wanted.headers.unwrap_or_default() != headers || wanted.metadata != copy.metadata {
+    let portable = copy.metadata.iter().filter(|pair| is_portable(&pair.name));
+    if wanted.headers.unwrap_or_default() != headers || !portable.eq(&wanted.metadata) {
         return Err(Impossible(OTHER_HEADERS));
     }
     Ok(())

@@ -13,7 +13,9 @@ use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::percent::{Plus, decode};
 use crate::s3::reply::Reply;
-use crate::s3::request::{Headers, Query, Target, metadata, source_conditions, write_conditions};
+use crate::s3::request::{
+    Headers, Query, Target, WEBSITE_REDIRECT, metadata, source_conditions, write_conditions,
+};
 use crate::s3::xml;
 
 /// The header that turns a PUT into a copy.
@@ -147,6 +149,7 @@ fn refuse_pointless_copy(headers: &Headers<'_>, request: &CopyObject) -> Result<
     let onto_itself = (&source.bucket, &source.key, &source.version) == (bucket, key, &None);
     let changes = request.metadata.is_some()
         || request.checksum.is_some()
+        || headers.amz(WEBSITE_REDIRECT)?.is_some()
         || headers.amz("x-amz-storage-class")?.is_some()
         || headers
             .all_amz()

@@ -11,6 +11,7 @@ use raft_types::records::{
 use zeroize::Zeroizing;
 
 use super::Headers;
+use super::metadata::website_redirect;
 use crate::context::{STORAGE_CLASSES, Stated};
 use crate::documents::{self, BucketDocuments, Ownership};
 use crate::port::current::Operation;
@@ -106,6 +107,8 @@ fn new_object(headers: &Headers<'_>, context: &mut RequestContext) -> Result<(),
             ));
         }
     };
+    context.website_redirect = website_redirect(headers)?;
+    context.replaces_redirect = true;
     let tags = given(headers, "x-amz-tagging")?.filter(|_| context.replaces_tags);
     context.attributes = ObjectAttributes {
         tags: tags

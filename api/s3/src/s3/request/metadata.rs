@@ -4,8 +4,9 @@ use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
-use raft_types::rfc2047;
+use raft_types::{reserved, rfc2047};
 
+use super::context::given;
 use super::headers::Headers;
 use super::query::Query;
 use crate::port::ObjectMetadata;
@@ -20,13 +21,16 @@ const MAX_METADATA: usize = 2048;
 /// Prefix of user metadata.
 const USER: &str = "x-amz-meta-";
 
+/// Makes a website redirect the requests for an object.
+pub(crate) const WEBSITE_REDIRECT: &str = "x-amz-website-redirect-location";
+
 /// The content type that S3 reports for an object stored without one.
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("binary/octet-stream");
 
 /// Parses the metadata of PutObject or CreateMultipartUpload.
 pub(crate) fn metadata(headers: &Headers<'_>) -> Result<ObjectMetadata, S3Error> {
     let text = |name: &HeaderName| Ok::<_, S3Error>(headers.get(name)?.map(str::to_owned));
-    let metadata = ObjectMetadata {
+    let mut metadata = ObjectMetadata {
         content_type: text(&CONTENT_TYPE)?.filter(|value| !value.is_empty()),
         content_encoding: headers
             .joined(&CONTENT_ENCODING)?
@@ -46,7 +50,23 @@ pub(crate) fn metadata(headers: &Headers<'_>) -> Result<ObjectMetadata, S3Error>
     if system > MAX_METADATA {
         return Err(too_large(system));
     }
+    metadata.set_reserved(reserved::WEBSITE_REDIRECT, website_redirect(headers)?);
     Ok(metadata)
+}
+
+pub(super) fn website_redirect(headers: &Headers<'_>) -> Result<Option<String>, S3Error> {
+    let Some(location) = given(headers, WEBSITE_REDIRECT)? else {
+        return Ok(None);
+    };
+    let has_prefix = ["/", "http://", "https://"]
+        .iter()
+        .any(|prefix| location.starts_with(prefix));
+    if !has_prefix || location.len() > MAX_METADATA {
+        let message =
+            "The redirect location must begin with /, http:// or https://, and have at most 2048 bytes.";
+        return Err(S3Error::invalid_argument(WEBSITE_REDIRECT, location, message));
+    }
+    Ok(Some(location.to_owned()))
 }
 
 fn user_metadata(headers: &Headers<'_>) -> Result<Vec<(String, String)>, S3Error> {
@@ -113,6 +133,12 @@ fn system_headers(metadata: &ObjectMetadata) -> [Option<(HeaderName, &String)>; 
 /// Writes an object's metadata as response headers. An entry that is not a valid header (it was stored through another
 /// interface) is counted in `x-amz-missing-meta`, as on AWS, and does not fail the read.
 pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) {
+    if let Some(Ok(location)) = metadata
+        .reserved(reserved::WEBSITE_REDIRECT)
+        .map(HeaderValue::from_str)
+    {
+        headers.insert(WEBSITE_REDIRECT, location);
+    }
     let ObjectMetadata {
         content_type,
         content_encoding,
@@ -141,7 +167,7 @@ pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) 
             Some(Err(_)) => missing += 1,
         }
     }
-    for (name, value) in user {
+    for (name, value) in user.into_iter().filter(|(name, _)| !reserved::is_reserved(name)) {
         let mut full = String::with_capacity(USER.len() + name.len());
         full.push_str(USER);
         full.push_str(&name);

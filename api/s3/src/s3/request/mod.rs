@@ -20,7 +20,7 @@ pub(crate) use conditions::{read_conditions, refuse_conditions, source_condition
 pub(crate) use context::{acl_headers, echo_customer_key, refuse_blocked_key, request_context};
 pub(crate) use guard::guard;
 pub(crate) use headers::Headers;
-pub(crate) use metadata::{Overrides, metadata, write_metadata};
+pub(crate) use metadata::{Overrides, WEBSITE_REDIRECT, metadata, write_metadata};
 pub(crate) use policy::check_amz_headers;
 pub(crate) use query::Query;
 pub(crate) use range::{ContentRange, RangeSpec};

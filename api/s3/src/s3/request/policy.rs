@@ -21,7 +21,6 @@ const FEATURES: &[(&str, &[&str])] = &[
     ("x-amz-server-side-encryption-aws-kms-key-id", &[]),
     ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
     ("x-amz-server-side-encryption-context", &[]),
-    ("x-amz-website-redirect-location", &[]),
     ("x-amz-write-offset-bytes", &[]),
 ];
 
@@ -164,7 +163,6 @@ mod tests {
         for (name, value) in [
             ("x-amz-rename-source", "/b/k"),
             ("x-amz-write-offset-bytes", "0"),
-            ("x-amz-website-redirect-location", "/"),
             ("x-amz-server-side-encryption", "aws:kms"),
             ("x-amz-server-side-encryption", "AES256"),
             ("x-amz-if-match-size", "1"),

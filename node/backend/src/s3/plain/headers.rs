@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aws_smithy_types::date_time::{DateTime, Format};
 use http::HeaderMap;
-use raft_types::rfc2047;
+use raft_types::{reserved, rfc2047};
 
 use crate::error::ErrorKind;
 use crate::plain::{Details, Head, Retention};
@@ -129,7 +129,9 @@ fn user_metadata(headers: &HeaderMap) -> BTreeMap<String, String> {
         let value = text(headers, full.as_str())?;
         Some((name.to_owned(), rfc2047::decode(&value).into_owned()))
     });
-    pairs.collect()
+    let redirect = text(headers, "x-amz-website-redirect-location");
+    let redirect = redirect.map(|location| (reserved::WEBSITE_REDIRECT.to_owned(), location));
+    pairs.chain(redirect).collect()
 }
 
 /// Whether the metadata holds a wrapped data key; see `docs/reference/pass-through-format.md`.

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::{Bytes, BytesMut};
 use md5::{Digest, Md5};
 use raft_types::limits::PARTS;
-use raft_types::rfc2047;
+use raft_types::{reserved, rfc2047};
 
 use crate::download::ReadBody;
 use crate::error::{Operation, Result};
@@ -28,6 +28,7 @@ macro_rules! with_metadata {
             .set_content_disposition(header("content-disposition"))
             .set_content_language(header("content-language"))
             .set_cache_control(header("cache-control"))
+            .set_website_redirect_location($head.metadata.get(reserved::WEBSITE_REDIRECT).cloned())
             .set_metadata(Some(encoded_metadata($head)))
             .customize()
             .mutate_request(set_expires(header("expires")))
@@ -37,6 +38,7 @@ macro_rules! with_metadata {
 fn encoded_metadata(head: &Head) -> HashMap<String, String> {
     let pairs = head.metadata.iter();
     pairs
+        .filter(|(name, _)| !reserved::is_reserved(name))
         .map(|(name, value)| (name.clone(), rfc2047::encode(value).into_owned()))
         .collect()
 }
