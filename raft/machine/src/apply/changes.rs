@@ -15,7 +15,7 @@ pub(super) enum ChangeKind {
     Created,
     /// It left the bucket.
     Removed,
-    /// It was the null version, and the next change creates its successor.
+    /// It was the null version or an imported one, and the next change overwrites it.
     Replaced,
     /// A recovery put it back.
     Returned,

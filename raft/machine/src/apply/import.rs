@@ -5,6 +5,7 @@ use raft_types::keys::CurrentKey;
 use raft_types::records::{Content, ObjectAttributes, ObjectRecord, Original, VersionEntry};
 use raft_types::{Record, TransferId, limits};
 
+use super::changes::ChangeKind;
 use super::class;
 use super::commit::new_record;
 use super::context::Context;
@@ -77,6 +78,8 @@ pub(super) fn import<T: ReadTables>(
             record.is_null = stale.is_null;
             let key = place.key.clone();
             context.put(&CurrentKey { bucket, key }, &record);
+            context.changes.object(ChangeKind::Replaced, place, &stale);
+            context.changes.object(ChangeKind::Created, place, &record);
             context.deltas.bucket(bucket).bytes += signed(size) - signed(stale.size);
             class::enter(context, bucket, record.placement)?;
             let_go(context, bucket, &stale)?;

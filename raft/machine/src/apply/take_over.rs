@@ -7,6 +7,7 @@ use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, Content, ObjectAttributes, ObjectRecord, Original};
 
+use super::changes::ChangeKind;
 use super::commit::new_record;
 use super::context::Context;
 use super::numbered::required;
@@ -135,7 +136,18 @@ fn fill<T: ReadTables>(
     transfer::let_go(context, place.bucket, &object)?;
     object.content = content;
     context.references.label(&object);
+    let before = object.attributes().cloned().unwrap_or_default();
     object.add_copied_attributes(copied);
+    let after = object.attributes().cloned().unwrap_or_default();
+    for (kind, has_changed) in [
+        (ChangeKind::Tags, before.tags != after.tags),
+        (ChangeKind::Retention, before.retention != after.retention),
+        (ChangeKind::LegalHold, before.legal_hold != after.legal_hold),
+    ] {
+        if has_changed {
+            context.changes.object(kind, place, &object);
+        }
+    }
     versions::update(context, place, object)
 }
 
