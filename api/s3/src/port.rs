@@ -39,6 +39,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::Stream;
 use raft_types::commands::ObjectChange;
+use raft_types::current::DocumentKind;
 
 use crate::documents::BucketDocuments;
 
@@ -371,6 +372,32 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         _caller: Caller,
         _resource: Resource,
         _change: BucketChange,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// The XML of a bucket's notification, replication or website configuration.
+    #[doc(hidden)]
+    fn bucket_rules(
+        &self,
+        view: Self::View,
+        caller: Caller,
+        resource: Resource,
+        _kind: DocumentKind,
+    ) -> impl Future<Output = Result<Option<String>, Error>> + Send {
+        let authorized = self.bucket_settings(view, caller, resource);
+        async move { authorized.await.map(|_| None) }
+    }
+
+    /// Validates and stores such a configuration. An empty text deletes it.
+    #[doc(hidden)]
+    fn put_bucket_rules(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _resource: Resource,
+        _kind: DocumentKind,
+        _text: String,
     ) -> impl Future<Output = Result<(), Error>> + Send {
         ready(Err(Error::NotImplemented))
     }

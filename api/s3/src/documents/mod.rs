@@ -13,9 +13,14 @@ mod encryption;
 mod facts;
 mod lifecycle;
 mod lock;
+#[doc(hidden)]
+pub mod notification;
 mod pattern;
 mod permission;
 mod policy;
+#[doc(hidden)]
+pub mod replication;
+mod rule_text;
 mod tagging;
 #[cfg(test)]
 mod tests;
@@ -142,16 +147,6 @@ impl BucketDocuments {
     pub fn is_public(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::is_public) || self.grants.iter().any(AclGrant::is_public)
     }
-}
-
-/// Accepts only the document that turns a bucket's notifications off.
-pub(crate) fn require_no_notifications(text: &str) -> Result<(), Invalid> {
-    #[derive(serde::Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Empty {}
-    xml::parse::<Empty>(text, "NotificationConfiguration").map(drop).or_else(|_| {
-        invalid(ErrorCode::NotImplemented, "Only an empty notification configuration is implemented. An operator can add a webhook under `notifications`.")
-    })
 }
 
 /// Accepts only a plain restore request. Its duration and tier do not matter, because every object can be read at once.

@@ -115,7 +115,10 @@ permissions! {
     GetObjectAttributes Anyone [Read] - Read;
     GetObjectVersionAttributes Anyone [Read] - Read;
     RestoreObject                    Users  [Read]                      -        Read;
-    PutBucketNotification            Users  [Write]                     -        -;
+    PutBucketNotification Owners [Read, Write, Delete, List] - -;
+    PutReplicationConfiguration Owners [Read, Write, Delete, List] - -;
+    PutBucketWebsite Owners [Read, Write, Delete, List] - -;
+    DeleteBucketWebsite Owners [Read, Write, Delete, List] - -;
 }
 
 impl Permission {
@@ -128,6 +131,11 @@ impl Permission {
     /// Whether its resource is an object. Otherwise it is the bucket, and a listing's prefix is only a condition key.
     pub fn is_on_object(self) -> bool {
         (self as u8) < Self::ListBucket as u8 || self.granted_by() != self
+    }
+
+    /// Whether nodes below feature level 7 know its name. Later permissions follow these in the list.
+    pub(super) fn is_known_at_level_6(self) -> bool {
+        (self as u8) <= Self::DeleteBucketWebsite as u8
     }
 
     /// Whether it lists what a bucket holds.

@@ -24,7 +24,7 @@ struct TagSet {
     tag: Vec<Tag>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub(super) struct Tag {
     pub(super) key: String,
@@ -60,7 +60,10 @@ pub(crate) fn bucket_tags(tags: Vec<(String, String)>) -> Result<Vec<MetadataPai
     checked(tags.into_iter(), MAX_BUCKET_TAGS)
 }
 
-fn checked(tags: impl Iterator<Item = (String, String)>, max: usize) -> Result<Vec<MetadataPair>, Invalid> {
+pub(super) fn checked(
+    tags: impl Iterator<Item = (String, String)>,
+    max: usize,
+) -> Result<Vec<MetadataPair>, Invalid> {
     let mut tags: Vec<_> = tags.map(|(name, value)| MetadataPair { name, value }).collect();
     tags.sort_by(|one, other| one.name.cmp(&other.name));
     let fits = |text: &str, max| {

@@ -87,6 +87,10 @@ operations! {
     }
     added {
         RestoreObject like GetObjectAttributes,
-        PutBucketNotificationConfiguration like GetBucketNotificationConfiguration,
+        PutBucketNotificationConfiguration like PutBucketCors,
+        PutBucketReplication like PutBucketCors,
+        PutBucketWebsite like PutBucketCors,
+        DeleteBucketReplication like DeleteBucketCors,
+        DeleteBucketWebsite like DeleteBucketCors,
     }
 }

@@ -21,9 +21,9 @@ impl PolicyReview {
         policy
             .review(|name| self.users.contains(name))
             .map_err(|error| error.message)?;
-        if policy.names_history() && !self.has_history {
+        if policy.needs_level_7() && !self.has_history {
             return Err(
-                "holdfast:ReadHistory requires feature level 7; see `holdfast admin cluster upgrade`"
+                "an action of the policy requires feature level 7; see `holdfast admin cluster upgrade`"
                     .to_owned(),
             );
         }

@@ -53,16 +53,17 @@ impl Agreement {
 
 /// Without `users`, the policy is not checked.
 fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Result<Option<String>, Fault> {
-    let names_history = |document: &BucketDocument| {
+    let needs_level_7 = |document: &BucketDocument| {
         document.kind == DocumentKind::Policy
-            && Policy::parse(&document.text, bucket.name.as_str()).is_ok_and(|policy| policy.names_history())
+            && Policy::parse(&document.text, bucket.name.as_str()).is_ok_and(|policy| policy.needs_level_7())
     };
     if users.is_some()
-        && bucket.documents.iter().any(names_history)
+        && bucket.documents.iter().any(needs_level_7)
         && !queries::has_feature(view, Feature::History)?
     {
         return Ok(Some(
-            "holdfast:ReadHistory requires feature level 7; see `holdfast admin cluster upgrade`".to_owned(),
+            "an action of the policy requires feature level 7; see `holdfast admin cluster upgrade`"
+                .to_owned(),
         ));
     }
     let mut stored = Vec::new();

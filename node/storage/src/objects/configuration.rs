@@ -78,7 +78,7 @@ pub(super) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
     Err(not_finalized())
 }
 
-async fn has_feature(view: &RequestView, feature: Feature) -> Result<bool, Error> {
+pub(super) async fn has_feature(view: &RequestView, feature: Feature) -> Result<bool, Error> {
     let enabled = view.decide(feature, |view, feature| {
         queries::has_feature(view.tables(), *feature).map_err(state_fault)
     });
@@ -138,7 +138,7 @@ async fn match_declared_policy(
     Ok(())
 }
 
-fn not_finalized() -> Error {
+pub(super) fn not_finalized() -> Error {
     Error::refused(
         ErrorCode::NotImplemented,
         "This feature is available once the operator runs `holdfast admin cluster upgrade finalize`.",
@@ -302,7 +302,7 @@ impl Gateway {
         }
         let users = self.policy();
         change.review(name, old.policy.as_ref(), policy, |user| users.has_user(user))?;
-        if policy.names_history() && !has_feature(view, Feature::History).await? {
+        if policy.needs_level_7() && !has_feature(view, Feature::History).await? {
             return Err(not_finalized());
         }
         if policy.needs_level_6() && !has_feature(view, Feature::Tenants).await? {

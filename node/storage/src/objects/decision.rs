@@ -252,6 +252,24 @@ impl Decision<'_> {
         }
     }
 
+    /// Whether the caller has the permission for every key that starts with `key`, whatever its tags and version.
+    pub(super) fn allows_whole_prefix(&self) -> bool {
+        let resource = resource(self.permission, self.bucket(), self.key);
+        let facts = facts(self.caller, self.permission, self.key, None);
+        let session = self.caller.session_policy();
+        if session.is_some_and(|policy| !policy.allows_prefix(self.permission, &resource, &facts)) {
+            return false;
+        }
+        let policy = self.guarded.documents.policy.as_ref();
+        let effect = policy.and_then(|policy| policy.effect_on_prefix(self.permission, &resource, &facts));
+        match self.verdict().step {
+            Step::Exempt => true,
+            Step::Membership | Step::Acl => effect != Some(Effect::Deny),
+            Step::PolicyAllow => effect == Some(Effect::Allow),
+            _ => false,
+        }
+    }
+
     /// Whether a Deny of the session policy or the bucket policy applies.
     pub(super) fn is_denied_by_policy(&self) -> bool {
         self.policy_denial().is_some()
@@ -380,6 +398,8 @@ impl Decision<'_> {
                 | Permission::PutBucketAcl
                 | Permission::PutBucketOwnershipControls
                 | Permission::PutBucketPublicAccessBlock
+                | Permission::PutBucketNotification
+                | Permission::PutReplicationConfiguration
         );
         let may_act = !changes_access || self.caller.roles().is_empty();
         self.is_member(grant) && (self.user() == Some(self.owner()) || is_shared && may_act)

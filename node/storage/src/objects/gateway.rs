@@ -17,6 +17,7 @@ use api_s3::port::{
 use api_s3::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
 use raft_types::commands::ObjectChange;
+use raft_types::current::DocumentKind;
 
 use super::access::AccessPolicy;
 use super::body::ObjectBody;
@@ -26,6 +27,7 @@ use super::lock_clock::LockClock;
 use super::memory::BodyBudget;
 use super::owners::Owners;
 use super::read::ObjectHandle;
+use super::rule_cache::RuleCache;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
 use crate::replicas::{Backends, BlobReader, BlobWriter};
@@ -71,6 +73,7 @@ pub struct Gateway {
     pub parts: Arc<GatewayParts>,
     pub(super) owners: Arc<Owners>,
     pub(super) documents: Arc<DocumentCache>,
+    pub(crate) rules: Arc<RuleCache>,
     pub(crate) lock_clock: Arc<LockClock>,
 }
 
@@ -80,6 +83,7 @@ impl Gateway {
             parts: Arc::new(parts),
             owners: Arc::default(),
             documents: Arc::default(),
+            rules: Arc::default(),
             lock_clock: Arc::default(),
         }
     }
@@ -443,6 +447,28 @@ impl ObjectGateway for Gateway {
         self.check_writable(&view).await?;
         let caller = caller.intending(Intent::Configure(&change));
         self.do_configure_bucket(view, caller, resource, change).await
+    }
+
+    async fn bucket_rules(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        resource: Resource,
+        kind: DocumentKind,
+    ) -> Result<Option<String>, Error> {
+        self.do_bucket_rules(view, caller, resource, kind).await
+    }
+
+    async fn put_bucket_rules(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        resource: Resource,
+        kind: DocumentKind,
+        text: String,
+    ) -> Result<(), Error> {
+        self.check_writable(&view).await?;
+        self.do_put_bucket_rules(view, caller, resource, kind, text).await
     }
 
     async fn describe_object(

@@ -54,6 +54,8 @@ mod read_only;
 mod read_through;
 mod rewrite;
 mod rights;
+pub(crate) mod rule_cache;
+mod rules;
 mod sealed;
 mod sessions;
 mod source_metadata;

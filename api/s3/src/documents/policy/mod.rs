@@ -2,6 +2,7 @@
 
 mod change;
 mod parse;
+mod prefix;
 mod review;
 mod session;
 mod subjects;
@@ -60,7 +61,7 @@ struct Statement {
     /// Empty in a bucket policy.
     service_actions: Vec<ServiceAction>,
     has_unimplemented_action: bool,
-    names_history: bool,
+    needs_level_7: bool,
     /// Without the `arn:aws:s3:::`.
     resources: Selector,
     /// The compiled resources.

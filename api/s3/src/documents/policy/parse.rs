@@ -14,12 +14,9 @@ use crate::documents::pattern::{Pattern, check_variables};
 
 /// Actions whose operations are refused for everyone, so a Deny of them holds.
 const UNIMPLEMENTED_ACTIONS: &[&str] = &[
-    "s3:DeleteBucketWebsite",
     "s3:PutAccelerateConfiguration",
     "s3:PutBucketLogging",
     "s3:PutBucketRequestPayment",
-    "s3:PutBucketWebsite",
-    "s3:PutReplicationConfiguration",
 ];
 /// Actions that policies often name, although no bucket's policy decides them.
 const SERVICE_ACTIONS: &[(&str, ServiceAction)] = &[
@@ -173,6 +170,15 @@ fn is_read_history(action: &str) -> bool {
     action.eq_ignore_ascii_case(Permission::ReadHistory.name())
 }
 
+/// Whether an action selects only permissions that nodes below feature level 7 do not know.
+fn is_new_at_level_7(action: &str) -> bool {
+    let pattern = Pattern::new(&action.to_ascii_lowercase());
+    // The older permissions come first.
+    Permission::with_extensions()
+        .find(|permission| pattern.matches(&permission.name().to_ascii_lowercase(), None))
+        .is_some_and(|permission| !permission.is_known_at_level_6())
+}
+
 /// An Allow must name the action, so that no wildcard opens deleted objects.
 fn selects_history(actions: &Selector, effect: Effect) -> bool {
     let name = Permission::ReadHistory.name().to_ascii_lowercase();
@@ -249,7 +255,7 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         return Err("NotPrincipal is allowed only with Deny".to_owned());
     }
     let actions = Selector::parse("Action", (raw.action, raw.not_action), texts)?;
-    let names_history = actions.items.iter().any(|action| is_read_history(action));
+    let needs_level_7 = actions.items.iter().any(|action| is_new_at_level_7(action));
     let covers_history = selects_history(&actions, raw.effect);
     if covers_history
         && raw.effect == Effect::Allow
@@ -291,7 +297,7 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         permissions: actions.permissions,
         service_actions: actions.service,
         has_unimplemented_action: actions.has_unimplemented,
-        names_history,
+        needs_level_7,
         patterns: resources
             .items
             .iter()

@@ -36,11 +36,11 @@ impl Policy {
         self.conditions().any(Condition::needs_level_6)
     }
 
-    /// Whether it names `holdfast:ReadHistory`, which a node at feature level 6 cannot parse.
+    /// Whether a node at feature level 6 could not parse it.
     #[doc(hidden)]
     #[must_use]
-    pub fn names_history(&self) -> bool {
-        self.statements.iter().any(|statement| statement.names_history)
+    pub fn needs_level_7(&self) -> bool {
+        self.statements.iter().any(|statement| statement.needs_level_7)
     }
 
     /// Whether it names this user in an Allow, or as an exception from a Deny.

@@ -51,6 +51,13 @@ impl SessionPolicy {
         }))
     }
 
+    /// Whether it allows a permission on every key under a prefix.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allows_prefix(&self, permission: Permission, resource: &str, facts: &Facts<'_>) -> bool {
+        self.policy.effect_on_prefix(permission, resource, facts) == Some(Effect::Allow)
+    }
+
     /// The effect on an action that no bucket policy decides. `bucket` is empty for the listing of buckets.
     #[must_use]
     pub fn service_effect(&self, action: ServiceAction, bucket: &str, facts: &Facts<'_>) -> Option<Effect> {

@@ -5,7 +5,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use raft_types::records::{AclGrant, BucketDocument, DocumentKind};
 
-use super::Call;
+use super::{Call, rules};
 use crate::documents::{
     self, Cors, EncryptionRule, Lifecycle, MAX_BUCKET_TAGS, Ownership, Permission, Policy, PublicAccessBlock,
     TransitionMinimum,
@@ -28,6 +28,9 @@ pub(super) fn size_limit(operation: Operation) -> u64 {
         Operation::CreateBucket
         | Operation::PutBucketTagging
         | Operation::PutBucketAcl
+        | Operation::PutBucketNotificationConfiguration
+        | Operation::PutBucketReplication
+        | Operation::PutBucketWebsite
         | Operation::PutObjectAcl => 64 << 10,
         _ => super::document::MAX_CONFIGURATION,
     }
@@ -42,10 +45,9 @@ pub(super) async fn get<G: ObjectGateway>(
     enum Source {
         Stored(Kind, Code),
         Constant(&'static str, &'static str),
-        Absent(Code),
         Computed,
     }
-    use Source::{Absent, Computed, Constant, Stored};
+    use Source::{Computed, Constant, Stored};
     let encrypts = call.service.config.encryption == ServerSideEncryption::Always;
     let (permission, source) = match operation {
         Op::GetBucketCors => (
@@ -73,26 +75,17 @@ pub(super) async fn get<G: ObjectGateway>(
             Constant("AccelerateConfiguration", ""),
         ),
         Op::GetBucketLogging => (May::GetBucketLogging, Constant("BucketLoggingStatus", "")),
-        Op::GetBucketNotificationConfiguration => (
-            May::GetBucketNotification,
-            Constant("NotificationConfiguration", ""),
-        ),
         Op::GetBucketRequestPayment => (
             May::GetBucketRequestPayment,
             Constant("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
         ),
-        Op::GetBucketReplication => (
-            May::GetReplicationConfiguration,
-            Absent(Code::NoReplicationConfiguration),
-        ),
-        Op::GetBucketWebsite => (May::GetBucketWebsite, Absent(Code::NoSuchWebsiteConfiguration)),
         Op::GetBucketAcl => (May::GetBucketAcl, Computed),
         Op::GetBucketEncryption => (May::GetEncryptionConfiguration, Computed),
         Op::GetBucketLifecycleConfiguration => (May::GetLifecycleConfiguration, Computed),
         Op::GetBucketPolicyStatus => (May::GetBucketPolicyStatus, Computed),
         Op::GetBucketVersioning => (May::GetBucketVersioning, Computed),
         Op::GetObjectLockConfiguration => (May::GetBucketObjectLockConfiguration, Computed),
-        _ => return Err(Code::NotImplemented.into()),
+        _ => return rules::get(operation, call).await,
     };
     let resource = call.resource(permission)?;
     let bucket = call
@@ -109,7 +102,6 @@ pub(super) async fn get<G: ObjectGateway>(
             .trim_end_matches(PublicAccessBlock::BY_ADMIN)
             .to_owned(),
         (Constant(root, content), _) => constant(root, content),
-        (Absent(code), _) => return Err(code.into()),
         (Computed, Op::GetBucketAcl) => documents::acl_document(&bucket.owner.id, &bucket.documents.grants),
         (Computed, Op::GetBucketEncryption) => {
             let document = bucket.documents.encryption.document(encrypts);
@@ -207,10 +199,6 @@ pub(super) async fn change<G: ObjectGateway>(
             let stored = EncryptionRule::parse(text)?.to_stored(encrypts)?;
             (May::PutEncryptionConfiguration, put(Kind::Encryption, stored))
         }
-        Op::PutBucketNotificationConfiguration => {
-            documents::require_no_notifications(text)?;
-            (May::PutBucketNotification, none)
-        }
         Op::DeleteBucketEncryption => (May::PutEncryptionConfiguration, delete(Kind::Encryption)),
         Op::DeleteBucketCors => (May::PutBucketCORS, delete(Kind::Cors)),
         Op::DeleteBucketLifecycle => (May::PutLifecycleConfiguration, delete(Kind::Lifecycle)),
@@ -218,7 +206,7 @@ pub(super) async fn change<G: ObjectGateway>(
         Op::DeleteBucketPolicy => (May::DeleteBucketPolicy, delete(Kind::Policy)),
         Op::DeleteBucketTagging => (May::PutBucketTagging, delete(Kind::Tagging)),
         Op::DeletePublicAccessBlock => (May::PutBucketPublicAccessBlock, delete(Kind::PublicAccessBlock)),
-        _ => return Err(ErrorCode::NotImplemented.into()),
+        _ => return rules::change(operation, call, text).await,
     };
     let resource = call.resource(permission)?;
     call.service

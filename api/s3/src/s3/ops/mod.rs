@@ -15,6 +15,7 @@ mod parameter;
 mod put;
 mod read;
 pub(crate) mod restore;
+mod rules;
 mod slow;
 mod versions;
 

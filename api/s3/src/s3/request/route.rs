@@ -94,6 +94,8 @@ const TABLE: &[Row] = rows! {
     PUT Bucket ["publicAccessBlock"] PutPublicAccessBlock &[];
     PUT Bucket ["tagging"] PutBucketTagging &[];
     PUT    Bucket  ["notification"] PutBucketNotificationConfiguration &[];
+    PUT Bucket ["replication"] PutBucketReplication &[];
+    PUT Bucket ["website"] PutBucketWebsite &[];
     PUT Bucket [] CreateBucket &[];
     DELETE Bucket ["encryption"] DeleteBucketEncryption &[];
     DELETE Bucket ["ownershipControls"] DeleteBucketOwnershipControls &[];
@@ -102,6 +104,8 @@ const TABLE: &[Row] = rows! {
     DELETE Bucket ["lifecycle"] DeleteBucketLifecycle &[];
     DELETE Bucket ["policy"] DeleteBucketPolicy &[];
     DELETE Bucket ["tagging"] DeleteBucketTagging &[];
+    DELETE Bucket ["replication"] DeleteBucketReplication &[];
+    DELETE Bucket ["website"] DeleteBucketWebsite &[];
     DELETE Bucket [] DeleteBucket &[];
     POST Bucket ["delete"] DeleteObjects &[];
     POST Bucket [] PostObject &[];

@@ -207,7 +207,7 @@ async fn what_clients_always_send_with_a_bucket_is_accepted_and_the_rest_is_501(
         .ask(&house)
         .await
         .expect_error(501, "NotImplemented");
-    for query in ["website", "notification", "made-up"] {
+    for query in ["logging", "accelerate", "made-up"] {
         Ask::put(&format!("/books?{query}"), "")
             .ask(&house)
             .await

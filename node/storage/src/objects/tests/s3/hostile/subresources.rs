@@ -9,7 +9,7 @@ use crate::objects::tests::s3::support::ask::{ALICE, Ask, send};
 async fn sec_46_a_sub_resource_that_is_not_built_is_never_a_plain_request() {
     let house = house();
     let everywhere = ["torrent", "restore", "select", "uploadid", "Uploads", "versionid"];
-    let on_writes = ["attributes", "versions", "website"];
+    let on_writes = ["attributes", "versions", "logging"];
     for method in [Method::GET, Method::PUT, Method::DELETE, Method::POST] {
         let mut queries: Vec<_> = everywhere.to_vec();
         if method != Method::GET {

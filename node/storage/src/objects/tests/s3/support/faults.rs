@@ -7,6 +7,7 @@ use std::time::Duration;
 use api_s3::port::*;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use raft_types::current::DocumentKind;
 use tokio::sync::Notify;
 
 use super::gateway::TestGateway;
@@ -161,6 +162,8 @@ impl ObjectGateway for TestGateway {
         bucket_location(bucket: BucketName) -> BucketInfo;
         bucket_settings(resource: Resource) -> BucketSettings;
         configure_bucket(resource: Resource, change: BucketChange) -> ();
+        bucket_rules(resource: Resource, kind: DocumentKind) -> Option<String>;
+        put_bucket_rules(resource: Resource, kind: DocumentKind, text: String) -> ();
         set_versioning(bucket: BucketName, versioning: Versioning) -> ();
         find_object(request: FindObject) -> Found<Self::Handle>;
         find_version(request: FindObject, version: VersionId) -> Found<Self::Handle>;

@@ -1,0 +1,114 @@
+//! Notification rules: which events of a bucket go to which targets.
+
+mod elements;
+mod event;
+
+use std::collections::BTreeSet;
+
+use super::rule_text::{assign_ids, check_count, check_text};
+use super::{Invalid, invalid};
+use crate::code::ErrorCode;
+pub use event::EventName;
+
+const MAX_EVENTS: usize = 32;
+/// What `mc event add` sends without `--event`. It is accepted although reads are never reported.
+const MC_DEFAULT_EVENTS: [&str; 3] = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectAccessed:*"];
+
+/// The notification configuration of a bucket.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NotificationRules {
+    pub rules: Vec<NotificationRule>,
+}
+
+/// A queue or topic configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NotificationRule {
+    pub id: String,
+    pub arn: String,
+    /// Affects only the XML.
+    pub is_topic: bool,
+    /// Patterns for [`EventName::is_selected_by`].
+    pub events: Vec<String>,
+    pub prefix: String,
+    pub suffix: String,
+}
+
+impl NotificationRules {
+    /// Parses and validates a document, and names the rules that have no id.
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        let given = elements::read(text)?;
+        check_count(given.len())?;
+        let mut rules: Vec<NotificationRule> = Vec::new();
+        for rule in given {
+            rule.validate()?;
+            // mc appends its rule again each time a setup script runs.
+            let is_repeated = rule.id.is_empty() && rules.iter().any(|old| old.has_effect_of(&rule));
+            if !is_repeated {
+                rules.push(rule);
+            }
+        }
+        assign_ids(rules.iter_mut().map(|rule| &mut rule.id))?;
+        Ok(Self { rules })
+    }
+
+    pub fn to_xml(&self) -> String {
+        elements::write(&self.rules)
+    }
+
+    /// The names of the rules' targets.
+    pub fn targets(&self) -> BTreeSet<&str> {
+        self.rules.iter().map(NotificationRule::target).collect()
+    }
+
+    /// The first rule that sends an event to a target.
+    pub fn rule_for(&self, target: &str, event: EventName, key: &str) -> Option<&NotificationRule> {
+        self.rules
+            .iter()
+            .find(|rule| rule.matches(event, key) && rule.target() == target)
+    }
+}
+
+impl NotificationRule {
+    /// The name of its target; empty if the ARN is malformed.
+    pub fn target(&self) -> &str {
+        let fields: Vec<&str> = self.arn.split(':').collect();
+        match fields[..] {
+            ["arn", "minio", "sqs", _, name, _] | ["arn", _, "sqs" | "sns", _, _, name] => name,
+            _ => "",
+        }
+    }
+
+    pub fn matches(&self, event: EventName, key: &str) -> bool {
+        key.starts_with(&self.prefix)
+            && key.ends_with(&self.suffix)
+            && self.events.iter().any(|pattern| event.is_selected_by(pattern))
+    }
+
+    fn has_effect_of(&self, other: &Self) -> bool {
+        self.arn == other.arn
+            && self.events == other.events
+            && self.prefix == other.prefix
+            && self.suffix == other.suffix
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        check_text("An ARN", &self.arn)?;
+        check_text("A prefix", &self.prefix)?;
+        check_text("A suffix", &self.suffix)?;
+        let is_known = |pattern: &str| EventName::ALL.iter().any(|event| event.is_selected_by(pattern));
+        let unknown = self.events.iter().find(|pattern| !is_known(pattern));
+        let problem = if self.target().is_empty() {
+            "Name the target as arn:aws:sqs:::NAME, arn:aws:sns:::NAME or arn:minio:sqs::NAME:TYPE."
+                .to_owned()
+        } else if self.events.is_empty() || self.events.len() > MAX_EVENTS {
+            format!("A rule needs 1 to {MAX_EVENTS} events.")
+        } else if let Some(event) = unknown.filter(|_| self.events != MC_DEFAULT_EVENTS) {
+            let known: Vec<_> = EventName::ALL.iter().map(|event| event.name()).collect();
+            let event = event.escape_debug().to_string();
+            format!("The event {event:.80} is never sent. Use {}.", known.join(", "))
+        } else {
+            return Ok(());
+        };
+        invalid(ErrorCode::InvalidArgument, problem)
+    }
+}
