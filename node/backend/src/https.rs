@@ -27,7 +27,9 @@ pub fn connector(trust: Arc<Trust>) -> Result<Connector, rustls::Error> {
         .build())
 }
 
-pub(crate) fn tls_config(trust: Arc<Trust>) -> Result<ClientConfig, rustls::Error> {
+/// Names its crypto provider, because rustls is built with two and has no default.
+#[doc(hidden)]
+pub fn tls_config(trust: Arc<Trust>) -> Result<ClientConfig, rustls::Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

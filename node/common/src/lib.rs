@@ -15,6 +15,8 @@ pub mod names;
 #[cfg(test)]
 mod orchestrator_names;
 mod replication;
+#[doc(hidden)]
+pub mod targets;
 mod url;
 
 pub use automation::{AutomationSettings, Webhook, event_type, selects_event};

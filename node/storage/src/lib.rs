@@ -16,6 +16,7 @@ pub mod objects;
 pub mod pace;
 pub mod replicas;
 pub mod rows;
+pub mod targets;
 mod telemetry;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

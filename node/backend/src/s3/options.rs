@@ -30,6 +30,21 @@ pub struct S3Options {
 }
 
 impl S3Options {
+    /// The most widely supported options, for plain objects in any bucket at an endpoint.
+    #[doc(hidden)]
+    pub fn of_account(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            region: "us-east-1".to_owned(),
+            bucket: String::new(),
+            prefix: KeyPrefix::root(),
+            addressing: Addressing::Path,
+            payload: Payload::Unsigned,
+            checksums: Checksums::Disabled,
+            sdk_headers: SdkHeaders::Stripped,
+        }
+    }
+
     /// A bucket name with a dot needs path style, because no wildcard certificate covers its host name. The SDK handles
     /// this only for `https`.
     pub(super) fn is_path_style(&self) -> bool {
@@ -106,7 +121,8 @@ impl Endpoint {
     }
 
     /// Host, port and path, spelled alike for URLs that are known to reach the same buckets.
-    pub(super) fn canonical(&self) -> String {
+    #[doc(hidden)]
+    pub fn canonical(&self) -> String {
         let host = self.host().to_ascii_lowercase();
         let host = match host.trim_end_matches('.') {
             "127.0.0.1" | "[::1]" => "localhost",
@@ -117,6 +133,12 @@ impl Endpoint {
             Some(port) => format!("{host}:{port}{}", self.path),
             None => format!("{host}{}", self.path),
         }
+    }
+
+    /// The URL without its path.
+    #[doc(hidden)]
+    pub fn origin(&self) -> String {
+        format!("{}://{}", self.scheme, self.authority)
     }
 
     pub(super) fn scheme(&self) -> &Scheme {

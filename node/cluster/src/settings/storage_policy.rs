@@ -25,6 +25,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         breaker: settings.breaker,
         maintenance: settings.maintenance,
         automation: settings.automation.clone(),
+        targets: settings.targets.clone(),
         budgets: settings.budgets.clone(),
         buckets: settings.bucket_policies.clone(),
         classes: settings.classes.clone(),

@@ -7,6 +7,7 @@ use raft_types::records::EventKind;
 
 use super::Diagnostics;
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSettings {
     let lifecycle = &root.lifecycle;
@@ -52,19 +53,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSe
         let Some((text, events)) = endpoint.url.as_deref().zip(endpoint.events.clone()) else {
             continue;
         };
-        let is_usable = |url: &Uri| {
-            matches!(url.scheme_str(), Some("http" | "https"))
-                && url.authority().is_some_and(|host| !host.as_str().contains('@'))
-        };
-        let Some(url) = text
-            .parse()
-            .ok()
-            .filter(|url| text.len() <= 1000 && is_usable(url))
-        else {
-            findings.problem(
-                endpoint.url.path(),
-                "must be an http or https URL of at most 1000 bytes, without a user or password",
-            );
+        let Some(url) = webhook_url(&endpoint.url, findings) else {
             continue;
         };
         if events.is_empty() {
@@ -109,6 +98,25 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSe
         );
     }
     settings
+}
+
+pub(super) fn webhook_url(key: &Entry<Option<String>>, findings: &mut Diagnostics) -> Option<Uri> {
+    let text = key.as_deref()?;
+    let is_usable = |url: &Uri| {
+        matches!(url.scheme_str(), Some("http" | "https"))
+            && url.authority().is_some_and(|host| !host.as_str().contains('@'))
+    };
+    let url = text
+        .parse::<Uri>()
+        .ok()
+        .filter(|url| text.len() <= 1000 && is_usable(url));
+    if url.is_none() {
+        findings.problem(
+            key.path(),
+            "must be an http or https URL of at most 1000 bytes, without a user or password",
+        );
+    }
+    url
 }
 
 /// Whether the settings have a value that needs `Feature::BucketConfiguration`.

@@ -21,6 +21,7 @@ mod s3;
 mod safeguards;
 mod spread;
 mod storage;
+mod targets;
 
 use std::path::{Component, Path, PathBuf};
 
@@ -164,6 +165,7 @@ fn cluster(
         safeguards::needs_feature(root).then_some(Feature::Safeguards),
         compression::needs_feature(tree, root).then_some(Feature::Compression),
         root.history.window.is_given().then_some(Feature::History),
+        root.targets.is_given().then_some(Feature::Targets),
     ];
     let replaced = storage::replaced(root, findings);
     let mut settings = ClusterSettings {
@@ -183,6 +185,7 @@ fn cluster(
         oidc: oidc::build(root, findings),
         classes: classes::build(root, &backends, findings),
         compression: compression::build(root, findings),
+        targets: targets::build(root, &backends, findings),
         replaced,
         disk_reserve: *root.disk_reserve,
         background: maintenance::background(root, findings),

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node_backend::KeyPrefix;
-use node_backend::s3::{AccessKey, Addressing, Checksums, Payload, S3Options, SdkHeaders};
+use node_backend::s3::{AccessKey, Addressing, S3Options};
 use raft_types::BackendName;
 
 use super::node::overlap;
@@ -79,18 +78,14 @@ fn remote(root: &RootKeys, section: &Entry<RemoteKeys>, findings: &mut Diagnosti
         );
     }
     let options = S3Options {
-        endpoint: s3::endpoint(&section.endpoint, findings)?,
         region: section.region.value(),
         bucket: section.bucket.value().unwrap_or_default(),
-        prefix: KeyPrefix::parse("").ok()?,
         addressing: if *section.force_path_style {
             Addressing::Path
         } else {
             Addressing::VirtualHost
         },
-        payload: Payload::Unsigned,
-        checksums: Checksums::Disabled,
-        sdk_headers: SdkHeaders::Stripped,
+        ..S3Options::of_account(s3::endpoint(&section.endpoint, findings)?)
     };
     let id = section.access_key_id.as_deref()?;
     let secret = section.secret_access_key.as_ref()?.expose();

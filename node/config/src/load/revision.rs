@@ -146,9 +146,11 @@ fn restore_secrets(
     current: Option<&Section>,
     fallback: &mut dyn FnMut(String) -> Option<Secret>,
 ) {
-    // A secret belongs to its access key, and a client secret to its issuer's URL.
+    // A secret belongs to its access key, a client secret to its issuer's URL, and a password to its servers.
     let owner = if section.values.contains_key("client_secret") {
         "url"
+    } else if section.values.contains_key("servers") {
+        "servers"
     } else {
         "access_key_id"
     };

@@ -42,7 +42,10 @@ pub(crate) fn restore(root: &mut Section, current: &Section) -> Vec<String> {
     let mut known = HashMap::new();
     replace_urls(&mut current.clone(), None, &mut |found| {
         let value = Value::Text(found.url.to_owned());
-        known.insert((found.key, redacted_at(found.url, found.position)), value.clone());
+        known.insert(
+            (found.schema_path(), redacted_at(found.url, found.position)),
+            value.clone(),
+        );
         value
     });
     let mut unknown = Vec::new();
@@ -50,7 +53,7 @@ pub(crate) fn restore(root: &mut Section, current: &Section) -> Vec<String> {
         if !found.url.contains(REDACTED) {
             return Value::Text(found.url.to_owned());
         }
-        let kept = known.get(&(found.key, found.url.to_owned())).cloned();
+        let kept = known.get(&(found.schema_path(), found.url.to_owned())).cloned();
         if kept.is_none() {
             unknown.push(join(found.section, found.key));
         }
@@ -73,6 +76,13 @@ struct FoundUrl<'a> {
     /// The position of its section in a list, from 1.
     position: Option<usize>,
     url: &'a str,
+}
+
+impl FoundUrl<'_> {
+    /// Distinguishes keys of the same name in different lists.
+    fn schema_path(&self) -> String {
+        join(self.section.split('[').next().unwrap_or_default(), self.key)
+    }
 }
 
 fn replace_urls(

@@ -5,12 +5,14 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use node_common::targets::Sasl;
 use node_common::{ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
 use raft_types::records::{AdminRole, StorageClass, Versioning};
 
 use crate::schema::Kind;
 use crate::schema::classes::CompressionLevel;
+use crate::schema::targets::TargetType;
 use crate::schema::tree::{Section, Value};
 use crate::values::backend_secrets::CredentialSource;
 use crate::values::forms::ListenAddr;
@@ -206,5 +208,7 @@ field_types! {
         "GLACIER_IR" => GlacierIr, "GLACIER" => Glacier, "DEEP_ARCHIVE" => DeepArchive
     } else Standard;
     Versioning { "enabled" => Enabled, "suspended" => Suspended } else Enabled;
+    Sasl { "plain" => Plain, "scram-sha-256" => ScramSha256, "scram-sha-512" => ScramSha512 } else Plain;
+    TargetType { "s3" => S3, "webhook" => Webhook, "nats" => Nats, "kafka" => Kafka } else S3;
     TlsVersion { "1.2" => V1_2, "1.3" => V1_3 } else V1_2;
 }

@@ -28,6 +28,7 @@ pub(super) mod oidc;
 pub(super) mod pass_through;
 pub(super) mod server;
 pub(super) mod storage;
+pub(super) mod targets;
 pub(super) mod telemetry;
 pub(super) mod transfers;
 pub(super) mod tree;
@@ -57,6 +58,7 @@ use self::pass_through::{AccountKeys, PassThroughKeys};
 use self::server::UiKeys;
 use self::server::{AdminApiKeys, ServerKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
+use self::targets::TargetKeys;
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
 use self::transfers::{ReconcileKeys, RemoteKeys};
 
@@ -447,6 +449,8 @@ section! {
         remotes: List<RemoteKeys> = key(Form::Sections(RemoteKeys::KEYS)).local().live();
         /// Webhooks.
         notifications: NotificationKeys = key(Form::Section(NotificationKeys::KEYS));
+        /// Where the rules of buckets may replicate objects and send events; at most 64.
+        targets: List<TargetKeys> = key(Form::Sections(TargetKeys::KEYS)).live();
         /// Verification of request bodies.
         security = key(Form::Section(later::SECURITY));
         /// A provider account whose buckets are passed through under their own names. Without `backends`, all of

@@ -97,6 +97,9 @@ pub struct ClusterSettings {
     /// The compression of each bucket.
     #[doc(hidden)]
     pub compression: CompressionPolicy,
+    /// The targets of replication and notification rules.
+    #[doc(hidden)]
+    pub targets: Vec<node_common::targets::Target>,
     /// The machines and zones that a write must reach.
     pub min_spread: node_common::MinSpread,
     /// The backend with an extra copy of every object.

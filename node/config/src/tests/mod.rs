@@ -16,6 +16,7 @@ mod remotes;
 mod s3;
 mod seeds;
 mod settings;
+mod targets;
 mod variants;
 
 use std::path::{Path, PathBuf};

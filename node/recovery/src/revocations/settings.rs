@@ -1,4 +1,4 @@
-//! The keys, issuers and roles in the settings are those of the later state. Keeping only what both states have would
+//! The keys, issuers, roles and targets in the settings are those of the later state. Keeping only what both states have would
 //! leave no key at all after a rotation.
 
 use node_cluster::settings::agreement;
@@ -98,7 +98,7 @@ fn with_access_of(own: &ClusterSettings, later: &ClusterSettings) -> Result<Clus
     let mut source = Json::Null;
     later.edited(|document| source = document.clone())?;
     own.edited(|document| {
-        for section in ["users", "oidc", "security"] {
+        for section in ["users", "oidc", "security", "targets"] {
             document[section] = source[section].take();
         }
         let mut buckets = document["buckets"].as_array().cloned().unwrap_or_default();

@@ -31,6 +31,7 @@ use super::rule_cache::RuleCache;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
 use crate::replicas::{Backends, BlobReader, BlobWriter};
+use crate::targets::Targets;
 
 /// Bounds of requests, from the settings.
 #[derive(Debug, Clone)]
@@ -71,6 +72,7 @@ pub struct GatewayParts {
 #[derive(Debug, Clone)]
 pub struct Gateway {
     pub parts: Arc<GatewayParts>,
+    pub targets: Arc<Targets>,
     pub(super) owners: Arc<Owners>,
     pub(super) documents: Arc<DocumentCache>,
     pub(crate) rules: Arc<RuleCache>,
@@ -80,6 +82,7 @@ pub struct Gateway {
 impl Gateway {
     pub fn new(parts: GatewayParts) -> Self {
         Self {
+            targets: Arc::new(Targets::new(Arc::clone(&parts.backends))),
             parts: Arc::new(parts),
             owners: Arc::default(),
             documents: Arc::default(),

@@ -19,6 +19,7 @@ pub struct StoragePolicy {
     pub breaker: BreakerSettings,
     pub maintenance: MaintenanceSettings,
     pub automation: AutomationSettings,
+    pub targets: Vec<node_common::targets::Target>,
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     /// Only the buckets that differ from the defaults.
     pub buckets: BTreeMap<BucketName, BucketOverrides>,

@@ -24,6 +24,7 @@ mod matrix;
 mod oracle;
 mod outages;
 mod requests;
+mod targets;
 mod wire;
 mod world;
 

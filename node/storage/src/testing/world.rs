@@ -321,7 +321,8 @@ impl World {
                 },
             })
         };
-        let (gateway, of_jobs) = (gateway(), gateway());
+        let (gateway, mut of_jobs) = (gateway(), gateway());
+        of_jobs.targets = Arc::clone(&gateway.targets);
         let local_status = Arc::new(LocalNodeStatus::new(
             folder.path().to_owned(),
             "127.0.0.1:9000".to_owned(),
