@@ -19,6 +19,8 @@ pub mod listed;
 #[cfg(any(test, feature = "testing"))]
 pub mod model;
 pub mod queries;
+#[doc(hidden)]
+pub mod replication;
 
 mod compat;
 #[cfg(test)]

@@ -27,6 +27,8 @@ pub mod limits;
 pub mod names;
 pub mod records;
 #[doc(hidden)]
+pub mod replication;
+#[doc(hidden)]
 pub mod reserved;
 #[doc(hidden)]
 pub mod rfc2047;

@@ -123,7 +123,16 @@ extensible! {
         /// The version's bytes are still at the store of an import or migration, where no lock protects them.
         183 => ExternalContent,
     }
-    added {}
+    added {
+        /// The bucket is a standby, which accepts only replicated writes.
+        200 => Standby,
+        /// Only a standby accepts replicated writes.
+        201 => NotStandby,
+        /// Replication needs versioning to be enabled, and to stay so.
+        202 => ReplicationNeedsVersioning,
+        /// A replicated write is dated too far after the cluster time.
+        203 => AheadOfClock,
+    }
 }
 
 impl Rejection {

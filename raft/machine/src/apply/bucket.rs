@@ -80,6 +80,7 @@ pub(super) fn delete<T: ReadTables>(
     }
     super::transfer::delete_all(context, bucket, &record)?;
     super::document::delete_all(context, bucket)?;
+    super::replication::delete_bucket(context, bucket)?;
     if record.lock.is_some() {
         super::lock::remove_bucket(context)?;
     }
@@ -157,6 +158,7 @@ pub(super) fn set_versioning<T: ReadTables>(
         if record.lock.is_some() {
             return Err(Rejection::LockNeedsVersioning.into());
         }
+        super::replication::check_suspension(context, command.bucket)?;
         record.versioning = command.versioning;
         context.put(
             &BucketKey {

@@ -17,7 +17,7 @@ pub(super) enum ChangeKind {
     Removed,
     /// It was the null version or an imported one, and the next change overwrites it.
     Replaced,
-    /// A recovery put it back.
+    /// A recovery put it back, or it was replicated after a newer entry.
     Returned,
     /// It became current because a newer entry was removed.
     Promoted,
@@ -95,6 +95,7 @@ pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<
     let Changes { list, cause } = std::mem::take(&mut context.changes);
     for changes in list.chunk_by(|a, b| a.bucket == b.bucket) {
         let bucket = changes[0].bucket;
+        super::replication::queue::record(context, bucket, changes)?;
     }
     Ok(())
 }

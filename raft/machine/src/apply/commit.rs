@@ -8,6 +8,7 @@ use raft_types::{Committed, VersionId};
 use super::bucket;
 use super::conditions::{self, Subject};
 use super::context::Context;
+use super::replication::receive::{self, Arrival};
 use super::stop::Stop;
 use super::versions::{self, Place};
 use super::{events, written};
@@ -17,6 +18,15 @@ use crate::port::ReadTables;
 pub(super) fn commit_object<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: CommitObject,
+) -> Result<Outcome, Stop> {
+    commit_as(context, command, None)
+}
+
+/// Like [`commit_object`], for a version that may be replicated.
+pub(super) fn commit_as<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: CommitObject,
+    arrival: Option<Arrival>,
 ) -> Result<Outcome, Stop> {
     let CommitObject {
         bucket: id,
@@ -43,7 +53,7 @@ pub(super) fn commit_object<T: ReadTables>(
     if context.adopts() {
         record.modified = order.time.min(context.now);
     }
-    versions::put_current(context, &place, existing, &record)?;
+    receive::put_object(context, &place, existing, &mut record, arrival)?;
     events::created(context, EventKind::Put, &bucket, &key, &record)?;
     Ok(Outcome::Committed(committed(&record, bucket.versioning)))
 }

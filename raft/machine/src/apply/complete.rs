@@ -15,6 +15,7 @@ use super::context::Context;
 use super::counters::signed;
 use super::numbered::required;
 use super::references::release;
+use super::replication::receive::{self, Arrival};
 use super::stop::Stop;
 use super::upload::key_of;
 use super::versions::{self, Place};
@@ -31,6 +32,7 @@ const EXPIRED_AT_ONCE: usize = 400;
 pub(super) fn complete<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: CompleteUpload,
+    arrival: Option<Arrival>,
 ) -> Result<Outcome, Stop> {
     let target = &command.target;
     let bucket = bucket::open(context, target.bucket)?;
@@ -60,8 +62,8 @@ pub(super) fn complete<T: ReadTables>(
     )?;
     let version = context.next_version()?;
     let object = new_object(&command, upload);
-    let record = new_record(context, &place, version, object, Content::Manifest(target.upload));
-    versions::put_current(context, &place, existing, &record)?;
+    let mut record = new_record(context, &place, version, object, Content::Manifest(target.upload));
+    receive::put_object(context, &place, existing, &mut record, arrival)?;
     events::created(context, EventKind::Complete, &bucket, &target.key, &record)?;
     close_upload(context, target, placement, command.size, has_unlisted);
     let answer = Committed {

@@ -39,6 +39,8 @@ pub(super) struct Context<'c, 't, T> {
     /// Changes of reference counts.
     pub(super) references: References,
     pub(super) changes: Changes,
+    /// Whether the changes come from the other cluster of a replicated bucket.
+    pub(super) is_replicated: bool,
     pub(super) effects: Vec<Effect>,
     /// Blobs that need no whole replica, because the same recovery step adds their shards.
     pub(super) sharded: Vec<BlobId>,
@@ -73,6 +75,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
             deltas: Deltas::default(),
             references: References::default(),
             changes: Changes::default(),
+            is_replicated: false,
             effects: Vec::new(),
             sharded: Vec::new(),
             incidents: Vec::new(),

@@ -13,7 +13,7 @@ use super::stop::Stop;
 use super::versions::{self, Found, Place};
 use super::{bucket, conditions, events, transfer};
 use crate::port::ReadTables;
-use crate::{queries, rows};
+use crate::{queries, replication, rows};
 
 pub(super) fn delete_objects<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -25,6 +25,9 @@ pub(super) fn delete_objects<T: ReadTables>(
     }
     check_count(command.targets.len())?;
     let bucket = bucket::open(context, command.bucket)?;
+    if replication::is_standby(&*context.tx, command.bucket)? {
+        return Err(Rejection::Standby.into());
+    }
     let kind = if command.targets.len() == 1 {
         EventKind::Delete
     } else {
@@ -119,6 +122,9 @@ fn expire<T: ReadTables>(
     place: &Place<'_>,
     target: &ExpireTarget,
 ) -> Result<Gone, Stop> {
+    if replication::blocks_expiry(&*context.tx, place.bucket, target.version, target.is_current)? {
+        return Err(Rejection::Changed.into());
+    }
     let current = versions::current(context, place)?;
     if target.is_current {
         let seen = current.filter(|object| object.version == target.version && object.tags() == target.tags);

@@ -59,6 +59,9 @@ pub(super) fn replace<T: ReadTables>(
     kind: DocumentKind,
     text: String,
 ) -> Result<(), Stop> {
+    if kind == DocumentKind::Replication {
+        super::replication::set_rule(context, bucket, !text.is_empty())?;
+    }
     let key = DocumentKey { kind, bucket };
     if text.is_empty() {
         context.delete(&key);

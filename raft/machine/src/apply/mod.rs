@@ -39,6 +39,7 @@ mod rebuild;
 mod recovery;
 mod references;
 mod release;
+mod replication;
 mod reservation;
 mod revocation;
 mod role;

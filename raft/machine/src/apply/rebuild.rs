@@ -90,6 +90,7 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::ClearBucketKey(_)
             | Command::ChangeTransfer(_)
             | Command::ChangeHistory(_)
+            | Command::ChangeReplication(_)
             | Command::CompleteUpload(_)
             | Command::AbortUpload(_)
             | Command::DeleteBucket(_)

@@ -110,6 +110,26 @@ pub(super) fn put_current<T: ReadTables>(
     Ok(())
 }
 
+/// Adds an entry whose id is below that of the key's newest one. Its content is counted as for [`put_current`].
+pub(super) fn put_beneath<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    entry: VersionEntry,
+) -> Result<(), Stop> {
+    if let VersionEntry::Object(record) = &entry {
+        if record.encoded_len() > limits::OBJECT_RECORD {
+            return Err(Rejection::RecordTooLarge.into());
+        }
+        class::enter(context, place.bucket, record.placement)?;
+        context.references.label(record);
+        let delta = context.deltas.bucket(place.bucket);
+        delta.bytes = delta.bytes.saturating_add(signed(record.size));
+    }
+    context.changes.entry(ChangeKind::Returned, place, &entry);
+    insert(context, place, entry);
+    Ok(())
+}
+
 /// Overwrites the record of an existing version. Its size must stay the same.
 pub(super) fn update<T: ReadTables>(
     context: &mut Context<'_, '_, T>,

@@ -68,7 +68,7 @@ fn newest_at<C: Cursor>(
     key: &ObjectKey,
     at: VersionId,
 ) -> Result<Option<PastObject>, Fault> {
-    let live = match current.filter(|current| current.version < at) {
+    let live = match current.filter(|current| current.version.precedes(at)) {
         Some(current) => Some(VersionEntry::Object(Box::new(current))),
         None => versions.find(key, at, None)?,
     };
@@ -270,7 +270,9 @@ impl<C: Cursor, K: EntryKey> Entries<C, K> {
             .is_some_and(|head| head.key == *key && Some(head.version) > floor)
             && let Some((_, value)) = self.cursor.entry()
         {
-            if let Some(entry) = K::entry_at(rows::decode::<K>(Bytes::copy_from_slice(value))?, at) {
+            if let Some(entry) = K::entry_at(rows::decode::<K>(Bytes::copy_from_slice(value))?, at)
+                && entry.version().precedes(at)
+            {
                 return Ok(Some(entry));
             }
             self.step()?;

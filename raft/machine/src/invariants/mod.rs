@@ -9,6 +9,7 @@ mod classes;
 mod history;
 mod names;
 mod objects;
+mod replication;
 mod sessions;
 mod world;
 
@@ -169,6 +170,8 @@ pub fn violations(tables: &impl ReadTables) -> Result<Vec<Violation>, Fault> {
     }
     let found = history.i22_tables_agree(&world).into_iter();
     violations.extend(found.map(|detail| Violation { id: "I22", detail }));
+    let found = replication::tables_agree(tables, &world)?.into_iter();
+    violations.extend(found.map(|detail| Violation { id: "I24", detail }));
     Ok(violations)
 }
 

@@ -524,6 +524,7 @@ impl Model {
             Command::IfUnchanged(command) => self.if_unchanged(seq, floor, command),
 
             Command::AddUsage(_)
+            | Command::ChangeReplication(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutDocument(_)

@@ -7,6 +7,7 @@ use crate::codec::extensible;
 use crate::document::PutDocument;
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
+use crate::replication::{ChangeReplication, ReplicationChange};
 
 extensible! {
     choice;
@@ -198,6 +199,8 @@ extensible! {
         240 => ChangeHistory(Box<ChangeHistory>),
         /// Stores or deletes a notification, replication or website document.
         241 => PutDocument(Box<PutDocument>),
+        /// Changes the replication state of a bucket, or applies a replicated write.
+        244 => ChangeReplication(Box<ChangeReplication>),
     }
 }
 
@@ -207,6 +210,13 @@ impl Command {
     #[must_use]
     pub fn history(bucket: BucketId, change: HistoryChange) -> Self {
         Self::ChangeHistory(Box::new(ChangeHistory { bucket, change }))
+    }
+
+    /// The command for a change of a bucket's replication.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replication(bucket: BucketId, change: ReplicationChange) -> Self {
+        Self::ChangeReplication(Box::new(ChangeReplication { bucket, change }))
     }
 
     /// The name in metrics, logs and rejections.
@@ -222,6 +232,7 @@ impl Command {
             Command::CommitPart(commit) => commit.written.attempts(),
             Command::ReplaceBlobs(replace) => replace.written.attempts(),
             Command::ChangeTransfer(change) => change.written().map(Written::attempts).unwrap_or_default(),
+            Command::ChangeReplication(change) => change.written().map(Written::attempts).unwrap_or_default(),
             Command::AddReplica(add) => vec![add.replica.attempt(add.blob, add.stored)],
             Command::AddShards(add) => add.attempts(),
             Command::GiveUpAttempts(give_up) => give_up.attempts.clone(),

@@ -23,6 +23,37 @@ impl VersionId {
     /// Number of bytes of the encoding.
     pub const LENGTH: usize = 16;
 
+    /// Positions from here on belong to no command.
+    const FIRST_LATE: u32 = 1 << 31;
+
+    /// The id for a replicated version that arrives after this newer one. It sorts between this version's log entry and
+    /// the previous one. `None` if `number`, which makes it unique, is too large.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beneath(self, number: u32) -> Option<Self> {
+        Some(Self {
+            index: self.index.checked_sub(1)?,
+            position: Self::FIRST_LATE.checked_add(number)?,
+            ..self
+        })
+    }
+
+    /// Whether the id comes from [`beneath`](Self::beneath).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_late(self) -> bool {
+        self.position >= Self::FIRST_LATE
+    }
+
+    /// Whether the version can have been current at a position. A late version counts only after the version that hides
+    /// it, so that its arrival does not change the past.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn precedes(self, position: Self) -> bool {
+        let index = self.index.saturating_add(u64::from(self.is_late()));
+        position > Self { index, ..self }
+    }
+
     /// The bytes in the order in which they sort.
     pub fn to_bytes(self) -> [u8; Self::LENGTH] {
         let value = (u128::from(self.incarnation.0) << 96)

@@ -113,6 +113,16 @@ extensible! {
         0x6c => Snapshots,
         /// Notification, replication and website documents.
         0x70 => Documents,
+        /// The replication state of buckets.
+        0x80 => Sites,
+        /// The origins and remote ids of versions.
+        0x81 => Tracked,
+        /// Versions that have yet to be replicated.
+        0x82 => Pending,
+        /// Versions from another cluster, by origin.
+        0x83 => Received,
+        /// The last report that each standby has received.
+        0x84 => SiteReports,
     }
 }
 
@@ -173,6 +183,11 @@ impl Table {
             Table::TimeMarks => "time_marks",
             Table::Snapshots => "snapshots",
             Table::Documents => "documents",
+            Table::Sites => "sites",
+            Table::Tracked => "tracked",
+            Table::Pending => "pending",
+            Table::Received => "received",
+            Table::SiteReports => "site_reports",
         }
     }
 }

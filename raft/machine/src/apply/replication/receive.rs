@@ -1,0 +1,301 @@
+//! Applies the other cluster's writes to a standby. None of them removes a version.
+
+use raft_types::commands::{AbortUpload, ChangeObject, ObjectChange, TagSet};
+use raft_types::current::{Outcome, Rejection};
+use raft_types::keys::VersionKey;
+use raft_types::records::{
+    DeathCause, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning,
+};
+use raft_types::replication::{
+    MAX_AHEAD, Origin, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes, ReplicaWrite,
+    ReplicatedContent, Revisions, SiteRecord, TrackedKey, TrackedRecord,
+};
+use raft_types::{BucketId, Committed, ETag, VersionId};
+
+use crate::apply::context::Context;
+use crate::apply::numbered::required;
+use crate::apply::stop::Stop;
+use crate::apply::versions::{self, Found, Place};
+use crate::apply::{attempts, bucket, commit, complete, configuration, events, upload};
+use crate::port::ReadTables;
+use crate::{replication, rows};
+
+/// Noncurrent entries that are searched for the place of a late version. An even older one goes beneath these.
+const MAX_DEPTH: usize = 1000;
+
+/// A replicated version that the bucket does not have yet.
+#[derive(Clone, Copy)]
+pub(in crate::apply) struct Arrival {
+    replica: Replica,
+    /// Its id, if it goes beneath a newer entry.
+    late: Option<VersionId>,
+}
+
+/// Returns [`Outcome::Committed`], also for a delete marker and for a version that was already there.
+pub(super) fn write<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    site: &mut SiteRecord,
+    write: ReplicaWrite,
+) -> Result<Outcome, Stop> {
+    let ReplicaWrite { replica, content } = write;
+    let origin = replica.origin;
+    let (target, key) = match &content {
+        ReplicatedContent::Object(commit) => (commit.bucket, commit.key.clone()),
+        ReplicatedContent::Upload(complete) => (complete.target.bucket, complete.target.key.clone()),
+        ReplicatedContent::Marker(key) => (bucket, key.clone()),
+    };
+    if target != bucket {
+        return Err(Stop::malformed("the write is for another bucket"));
+    }
+    check_clock(context, origin, replica.revisions)?;
+    if let Some(known) = replication::entry_by_origin(&*context.tx, bucket, &key, origin)? {
+        discard(context, content)?;
+        return Ok(committed(&known));
+    }
+    if context.get(&ReceivedKey { bucket, origin })?.is_some() {
+        // The origin belongs to a version of another key.
+        return Err(Rejection::Changed.into());
+    }
+    let settings = bucket::open(context, bucket)?;
+    let place = Place::new(bucket, &settings, &key);
+    let mut late = None;
+    if let Some(newer) = successor(context, &place, origin)? {
+        site.late_versions += 1;
+        late = Some(required(newer.beneath(site.late_versions), Rejection::TooLarge)?);
+    }
+    site.earliest_origin = site.earliest_origin.max(origin.time.plus_millis(1));
+    let arrival = Arrival { replica, late };
+    match content {
+        ReplicatedContent::Object(command) => commit::commit_as(context, *command, Some(arrival)),
+        ReplicatedContent::Upload(command) => complete::complete(context, *command, Some(arrival)),
+        ReplicatedContent::Marker(_) => put_marker(context, &place, arrival),
+    }
+}
+
+fn check_clock<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    origin: Origin,
+    revisions: Revisions,
+) -> Result<(), Stop> {
+    let times = [
+        origin.time.0,
+        revisions.tags,
+        revisions.retention,
+        revisions.legal_hold,
+    ];
+    if times
+        .iter()
+        .any(|time| *time > context.now.plus_millis(MAX_AHEAD).0)
+    {
+        return Err(Rejection::AheadOfClock.into());
+    }
+    Ok(())
+}
+
+/// Frees the bytes of a duplicate.
+fn discard<T: ReadTables>(context: &mut Context<'_, '_, T>, content: ReplicatedContent) -> Result<(), Stop> {
+    match content {
+        ReplicatedContent::Object(command) => {
+            let session = context.session;
+            attempts::discard_all(
+                context,
+                session,
+                &command.written.attempts(),
+                DeathCause::Rejected,
+            )?;
+        }
+        ReplicatedContent::Upload(command) => {
+            let target = command.target;
+            if context.get(&upload::key_of(&target))?.is_some() {
+                upload::abort(context, &AbortUpload { target })?;
+            }
+        }
+        ReplicatedContent::Marker(_) => {}
+    }
+    Ok(())
+}
+
+/// The entry beneath which a version of this origin belongs; `None` if it is the newest. Late versions beneath the same
+/// entry keep the order of their arrival.
+fn successor<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    place: &Place<'_>,
+    origin: Origin,
+) -> Result<Option<VersionId>, Stop> {
+    let tables = &*context.tx;
+    let mut found = None;
+    if let Some(current) = versions::current(context, place)? {
+        if replication::tracked(tables, place.bucket, current.version, current.modified)?.origin < origin {
+            return Ok(None);
+        }
+        found = Some(current.version);
+    }
+    let mut entries = rows::scan::<_, VersionKey>(tables, &VersionKey::of_object(place.bucket, place.key))?;
+    for _ in 0..MAX_DEPTH {
+        let Some((row, entry)) = entries.take()? else {
+            break;
+        };
+        if replication::tracked(tables, place.bucket, row.version, entry.modified())?.origin < origin {
+            break;
+        }
+        if found.is_none() || !row.version.is_late() {
+            found = Some(row.version);
+        }
+    }
+    Ok(found)
+}
+
+/// Stores a new version: a client's as the current one, and a replicated one at its place, with its date and ETag.
+pub(in crate::apply) fn put_object<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    existing: Option<ObjectRecord>,
+    record: &mut ObjectRecord,
+    arrival: Option<Arrival>,
+) -> Result<(), Stop> {
+    let Some(Arrival { replica, late }) = arrival else {
+        return versions::put_current(context, place, existing, record);
+    };
+    record.version = late.unwrap_or(record.version);
+    record.modified = replica.modified.min(context.now);
+    record.etag = replica.etag.unwrap_or(record.etag);
+    note_received(context, place.bucket, record.version, replica);
+    match late {
+        Some(_) => versions::put_beneath(context, place, VersionEntry::Object(Box::new(record.clone()))),
+        None => versions::put_current(context, place, existing, record),
+    }
+}
+
+fn put_marker<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    place: &Place<'_>,
+    arrival: Arrival,
+) -> Result<Outcome, Stop> {
+    let modified = arrival.replica.modified.min(context.now);
+    let marker = |version| {
+        VersionEntry::DeleteMarker(DeleteMarker {
+            version,
+            is_null: false,
+            modified,
+            owner: None,
+        })
+    };
+    let version = if let Some(version) = arrival.late {
+        versions::put_beneath(context, place, marker(version))?;
+        version
+    } else {
+        let existing = versions::current(context, place)?;
+        let gone = versions::delete_current_at(context, place, existing, None, modified)?;
+        let Some(VersionName::Id(version)) = gone.marker else {
+            return Err(Rejection::ReplicationNeedsVersioning.into());
+        };
+        let settings = bucket::open(context, place.bucket)?;
+        events::append(
+            context,
+            EventKind::Delete,
+            &settings,
+            vec![events::of_delete(place.key, &gone)],
+        )?;
+        version
+    };
+    note_received(context, place.bucket, version, arrival.replica);
+    Ok(committed(&marker(version)))
+}
+
+fn note_received<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    version: VersionId,
+    replica: Replica,
+) {
+    let Replica {
+        origin, revisions, ..
+    } = replica;
+    let tracked = TrackedRecord {
+        origin,
+        revisions,
+        received: Some(context.now),
+        remote: None,
+    };
+    context.put(&TrackedKey { bucket, version }, &tracked);
+    context.put(&ReceivedKey { bucket, origin }, &ReceivedRecord { version });
+}
+
+fn committed(entry: &VersionEntry) -> Outcome {
+    Outcome::Committed(match entry {
+        VersionEntry::Object(object) => commit::committed(object, Versioning::Enabled),
+        VersionEntry::DeleteMarker(marker) => Committed {
+            version: marker.version,
+            is_null: marker.is_null,
+            versioning: Versioning::Enabled,
+            etag: ETag::of_whole([0; 16]),
+            size: 0,
+            checksums: Vec::new(),
+            modified: marker.modified,
+        },
+    })
+}
+
+/// Applies each attribute whose revision is newer than the stored one.
+pub(super) fn attributes<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    new: ReplicaAttributes,
+) -> Result<Outcome, Stop> {
+    check_clock(context, new.origin, new.revisions)?;
+    let entry = required(addressed_entry(context, bucket, &new)?, Rejection::NoSuchRow)?;
+    let version = entry.version();
+    let mut tracked = replication::tracked(&*context.tx, bucket, version, entry.modified())?;
+    let held = &mut tracked.revisions;
+    let retention = new
+        .retention
+        .map_or(ObjectChange::NoRetention, ObjectChange::Retention);
+    for (held, revision, change) in [
+        (
+            &mut held.tags,
+            new.revisions.tags,
+            ObjectChange::Tags(TagSet { tags: new.tags }),
+        ),
+        (&mut held.retention, new.revisions.retention, retention),
+        (
+            &mut held.legal_hold,
+            new.revisions.legal_hold,
+            ObjectChange::LegalHold(new.legal_hold),
+        ),
+    ] {
+        if revision <= *held {
+            continue;
+        }
+        let command = ChangeObject {
+            bucket,
+            key: new.key.clone(),
+            version,
+            change,
+            bypasses_governance: true,
+        };
+        match configuration::change_object(context, command) {
+            // A stronger compliance retention stays, and must not hold up the other attributes.
+            Ok(_) | Err(Stop::Reject(Rejection::Locked)) => *held = revision,
+            Err(stop) => return Err(stop),
+        }
+    }
+    context.put(&TrackedKey { bucket, version }, &tracked);
+    Ok(committed(&entry))
+}
+
+fn addressed_entry<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    bucket: BucketId,
+    new: &ReplicaAttributes,
+) -> Result<Option<VersionEntry>, Stop> {
+    let by_origin = replication::entry_by_origin(&*context.tx, bucket, &new.key, new.origin)?;
+    let Some(name) = new.version.filter(|_| by_origin.is_none()) else {
+        return Ok(by_origin);
+    };
+    let place = Place::new(bucket, &bucket::open(context, bucket)?, &new.key);
+    Ok(versions::find(context, &place, &name)?.map(|found| match found {
+        Found::Current(object) => VersionEntry::Object(object),
+        Found::Noncurrent(entry) => entry,
+    }))
+}

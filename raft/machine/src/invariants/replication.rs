@@ -1,0 +1,72 @@
+//! The tables of bucket replication, which the released [`World`] cannot hold.
+
+use std::collections::BTreeMap;
+
+use raft_types::current::DocumentKind;
+use raft_types::keys::BucketKey;
+use raft_types::replication::{PendingKey, ReceivedKey, ReceivedRecord, SiteKey, TrackedKey};
+
+use super::world::{World, map};
+use crate::fault::Fault;
+use crate::port::ReadTables;
+use crate::queries;
+
+/// Every row belongs to a live version or bucket, and the index and the counters match the rows.
+pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Vec<String>, Fault> {
+    let sites = map::<SiteKey>(tables)?;
+    let tracked = map::<TrackedKey>(tables)?;
+    let pending = map::<PendingKey>(tables)?;
+    let current = world
+        .current
+        .iter()
+        .map(|(row, object)| ((row.bucket, object.version), &row.key));
+    let noncurrent = world
+        .versions
+        .iter()
+        .map(|(row, _)| ((row.bucket, row.version), &row.key));
+    let live: BTreeMap<_, _> = current
+        .chain(noncurrent)
+        .filter(|&((bucket, _), _)| sites.contains_key(&SiteKey { bucket }))
+        .collect();
+    let mut found = Vec::new();
+    let mut received = Vec::new();
+    for (&TrackedKey { bucket, version }, row) in &tracked {
+        if !live.contains_key(&(bucket, version)) {
+            found.push(format!("bucket {bucket} tracks the missing version {version}"));
+        }
+        if row.received.is_some() {
+            received.push((
+                ReceivedKey {
+                    bucket,
+                    origin: row.origin,
+                },
+                ReceivedRecord { version },
+            ));
+        }
+    }
+    received.sort_by(|a, b| a.0.cmp(&b.0));
+    if !map::<ReceivedKey>(tables)?.into_iter().eq(received) {
+        found.push("the index of origins does not match the received versions".to_owned());
+    }
+    for (&PendingKey { bucket, version }, row) in &pending {
+        if live.get(&(bucket, version)) != Some(&&row.key)
+            || !tracked.contains_key(&TrackedKey { bucket, version })
+        {
+            found.push(format!(
+                "bucket {bucket}: pending version {version} is missing or not tracked"
+            ));
+        }
+    }
+    for (&SiteKey { bucket }, site) in &sites {
+        let own = pending.iter().filter(|(key, _)| key.bucket == bucket);
+        let failed = own.clone().filter(|(_, row)| row.failure.is_some());
+        if site.pending != own.count() as u64
+            || site.failed != failed.count() as u64
+            || site.has_rule != queries::document(tables, bucket, DocumentKind::Replication)?.is_some()
+            || !world.buckets.contains_key(&BucketKey { bucket })
+        {
+            found.push(format!("bucket {bucket} does not match {site:?}"));
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,239 @@
+//! Queries over bucket replication. See [`raft_types::replication`].
+
+use bytes::Bytes;
+use raft_types::commands::TagSet;
+use raft_types::current::Table;
+use raft_types::keys::{KeyRange, VersionKey};
+use raft_types::records::{Identity, MetadataPair, VersionEntry, VersionName};
+use raft_types::replication::{
+    ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, ReceivedKey, Replica, Report,
+    ReportKey, Revisions, SiteKey, SiteRecord, TrackedKey, TrackedRecord, VersionPage,
+};
+use raft_types::{BucketId, Digest, MillisUtc, ObjectKey, Record, VersionId};
+
+use crate::fault::Fault;
+use crate::port::{ReadTables, StorageFault};
+use crate::queries::{self, VersionListEntry, VersionStart, VersionsQuery};
+use crate::rows;
+
+/// The replication state of a bucket.
+pub fn site(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<SiteRecord>, Fault> {
+    rows::get(tables, &SiteKey { bucket })
+}
+
+/// Every bucket that has one.
+pub fn sites(tables: &impl ReadTables) -> Result<Vec<(BucketId, SiteRecord)>, Fault> {
+    let page = rows::page::<SiteKey>(tables, &KeyRange::of_table(Table::Sites), None, usize::MAX)?;
+    Ok(page.into_iter().map(|(key, site)| (key.bucket, site)).collect())
+}
+
+/// Whether a bucket refuses clients' writes.
+pub fn is_standby(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
+    Ok(site(tables, bucket)?.is_some_and(|site| site.is_standby()))
+}
+
+/// The last report that a bucket received as a standby.
+pub fn report(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Report>, Fault> {
+    rows::get(tables, &ReportKey { bucket })
+}
+
+fn identity(tables: &impl ReadTables) -> Result<Identity, Fault> {
+    let missing = || StorageFault::new("read the cluster's identity", "its row is missing");
+    Ok(queries::identity(tables)?.ok_or_else(missing)?)
+}
+
+/// Identifies a bucket until it is deleted, or its cluster is restored or rebuilt.
+pub fn instance(tables: &impl ReadTables, bucket: BucketId) -> Result<String, Fault> {
+    let identity = identity(tables)?;
+    Ok(format!("{}/{}/{bucket}", identity.cluster, identity.incarnation))
+}
+
+/// Whether a comparison is due for a reason on this side, so that the pending rows may be incomplete.
+pub fn is_comparing(tables: &impl ReadTables, site: &SiteRecord) -> Result<bool, Fault> {
+    let due = (site.round, identity(tables)?.incarnation);
+    let done = site.compared.as_ref().map(|done| (done.round, done.incarnation));
+    Ok(site.has_rule && done != Some(due))
+}
+
+/// At most `limit` pending versions, by id.
+pub fn pending(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    after: Option<VersionId>,
+    limit: usize,
+) -> Result<Vec<(VersionId, PendingRecord)>, Fault> {
+    let after = after.map(|version| PendingKey { bucket, version });
+    let page = rows::page(
+        tables,
+        &KeyRange::under(Table::Pending, &bucket),
+        after.as_ref(),
+        limit,
+    )?;
+    Ok(page.into_iter().map(|(key, row)| (key.version, row)).collect())
+}
+
+/// The pending row of one version.
+pub fn pending_version(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    version: VersionId,
+) -> Result<Option<PendingRecord>, Fault> {
+    rows::get(tables, &PendingKey { bucket, version })
+}
+
+/// Whether lifecycle rules must not expire a version: it may have yet to be sent, or it is current in a standby.
+pub fn blocks_expiry(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    version: VersionId,
+    is_current: bool,
+) -> Result<bool, Fault> {
+    let Some(site) = site(tables, bucket)? else {
+        return Ok(false);
+    };
+    if is_current && site.is_standby() {
+        return Ok(true);
+    }
+    match rows::get(tables, &TrackedKey { bucket, version })? {
+        Some(_) => Ok(site.has_rule && pending_version(tables, bucket, version)?.is_some()),
+        None => is_comparing(tables, &site),
+    }
+}
+
+/// A version or delete marker by its id, even if clients see it as `null`.
+pub fn entry(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    version: VersionId,
+) -> Result<Option<VersionEntry>, Fault> {
+    match queries::current(tables, bucket, key)? {
+        Some(current) if current.version == version => Ok(Some(VersionEntry::Object(Box::new(current)))),
+        _ => rows::get(
+            tables,
+            &VersionKey {
+                bucket,
+                key: key.clone(),
+                version,
+            },
+        ),
+    }
+}
+
+/// The entry of a key that has this origin, whether it was received or written here.
+pub fn entry_by_origin(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    origin: Origin,
+) -> Result<Option<VersionEntry>, Fault> {
+    let version =
+        rows::get(tables, &ReceivedKey { bucket, origin })?.map_or(origin.version, |row| row.version);
+    match entry(tables, bucket, key, version)? {
+        Some(entry) if tracked(tables, bucket, version, entry.modified())?.origin == origin => {
+            Ok(Some(entry))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// What replication knows of a version. One without a row was written here, at its date.
+pub fn tracked(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    version: VersionId,
+    modified: MillisUtc,
+) -> Result<TrackedRecord, Fault> {
+    match rows::get(tables, &TrackedKey { bucket, version })? {
+        Some(tracked) => Ok(tracked),
+        None => written_here(tables, version, modified),
+    }
+}
+
+pub(crate) fn written_here(
+    tables: &impl ReadTables,
+    version: VersionId,
+    time: MillisUtc,
+) -> Result<TrackedRecord, Fault> {
+    let cluster = identity(tables)?.cluster;
+    Ok(TrackedRecord {
+        origin: Origin {
+            time,
+            cluster,
+            version,
+        },
+        revisions: Revisions::default(),
+        received: None,
+        remote: None,
+    })
+}
+
+/// The identity with which an entry is sent.
+#[must_use]
+pub fn replica(entry: &VersionEntry, tracked: &TrackedRecord) -> Replica {
+    Replica {
+        origin: tracked.origin,
+        modified: entry.modified(),
+        revisions: tracked.revisions,
+        etag: match entry {
+            VersionEntry::Object(object) => Some(object.etag),
+            VersionEntry::DeleteMarker(_) => None,
+        },
+    }
+}
+
+/// A page of a bucket's versions, for a comparison.
+pub fn list(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    after: Option<&ListPosition>,
+) -> Result<VersionPage, Fault> {
+    let start = after.map_or(VersionStart::Beginning, |after| match after.version {
+        Some(version) => VersionStart::AfterVersion(after.key.clone(), VersionName::Id(version)),
+        None => VersionStart::AfterKey(Bytes::copy_from_slice(after.key.as_bytes())),
+    });
+    let query = VersionsQuery {
+        bucket,
+        prefix: Bytes::new(),
+        delimiter: Bytes::new(),
+        start,
+        limit: MAX_LISTED,
+    };
+    let page = queries::list_versions(tables, &query)?;
+    let mut versions = Vec::new();
+    for item in page.entries {
+        let VersionListEntry::Version { key, entry, .. } = item else {
+            continue;
+        };
+        let (size, attributes) = match &entry {
+            VersionEntry::Object(object) => (object.size, object.attributes()),
+            VersionEntry::DeleteMarker(_) => (0, None),
+        };
+        let attributes = attributes.cloned().unwrap_or_default();
+        versions.push(ListedVersion {
+            key,
+            version: entry.version(),
+            is_null: entry.is_null(),
+            replica: replica(
+                &entry,
+                &tracked(tables, bucket, entry.version(), entry.modified())?,
+            ),
+            size,
+            tags: tags_digest(attributes.tags),
+            retention: attributes.retention,
+            legal_hold: attributes.legal_hold,
+        });
+    }
+    let next = page.next.and(versions.last()).map(|last| ListPosition {
+        key: last.key.clone(),
+        version: Some(last.version),
+    });
+    Ok(VersionPage { versions, next })
+}
+
+/// The value of [`ListedVersion::tags`].
+#[must_use]
+pub fn tags_digest(mut tags: Vec<MetadataPair>) -> Option<Digest> {
+    tags.sort_by(|a, b| a.name.cmp(&b.name));
+    (!tags.is_empty()).then(|| queries::revision_of(TagSet { tags }.encode()))
+}

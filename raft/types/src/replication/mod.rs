@@ -1,0 +1,47 @@
+//! Bucket replication: its rows, its command, and the messages between two clusters. They need
+//! [`Feature::Targets`](crate::current::Feature::Targets).
+//!
+//! Version ids are local to a cluster. Across clusters, a version is identified and ordered by its [`Origin`]. A standby
+//! stores each origin once and in that order, so the result does not depend on when or how often a request arrives.
+
+mod commands;
+mod peer;
+mod rows;
+
+pub use commands::{
+    ChangeReplication, Mark, Marks, Progress, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
+    ReplicationChange,
+};
+pub use peer::{
+    Gaps, ListPosition, ListVersions, ListedVersion, PeerMarker, PeerRequest, PeerResponse, PeerSite,
+    VersionPage,
+};
+pub use rows::{
+    Compared, DocumentDigest, Origin, PendingKey, PendingRecord, ReceivedKey, ReceivedRecord, Report,
+    ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
+};
+
+/// The sub-resource of a bucket to which a [`PeerRequest`] is posted.
+pub const SUBRESOURCE: &str = "holdfast-replication";
+
+/// The content type of a [`PeerResponse`].
+pub const CONTENT_TYPE: &str = "application/vnd.holdfast.replication.v1";
+
+/// The header of a replicated write: an encoded [`Replica`] in hexadecimal.
+pub const REPLICA_HEADER: &str = "x-amz-holdfast-replica";
+
+/// Marks of one command.
+pub const MAX_MARKS: usize = 100;
+
+/// Bytes of a remote version id, a failure's reason or a destination's identity.
+pub const MAX_TEXT: usize = 1024;
+
+/// Bytes of an encoded [`PeerRequest`] or [`Report`].
+pub const MAX_REQUEST: usize = 64 << 10;
+
+/// Versions of a [`VersionPage`].
+pub const MAX_LISTED: usize = 500;
+
+/// How far a received time may be ahead of the cluster time, in milliseconds. A version from the future would outrank
+/// every write until then.
+pub const MAX_AHEAD: u64 = 15 * 60 * 1000;
