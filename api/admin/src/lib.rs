@@ -46,6 +46,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("safety.proto", include_str!("../../proto/safety.proto")),
     ("sign_on.proto", include_str!("../../proto/sign_on.proto")),
+    ("targets.proto", include_str!("../../proto/targets.proto")),
     ("tenants.proto", include_str!("../../proto/tenants.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),
     (

@@ -39,6 +39,13 @@ impl std::fmt::Debug for ImportedKey {
     }
 }
 
+/// Omits the secret and the URL.
+impl std::fmt::Debug for AddTargetRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AddTargetRequest").finish_non_exhaustive()
+    }
+}
+
 /// Omits the keys, which can hold a client secret.
 impl std::fmt::Debug for SignOnChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

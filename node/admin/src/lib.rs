@@ -65,6 +65,7 @@ pub mod service;
 mod settings;
 mod sign_on;
 mod status;
+mod targets;
 mod tenants;
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,7 @@ use api_admin::proto::logging_server::LoggingServer;
 use api_admin::proto::placement_server::PlacementServer;
 use api_admin::proto::safety_server::SafetyServer;
 use api_admin::proto::sign_on_server::SignOnServer;
+use api_admin::proto::targets_server::TargetsServer;
 use api_admin::proto::tenants_server::TenantsServer;
 use api_admin::proto::transfer_runs_server::TransferRunsServer;
 use api_admin::proto::transfers_server::TransfersServer;
@@ -58,6 +59,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(UsageServer::new(administrator.clone()))
         .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))
+        .add_service(TargetsServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))
         .add_service(UsersServer::new(administrator.clone()));
     crate::roles::guarded(

@@ -37,6 +37,7 @@ mod show;
 mod sign_on;
 mod status;
 mod table;
+mod targets;
 mod transfers;
 mod tree;
 mod upgrade;

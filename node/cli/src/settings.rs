@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::connect::Transport;
 use crate::show::changes;
+use crate::targets::TargetsCommand;
 use crate::{AdminError, OutputFormat};
 
 /// More than a configuration file can have.
@@ -28,6 +29,9 @@ pub(crate) enum SettingsCommand {
     /// settings are modified concurrently, or after the revision given with --seen, the command fails and changes
     /// nothing.
     Apply(ApplyArgs),
+    /// Manage the targets that buckets may replicate to or send events to.
+    #[command(subcommand)]
+    Targets(TargetsCommand),
 }
 
 #[derive(Args)]

@@ -15,7 +15,8 @@ const TOPICS_CODE: &str = "admin/src/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 8] = [
+const SECRET: [&str; 9] = [
+    "holdfast.admin.v1.AddTargetRequest",
     "holdfast.admin.v1.RedundancyChange",
     "holdfast.admin.v1.SignOnChange",
     "holdfast.admin.v1.ImportedKey",
@@ -27,7 +28,8 @@ const SECRET: [&str; 8] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 10] = [
+const EXTENSIBLE: [&str; 11] = [
+    "proto/targets.proto",
     "proto/history.proto",
     "proto/disks.proto",
     "proto/safety.proto",

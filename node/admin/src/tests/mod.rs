@@ -13,6 +13,7 @@ mod sample;
 mod settings;
 mod sign_on;
 mod status;
+mod targets;
 mod upgrade;
 mod users;
 

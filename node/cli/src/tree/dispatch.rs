@@ -72,6 +72,9 @@ impl ClusterCommand {
             Self::Nodes(command) => command.at(&mut open().await?, timeout, form).await?,
             Self::Settings(SettingsCommand::Show) => settings::show(&mut open().await?, form).await?,
             Self::Settings(SettingsCommand::Edit) => settings::edit(transport, timeout, form).await?,
+            Self::Settings(SettingsCommand::Targets(command)) => {
+                Box::pin(command.at(&open().await?, form)).await?
+            }
             Self::Settings(SettingsCommand::Apply(apply)) => {
                 // Report errors in the file before connecting.
                 let apply = apply.read(timeout)?;

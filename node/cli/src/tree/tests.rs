@@ -37,6 +37,7 @@ fn former_spellings_parse_alike() {
             &[
                 "nodes retire a",
                 "settings apply f",
+                "settings targets add t --type s3 --bucket a=b --access-key-id k --secret-file -",
                 "upgrade finalize",
                 "incidents",
                 "log-level debug",

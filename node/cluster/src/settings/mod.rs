@@ -12,6 +12,7 @@ pub mod standalone;
 pub mod storage_policy;
 pub(crate) mod used_backends;
 mod used_classes;
+mod used_targets;
 pub mod validator;
 
 pub use storage_policy::storage_policy;

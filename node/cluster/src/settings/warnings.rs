@@ -11,6 +11,7 @@ pub(crate) fn about(
 ) -> Result<Vec<String>, Fault> {
     let mut warnings = new.warnings.clone();
     warnings.retain(|warning| !old.warnings.contains(warning));
+    warnings.extend(super::used_targets::warnings(tables, &old.targets, &new.targets)?);
     warnings.extend(super::history::shortened(old, new));
     if let Some(offsite) = new.offsite.as_ref().filter(|_| new.offsite != old.offsite) {
         warnings.push(format!(

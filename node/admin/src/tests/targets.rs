@@ -1,0 +1,97 @@
+//! The `Targets` service.
+
+use api_admin::proto::targets_server::Targets;
+use api_admin::proto::{AddTargetRequest, TargetName};
+use api_s3::documents::replication::ReplicationRules;
+use api_s3::port::Versioning;
+use node_cluster::warnings::collect;
+use node_common::targets::TargetKind;
+use node_storage::testing::World;
+use raft_machine::queries;
+use raft_types::current::{Command, DocumentKind, Outcome};
+use raft_types::document::PutDocument;
+use serde_json::json;
+use tonic::Code;
+
+use super::users::request;
+use super::{admin_service, file};
+use crate::Administrator;
+
+async fn cluster(kind: DocumentKind, text: String) -> (World, Administrator) {
+    let world = World::new().await;
+    world.set_versioning(Versioning::Enabled).await;
+    let bucket = queries::buckets_after(&world.metadata.local(), None, 1).unwrap()[0].0;
+    let command = Command::PutDocument(Box::new(PutDocument {
+        bucket,
+        kind,
+        text,
+        seen: None,
+    }));
+    assert_eq!(world.metadata.execute(command).await.unwrap(), Outcome::Done);
+    let service = admin_service(&world);
+    let settings = file("backends: [{name: memory-1, type: memory}]");
+    Box::pin(service.agreement.reach(&settings)).await.unwrap();
+    let admin = Administrator::default();
+    admin.open(service);
+    (world, admin)
+}
+
+#[tokio::test]
+async fn narrowing_names_the_stopped_notifications() {
+    let rules = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:us-east-1:000000000000:hook</Queue>\
+                 <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>";
+    let (world, admin) = Box::pin(cluster(DocumentKind::Notification, rules.to_owned())).await;
+    let mut hook: AddTargetRequest = serde_json::from_value(json!({
+        "name": "hook", "type": "webhook", "endpoint": "https://hook.invalid/canary", "secret": "${canary}",
+        "grants": [{"bucket": "*"}],
+    }))
+    .unwrap();
+    let list = admin
+        .add_target(request(hook.clone()))
+        .await
+        .unwrap()
+        .into_inner();
+    assert!(rules.contains(&list.targets[0].arn));
+    assert!(!format!("{list:?} {hook:?}").contains("canary"));
+    let stored = admin.service().unwrap().current_settings().unwrap().targets;
+    let TargetKind::Webhook(webhook) = &stored[0].kind else {
+        panic!("{stored:?}");
+    };
+    assert_eq!(webhook.secret.as_ref().unwrap().as_str(), "${canary}");
+
+    hook.grants[0].bucket = Some("other".to_owned());
+    let taken = admin.add_target(request(hook.clone())).await.unwrap_err();
+    assert_eq!(taken.code(), Code::FailedPrecondition);
+    hook.replace = true;
+    let (replaced, warnings) = collect(admin.add_target(request(hook))).await;
+    assert_eq!(replaced.unwrap().into_inner().targets.len(), 1);
+    assert!(
+        warnings[0].starts_with("notifications to target hook stop"),
+        "{warnings:?}"
+    );
+    assert!(warnings[0].ends_with("Buckets: bucket"), "{warnings:?}");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn removal_names_the_stopped_replication() {
+    let rules = ReplicationRules::whole_bucket("site", "copy").to_xml();
+    let (world, admin) = Box::pin(cluster(DocumentKind::Replication, rules)).await;
+    let site: AddTargetRequest = serde_json::from_value(json!({
+        "name": "site", "type": "s3", "endpoint": "https://site.invalid", "access_key_id": "id", "secret": "secret",
+        "grants": [{"bucket": "bucket", "destination": "copy"}],
+    }))
+    .unwrap();
+    admin.add_target(request(site)).await.unwrap();
+    let mut name = TargetName::default();
+    name.name = "site".to_owned();
+    let (removed, warnings) = collect(admin.remove_target(request(name.clone()))).await;
+    assert!(removed.unwrap().into_inner().targets.is_empty());
+    assert!(
+        warnings[0].starts_with("replication to target site stops"),
+        "{warnings:?}"
+    );
+    let missing = admin.remove_target(request(name)).await.unwrap_err();
+    assert_eq!(missing.code(), Code::NotFound);
+    world.finish().await;
+}

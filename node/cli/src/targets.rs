@@ -1,0 +1,176 @@
+//! `holdfast admin cluster settings targets`.
+
+use std::path::{Path, PathBuf};
+
+use api_admin::AdminClient;
+use api_admin::proto::targets_client::TargetsClient;
+use api_admin::proto::{AddTargetRequest, ListTargetsRequest, TargetGrant, TargetList, TargetName};
+use clap::{Args, Subcommand};
+
+use crate::table::{table, text};
+use crate::{AdminError, OutputFormat};
+
+const MAX_SECRET_BYTES: u64 = 4096;
+
+#[derive(Subcommand)]
+pub(crate) enum TargetsCommand {
+    /// List the targets with their ARNs and grants.
+    List,
+    /// Add a target and grant it to buckets. `settings edit` changes single keys later.
+    Add(Box<AddArgs>),
+    /// Send a test event, or read a listing of an S3 target.
+    Test {
+        /// Name of the target.
+        name: String,
+    },
+    /// Remove a target, and list the buckets whose rules stop. The rules are kept.
+    Remove {
+        /// Name of the target.
+        name: String,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    /// The name in the ARNs of rules.
+    name: String,
+    /// An s3 target receives replicated objects. The others receive events.
+    #[arg(long = "type", value_name = "TYPE", value_parser = ["s3", "webhook", "nats", "kafka"])]
+    kind: String,
+    /// The S3 endpoint or the webhook.
+    #[arg(long, value_name = "URL")]
+    endpoint: Option<String>,
+    /// The S3 signing region. Defaults to us-east-1.
+    #[arg(long)]
+    region: Option<String>,
+    /// The S3 access key.
+    #[arg(long, value_name = "ID", requires = "secret_file")]
+    access_key_id: Option<String>,
+    /// A file with the secret access key, the webhook's signing key or the password; `-` for standard input.
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// A NATS or Kafka server. Can be repeated.
+    #[arg(long = "server", value_name = "HOST:PORT")]
+    servers: Vec<String>,
+    /// The NATS subject, or an existing Kafka topic.
+    #[arg(long)]
+    topic: Option<String>,
+    /// Wait until a NATS stream has stored each event.
+    #[arg(long)]
+    jetstream: bool,
+    /// Require TLS for NATS or Kafka.
+    #[arg(long)]
+    tls: bool,
+    /// The NATS or Kafka user.
+    #[arg(long, requires = "secret_file")]
+    username: Option<String>,
+    /// Kafka's SASL mechanism: plain (the default), scram-sha-256 or scram-sha-512.
+    #[arg(long, value_name = "MECHANISM")]
+    sasl: Option<String>,
+    /// Grant it to a bucket, or to `PREFIX*`. `BUCKET=DESTINATION` replicates under another name. Can be repeated.
+    #[arg(long = "bucket", value_name = "PATTERN", required_unless_present = "user")]
+    buckets: Vec<String>,
+    /// Grant it only to buckets that this user owns.
+    #[arg(long, value_name = "OWNER")]
+    user: Option<String>,
+    /// Replace the whole definition if the target exists.
+    #[arg(long)]
+    replace: bool,
+}
+
+impl TargetsCommand {
+    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = TargetsClient::new(node.channel());
+        let response = match self {
+            Self::List => client.list_targets(ListTargetsRequest::default()).await?,
+            Self::Add(arguments) => client.add_target(arguments.into_request()?).await?,
+            Self::Remove { name } => client.remove_target(named(name)).await?,
+            Self::Test { name } => {
+                let test = client.test_target(named(name)).await?;
+                return form.write(test.get_ref(), |test| test.result.clone());
+            }
+        };
+        form.write(&node_cluster::warnings::print(response), show)
+    }
+}
+
+impl AddArgs {
+    fn into_request(self) -> Result<AddTargetRequest, AdminError> {
+        let mut request = AddTargetRequest::default();
+        request.name = self.name;
+        request.r#type = self.kind;
+        request.endpoint = self.endpoint;
+        request.region = self.region;
+        request.access_key_id = self.access_key_id;
+        request.secret = self.secret_file.as_deref().map(read_secret).transpose()?;
+        request.servers = self.servers;
+        request.topic = self.topic;
+        request.jetstream = self.jetstream;
+        request.tls = self.tls;
+        request.username = self.username;
+        request.sasl = self.sasl;
+        request.replace = self.replace;
+        let mut grant = TargetGrant::default();
+        grant.user = self.user;
+        for bucket in &self.buckets {
+            let mut names = bucket.splitn(2, '=').map(str::to_owned);
+            grant.bucket = names.next();
+            grant.destination = names.next();
+            request.grants.push(grant.clone());
+        }
+        if self.buckets.is_empty() {
+            request.grants.push(grant);
+        }
+        Ok(request)
+    }
+}
+
+fn named(name: String) -> TargetName {
+    let mut request = TargetName::default();
+    request.name = name;
+    request
+}
+
+fn read_secret(path: &Path) -> Result<String, AdminError> {
+    let content = if path == Path::new("-") {
+        node_config::decode_text(std::io::stdin(), MAX_SECRET_BYTES)
+    } else {
+        node_config::read_text(path, MAX_SECRET_BYTES)
+    };
+    let why = match content {
+        Ok(secret) if !secret.trim().is_empty() => return Ok(secret.trim().to_owned()),
+        Ok(_) => "it is empty".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(AdminError::Other(format!(
+        "cannot read the secret from {}: {why}",
+        path.display()
+    )))
+}
+
+fn show(list: &TargetList) -> String {
+    let mut table = table(&["NAME", "TYPE", "ADDRESS", "ARN", "BUCKETS"]);
+    for target in &list.targets {
+        let grants = Vec::from_iter(target.grants.iter().map(show_grant)).join(", ");
+        table.add_row([
+            &target.name,
+            &target.r#type,
+            &target.address,
+            &target.arn,
+            &grants,
+        ]);
+    }
+    text(&table)
+}
+
+fn show_grant(grant: &TargetGrant) -> String {
+    let mut text = grant.bucket.as_deref().unwrap_or("*").to_owned();
+    text.extend(
+        grant
+            .destination
+            .iter()
+            .map(|destination| format!("={destination}")),
+    );
+    text.extend(grant.user.iter().map(|user| format!(" of {user}")));
+    text
+}
