@@ -55,4 +55,5 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ),
     ("usage.proto", include_str!("../../proto/usage.proto")),
     ("users.proto", include_str!("../../proto/users.proto")),
+    ("websites.proto", include_str!("../../proto/websites.proto")),
 ];

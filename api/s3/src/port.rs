@@ -42,6 +42,7 @@ use raft_types::commands::ObjectChange;
 use raft_types::current::DocumentKind;
 
 use crate::documents::BucketDocuments;
+use crate::documents::website::Website;
 
 pub use crate::context::{
     AuthType, BucketChange, Client, Connection, CustomerKey, RequestContext, TlsVersion,
@@ -426,6 +427,28 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// The details of a version that was found.
     fn object_details(&self, _handle: &Self::Handle) -> ObjectDetails {
         ObjectDetails::default()
+    }
+
+    /// The website at a host name: that of the bucket it is assigned to, or else that of `subdomain`.
+    #[doc(hidden)]
+    fn website(
+        &self,
+        _view: &Self::View,
+        _host: String,
+        _subdomain: Option<BucketName>,
+    ) -> impl Future<Output = Result<Option<(BucketName, Arc<Website>)>, Error>> + Send {
+        ready(Ok(None))
+    }
+
+    /// Like [`find_object`](Self::find_object), for the anonymous visitor of a website.
+    #[doc(hidden)]
+    fn find_page(
+        &self,
+        _view: &Self::View,
+        _caller: Caller,
+        _request: FindObject,
+    ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send {
+        ready(Err(Error::AccessDenied))
     }
 
     /// Like [`list_objects`](Self::list_objects), with the storage classes.

@@ -34,6 +34,7 @@ mod request;
 mod service;
 mod signer;
 mod token;
+mod website;
 mod xml;
 
 use crate::{code, time};
@@ -46,3 +47,5 @@ pub use observed_call::ObservedCall;
 pub use reply::ReplyBody;
 pub use service::{Answer, RequestIds, S3Service};
 pub use token::TokenKey;
+#[doc(hidden)]
+pub use website::WebsiteEndpoint;

@@ -34,10 +34,10 @@ pub(crate) struct Demo {
 }
 
 /// Three nodes have their listeners at these distances.
-pub(crate) type Ports = [Port; 9];
+pub(crate) type Ports = [Port; 12];
 
 pub(crate) fn ports() -> Ports {
-    Port::reserve_group([0, 1, 2, 100, 101, 102, 200, 201, 202])
+    Port::reserve_group([0, 1, 2, 100, 101, 102, 200, 201, 202, 300, 301, 302])
 }
 
 fn command(data: &Path, ports: &Ports) -> Command {

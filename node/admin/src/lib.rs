@@ -73,6 +73,8 @@ mod transfers;
 mod upgrade;
 mod usage;
 pub mod users;
+#[doc(hidden)]
+pub mod websites;
 
 use std::time::Duration;
 

@@ -35,6 +35,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "RotateAccessKey", "SetVote", "StartTransfer", "UpdateAccessKey", "UpdateUser",
         "CutOverTransfer", "EstimateRun", "StartRun", "VerifyTransfer",
         "CopyBucket", "ImportUser", "ListRemoteBuckets", "AddTarget", "RemoveTarget",
+        "AssignWebsiteHost", "PublishWebsite",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
         "AddIssuer", "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateIssuer", "UpdateRole",
         "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "ChangeClass", "AddDisk", "RemoveDisk",
@@ -57,7 +58,7 @@ const NOT_FOR_KEYS: [&str; 4] = [
 const SAFE_FOR_HISTORY: &[&str] = &[
     "CreateAccessKey", "CreateUser", "DeleteAccessKey", "DeleteUser", "RotateAccessKey", "UpdateAccessKey", "UpdateUser",
     "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateRole", "RevokeToken",
-    "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner",
+    "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "AssignWebsiteHost", "PublishWebsite",
     "AwaitNextSecond", "CopySnapshot", "PlanRestore", "RestoreBucket", "RestoreObjects",
 ];
 

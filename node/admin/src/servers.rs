@@ -23,6 +23,7 @@ use api_admin::proto::transfer_runs_server::TransferRunsServer;
 use api_admin::proto::transfers_server::TransfersServer;
 use api_admin::proto::usage_server::UsageServer;
 use api_admin::proto::users_server::UsersServer;
+use api_admin::proto::websites_server::WebsitesServer;
 use api_admin::{AdminStream, serve_routes, with_admin_service};
 use futures_util::{Stream, stream};
 use node_cluster::admin_socket::LocalSocket;
@@ -56,6 +57,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(PlacementServer::new(administrator.clone()))
         .add_service(TransferRunsServer::new(administrator.clone()))
         .add_service(TransfersServer::new(administrator.clone()))
+        .add_service(WebsitesServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
         .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))

@@ -138,7 +138,7 @@ impl AdminService {
         .await
     }
 
-    async fn tenants_bucket(&self, name: &str) -> Result<(View, BucketId, BucketRecord), Error> {
+    pub(crate) async fn tenants_bucket(&self, name: &str) -> Result<(View, BucketId, BucketRecord), Error> {
         let name = BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         self.query(move |tables| {
             require(tables, Feature::BucketConfiguration)?;

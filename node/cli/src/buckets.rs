@@ -11,6 +11,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::table::{bytes, moment, table, text};
+use crate::websites::WebsiteCommand;
 use crate::{AdminError, OutputFormat};
 
 #[derive(Subcommand)]
@@ -25,6 +26,9 @@ pub(crate) enum BucketsCommand {
         #[arg(long, value_name = "DAYS", default_value_t = 0)]
         in_days: u16,
     },
+    /// Publish buckets as static websites, and assign their host names.
+    #[command(subcommand)]
+    Website(WebsiteCommand),
     /// Give a bucket to another user. Its policy and its grants to others stay.
     SetOwner {
         /// Name of the bucket.
@@ -47,6 +51,7 @@ impl BucketsCommand {
         let mut client = BucketsClient::new(node.channel());
         match self {
             Self::List => form.write(&list(&mut client).await?, |buckets| show(buckets)),
+            Self::Website(command) => Box::pin(command.at(node, form)).await,
             Self::SetOwner { bucket, owner } => {
                 let mut request = BucketOwner::default();
                 request.bucket = bucket;

@@ -43,6 +43,7 @@ mod tree;
 mod upgrade;
 mod usage;
 mod users;
+mod websites;
 
 use std::io;
 use std::process::ExitCode;

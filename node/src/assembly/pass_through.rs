@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_s3::port::{Credential, SecretKey};
 use api_s3::s3::body::{BodyConfig, BodyResources};
 use api_s3::s3::proxy::{Provider, ProxyConfig, ProxyService, Users};
-use api_s3::s3::{RequestObserver, S3Service};
+use api_s3::s3::{RequestObserver, S3Service, WebsiteEndpoint};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use http::{HeaderName, Request, Response};
@@ -190,7 +190,8 @@ impl hyper::service::Service<Request<Incoming>> for Surface {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let (parts, body) = request.into_parts();
-        let managed = self.managed.as_ref().filter(|_| !self.proxy.serves(&parts));
+        let is_managed = parts.extensions.get::<WebsiteEndpoint>().is_some() || !self.proxy.serves(&parts);
+        let managed = self.managed.as_ref().filter(|_| is_managed);
         let request = Request::from_parts(parts, body);
         let proxy = Arc::clone(&self.proxy);
         match managed {

@@ -32,6 +32,8 @@ pub mod replication;
 pub mod reserved;
 #[doc(hidden)]
 pub mod rfc2047;
+#[doc(hidden)]
+pub mod website;
 
 mod compat;
 mod digest;

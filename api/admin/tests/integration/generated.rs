@@ -28,7 +28,7 @@ const SECRET: [&str; 9] = [
 ];
 
 /// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: [&str; 11] = [
+const EXTENSIBLE: &[&str] = &[
     "proto/targets.proto",
     "proto/history.proto",
     "proto/disks.proto",
@@ -38,6 +38,7 @@ const EXTENSIBLE: [&str; 11] = [
     "proto/tenants.proto",
     "proto/transfer_runs.proto",
     "proto/explain.proto",
+    "proto/websites.proto",
     "proto/accounts.proto",
     "proto/cluster.proto",
 ];
@@ -87,7 +88,7 @@ fn topic_services_are_up_to_date() {
     let mut builder = tonic_prost_build::configure()
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         .message_attribute(".", "#[serde(default)]");
-    let extensible = protox::compile(EXTENSIBLE.map(in_api), [in_api("proto")]).unwrap();
+    let extensible = protox::compile(EXTENSIBLE.iter().copied().map(in_api), [in_api("proto")]).unwrap();
     // The set also holds the files that these import.
     let listed = extensible.file.iter().filter(|file| {
         EXTENSIBLE

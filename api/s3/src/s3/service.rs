@@ -36,6 +36,7 @@ use super::request::{
 };
 use super::signer::{refused_session, session_token};
 use super::sts::{self, TokenService};
+use super::website::{self, WebsiteEndpoint};
 use super::xml::{self, DECLARATION, ErrorContext, error as error_document};
 use crate::port::current::Operation;
 use crate::port::{BucketName, Caller, Client, Connection, ObjectGateway, RequestId, RequestInfo, SecretKey};
@@ -210,6 +211,9 @@ impl<G: ObjectGateway> Inner<G> {
     {
         guard(parts)?;
         let host = host(parts)?;
+        if let Some(endpoint) = parts.extensions.get::<WebsiteEndpoint>() {
+            return Ok(Box::pin(website::answer(&self.gateway, endpoint, parts, watch, extra)).await);
+        }
         let target = Target::parse(parts.uri.path(), host, self.config.domain.as_deref())?;
         if let Some(tokens) = self.sts.get().filter(|_| sts::is_request(parts, &target)) {
             cors::allow_sts(parts, extra);

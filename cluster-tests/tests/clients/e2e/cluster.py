@@ -53,7 +53,7 @@ class Cluster:
         self.binary = binary
         self.folder = folder
         self.nodes = range(nodes)
-        self.port = free_port([base + node for base in (0, 100, 200) for node in self.nodes])
+        self.port = free_port([base + node for base in (0, 100, 200, 300) for node in self.nodes])
         self.root = Key("demo", secrets.token_hex(20))
         self.log = folder / "holdfast.log"
 

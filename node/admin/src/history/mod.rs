@@ -5,7 +5,7 @@ mod lookup;
 mod plan;
 mod purge;
 mod restore;
-mod shared;
+pub(crate) mod shared;
 mod snapshots;
 mod windows;
 

@@ -60,7 +60,7 @@ pub(super) async fn execute(
     })
 }
 
-pub(super) fn gateway_failed(error: S3Error) -> Error {
+pub(crate) fn gateway_failed(error: S3Error) -> Error {
     match error {
         S3Error::Unavailable { .. } | S3Error::SlowDown { .. } => Error::Unavailable(
             "the leader or a backend is unavailable or busy; see `holdfast admin status`, and try again"
@@ -75,7 +75,7 @@ pub(super) fn gateway_failed(error: S3Error) -> Error {
 }
 
 /// Acts in the name of a bucket's owner, with the rights of the console's admin login.
-pub(super) fn as_owner(bucket: &BucketRecord) -> Caller {
+pub(crate) fn as_owner(bucket: &BucketRecord) -> Caller {
     Caller::verified(Arc::new(Credential {
         access_key: CONSOLE_ADMIN.into(),
         user: bucket.owner.as_str().into(),

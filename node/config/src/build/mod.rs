@@ -67,6 +67,7 @@ pub(super) fn build(tree: &Section, problems: Vec<Problem>) -> (Option<Config>, 
         warnings: Vec::from_iter(data_dir_warning(tree)),
     };
     let node = node::build(root, &mut findings);
+    check_website(root, &mut findings);
     let here = LocalContext {
         reserved: node::reserved_bucket_names(root),
         has_master_key: node.as_ref().is_some_and(crate::NodeConfig::has_master_key),
@@ -247,6 +248,18 @@ fn domain(server: &ServerKeys, findings: &mut Diagnostics) -> Option<String> {
         );
     }
     Some(domain)
+}
+
+fn check_website(root: &RootKeys, findings: &mut Diagnostics) {
+    let website = &root.website;
+    if !website.domain.as_deref().is_none_or(is_host_name) {
+        let rule = "must be a host name such as pages.example.net, without scheme, port or `*`";
+        findings.problem(website.domain.path(), rule);
+    }
+    if website.listen_addr.is_given() && root.passes_everything_through() && !root.is_managed() {
+        let rule = "needs `backends`: a pass-through bucket cannot be a website";
+        findings.problem(website.listen_addr.path(), rule);
+    }
 }
 
 /// What is wrong with a name, without the name: it may come from a variable, and that may be secret.

@@ -26,6 +26,8 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
         max_round_trip: Some(*root.cluster.max_round_trip),
         digest_interval: Some(*root.cluster.digest_interval),
         header_v2: *root.server.header_v2,
+        website_addr: root.website.listen_addr.value(),
+        website_domain: root.website.domain.value(),
         is_standalone,
     };
     if let Some(path) = &file.settings_file

@@ -56,7 +56,7 @@ use self::metadata::MetadataKeys;
 use self::oidc::OidcKeys;
 use self::pass_through::{AccountKeys, PassThroughKeys};
 use self::server::UiKeys;
-use self::server::{AdminApiKeys, ServerKeys};
+use self::server::{AdminApiKeys, ServerKeys, WebsiteKeys};
 use self::storage::{BackendKeys, BreakerKeys, EncryptionKeys, ReplicationKeys};
 use self::targets::TargetKeys;
 use self::telemetry::{LoggingKeys, MetricsKeys, TelemetryKeys};
@@ -429,6 +429,8 @@ section! {
         admin_api: AdminApiKeys = key(Form::Section(AdminApiKeys::KEYS));
         /// The web console.
         ui: UiKeys = key(Form::Section(UiKeys::KEYS));
+        /// The listener for static websites.
+        website: WebsiteKeys = key(Form::Section(WebsiteKeys::KEYS));
         /// How often each node reports its usage to the cluster.
         usage_flush: UsageFlushKeys = key(Form::Section(UsageFlushKeys::KEYS));
         /// Rebalancing of objects between backends.

@@ -123,6 +123,15 @@ section! {
 }
 
 section! {
+    struct WebsiteKeys {
+        /// Serve websites on this address. It uses `server.tls`, and the limits of the S3 listener.
+        listen_addr: Option<crate::ListenAddr> = key(Form::Address).local();
+        /// A bucket's website is at `BUCKET.DOMAIN`. Without a domain, only assigned host names are served.
+        domain: Option<String> = key(Form::Text).local();
+    }
+}
+
+section! {
     struct UiKeys {
         /// Serve the web console.
         enabled: bool = key(Form::Flag).default("false").local().live();

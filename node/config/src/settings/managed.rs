@@ -54,6 +54,9 @@ pub struct FileSource {
     pub digest_interval: Option<Duration>,
     /// `server.header_v2`.
     pub header_v2: bool,
+    /// `website.listen_addr` and `website.domain`.
+    pub website_addr: Option<crate::ListenAddr>,
+    pub website_domain: Option<String>,
     /// Whether `holdfast serve DIR` has generated the keys from the environment.
     pub is_standalone: bool,
 }

@@ -12,6 +12,7 @@ pub(crate) mod policy;
 mod preview;
 mod statements;
 mod transitions;
+pub(crate) mod website;
 
 use std::collections::BTreeSet;
 
@@ -41,6 +42,8 @@ pub(crate) async fn run(
         "bucket-lock" => general::save_lock(context, bucket).await,
         "bucket-policy" => policy::save(context, bucket).await,
         "bucket-public" => policy::publish(context, bucket).await,
+        "publish-website" => website::publish(context, bucket).await,
+        "unpublish-website" => website::unpublish(context, bucket).await,
         "bucket-share" => policy::share(context, bucket).await,
         "remove-statement" => policy::remove(context, bucket).await,
         "bucket-private" => policy::make_private(context, bucket).await,

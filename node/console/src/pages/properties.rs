@@ -8,7 +8,9 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Declaration;
 
 use super::browse::Browser;
-use crate::bucket_settings::{BucketView, access, cors, emptying, general, lifecycle, ownership, policy};
+use crate::bucket_settings::{
+    BucketView, access, cors, emptying, general, lifecycle, ownership, policy, website,
+};
 use crate::context::ConsoleContext;
 use crate::html::{Page, url};
 use crate::problem::Problem;
@@ -25,6 +27,7 @@ const NARROW: &[Card] = &[
     (Permission::GetBucketVersioning, general::versioning_card),
     (Permission::GetBucketObjectLockConfiguration, general::lock_card),
     (Permission::GetBucketLocation, ownership::card),
+    (Permission::GetBucketWebsite, website::card),
     (Permission::GetBucketTagging, general::tags_card),
     (Permission::GetBucketPublicAccessBlock, access::block_card),
     (Permission::GetBucketAcl, access::acl_card),

@@ -26,6 +26,21 @@ impl Store {
         call.finish(Box::pin(self.gateway().create_bucket(view, caller, request)).await)
     }
 
+    /// Publishes a website with an index and an error document, or unpublishes it. Logged as a change of the policy.
+    pub(crate) async fn publish(
+        &self,
+        bucket: &BucketName,
+        documents: Option<(&str, Option<&str>)>,
+    ) -> Result<(), Error> {
+        let mut call = self.observe(Operation::PutBucketPolicy, Method::PUT, bucket, None);
+        let view = self.view_for(&mut call).await?;
+        let gateway = self.gateway();
+        call.finish(match documents {
+            Some((index, error)) => Box::pin(gateway.publish(view, &self.caller, bucket, index, error)).await,
+            None => Box::pin(gateway.unpublish(view, &self.caller, bucket)).await,
+        })
+    }
+
     /// Fails unless the setting is still `old`.
     pub(crate) async fn configure(
         &self,

@@ -157,6 +157,9 @@ pub(super) async fn answer<S: S3Surface>(
                 .limits()
                 .connection(peer, shared.has_tls, request.headers());
             request.extensions_mut().insert(connection);
+            if let Some(endpoint) = shared.routes.website() {
+                request.extensions_mut().insert(endpoint.clone());
+            }
             let span = request_span(request.headers());
             // Unwind safety: after a panic, the handler's state is dropped and the connection is closed.
             match AssertUnwindSafe(

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use api_s3::port::RequestId;
+use api_s3::s3::WebsiteEndpoint;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
@@ -34,6 +35,7 @@ struct Inner {
     admin_api: Option<AdminApi>,
     /// `None` if another listener serves it.
     console: Option<ConsoleRoute>,
+    website: Option<WebsiteEndpoint>,
     limits: Limits,
     health: Health,
     metrics: Option<(String, Metrics)>,
@@ -58,6 +60,13 @@ enum ListenerKind {
     Own,
     Admin,
     Console,
+    Website,
+}
+
+impl ListenerKind {
+    fn is_limited(self) -> bool {
+        matches!(self, Self::Shared | Self::Console | Self::Website)
+    }
 }
 
 impl Routes {
@@ -96,6 +105,16 @@ impl Routes {
             RootAnswer::S3,
             None,
         )
+    }
+
+    /// The website listener has no routes: every path belongs to a site.
+    pub(crate) fn of_website_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
+        let place = ListenerKind::Website;
+        Self::new(config, health, metrics, place, RootAnswer::S3, None)
+    }
+
+    pub(super) fn website(&self) -> Option<&WebsiteEndpoint> {
+        self.0.website.as_ref()
     }
 
     fn new(
@@ -141,9 +160,12 @@ impl Routes {
                 is_enabled: console.enabled.into(),
                 has_tls: config.node.server.tls.is_some(),
             }),
+            website: (place == ListenerKind::Website).then(|| WebsiteEndpoint {
+                domain: config.cluster.file.website_domain.as_deref().map(Arc::from),
+            }),
             place,
             admin_api,
-            limits: Limits::new(if matches!(place, ListenerKind::Shared | ListenerKind::Console) {
+            limits: Limits::new(if place.is_limited() {
                 &config.node.limits
             } else {
                 &unlimited
@@ -177,7 +199,7 @@ impl Routes {
 
     /// Applies a reloaded rate limit, list of trusted proxies, admin token and `ui.enabled`.
     pub(crate) fn reload(&self, config: &NodeConfig) {
-        if matches!(self.0.place, ListenerKind::Shared | ListenerKind::Console) {
+        if self.0.place.is_limited() {
             self.0.limits.reload(&config.limits);
         }
         if let Some(console) = &self.0.console {
@@ -318,7 +340,7 @@ impl Routes {
 
     /// The response to a request for one of these paths; `None` for everything else.
     pub(super) fn answer<B>(&self, request: &Request<B>) -> Option<Response<Full<Bytes>>> {
-        if request.method() != Method::GET && request.method() != Method::HEAD {
+        if self.website().is_some() || !matches!(*request.method(), Method::GET | Method::HEAD) {
             return None;
         }
         let inner = &*self.0;

@@ -248,9 +248,10 @@ impl<S: S3Surface> AcceptLoop<S> {
     }
 
     fn counted(&self, connections: usize) {
-        self.count.send_replace(connections);
-        // An `f64` represents any realistic connection count exactly.
-        self.shared.counters.connections.set(connections as f64);
+        let before = self.count.send_replace(connections);
+        // An `f64` represents any realistic connection count exactly. All listeners share the gauge.
+        let change = connections as f64 - before as f64;
+        self.shared.counters.connections.increment(change);
     }
 }
 

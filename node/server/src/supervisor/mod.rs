@@ -15,6 +15,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 use tokio::time::interval;
@@ -124,6 +125,8 @@ pub(crate) async fn run_with<A: Assemble>(
     let metrics_listener = metrics_address.map(bind).transpose()?;
     let admin_listener = node.admin_api_addr.as_ref().map(bind).transpose()?;
     let console_listener = node.console.listen_addr.as_ref().map(bind).transpose()?;
+    let website_address = loaded.config.cluster.file.website_addr.as_ref();
+    let website_listener = website_address.map(bind).transpose()?;
 
     let health = Health::default();
     let surface = Arc::new(SetOnce::new());
@@ -132,6 +135,12 @@ pub(crate) async fn run_with<A: Assemble>(
     let routes = Routes::of_s3_listener(&loaded.config, health.clone(), &metrics);
     let mut reloadable = vec![routes.clone()];
     let server = Server::start(s3_listener, tls.clone(), options, routes, Arc::clone(&surface));
+    let websites = website_listener.map(|listener| {
+        tracing::info!(address = %listener.address(), "serving websites");
+        let routes = Routes::of_website_listener(&loaded.config, health.clone(), &metrics);
+        reloadable.push(routes.clone());
+        Server::start(listener, tls.clone(), options, routes, Arc::clone(&surface))
+    });
     let routes = Routes::of_metrics_listener(&loaded.config, health.clone(), &metrics);
     let _metrics_server = metrics_listener.map(|listener| serve_metrics(listener, options, routes));
     let mut serve = |listener: Listener, what: &str, routes: Routes| {
@@ -188,12 +197,17 @@ pub(crate) async fn run_with<A: Assemble>(
     health.stopping();
     let phases = [node.server.shutdown_delay, node.server.drain_timeout, STOP_LIMIT];
     announcer.stopping(phases.iter().sum());
-    server.leave();
+    let servers: Vec<_> = websites.into_iter().chain([server]).collect();
+    servers.iter().for_each(Server::leave);
     tracing::info!(delay_s = node.server.shutdown_delay.as_secs_f64(), "stopping");
     running.leave(&mut signals, node.server.shutdown_delay).await;
+    let limit = node.server.drain_timeout;
+    let draining = join_all(servers.into_iter().map(move |server| server.drain(limit)));
     tokio::select! {
-        drained = server.drain(node.server.drain_timeout) => if let Drained::Cut(connections) = drained {
-            tracing::warn!(connections, "requests took longer than server.drain_timeout");
+        all = draining => for drained in all {
+            if let Drained::Cut(connections) = drained {
+                tracing::warn!(connections, "requests took longer than server.drain_timeout");
+            }
         },
         () = signals.stop() => tracing::warn!("received another stop signal: aborting requests"),
     }

@@ -46,6 +46,11 @@ impl Embedded<'_> {
                 "  - {{name: backend-{number}, type: fs, path: {folder}, shared: {shared}}}"
             );
         }
+        let address = self.address(number, 3);
+        // An S3 port that is random or near the end of the range leaves none for websites.
+        if self.port != 0 && address.parse::<std::net::SocketAddr>().is_ok() {
+            let _ = writeln!(text, "website: {{listen_addr: '{address}', domain: localhost}}");
+        }
         if self.nodes > 1 {
             self.cluster(number, &mut text);
         }
@@ -73,7 +78,7 @@ impl Embedded<'_> {
         );
     }
 
-    /// Listen address of a node: S3 at step 0, peers at step 1, admin at step 2.
+    /// Listen address of a node: S3 at step 0, peers at step 1, admin at step 2, websites at step 3.
     fn address(&self, number: u32, steps: u32) -> String {
         // The port range was validated earlier. Port 0 is allowed only for a single node, and stays 0.
         let port = u32::from(self.port) + steps * u32::from(PORT_STEP) + number - 1;

@@ -40,7 +40,7 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "DIR", default_value = "./demo-data")]
     data: PathBuf,
     /// S3 port of the first node; further nodes use the following ports. Peer ports start at P+100, admin ports at
-    /// P+200.
+    /// P+200, website ports at P+300.
     #[arg(long, value_name = "P", default_value_t = 9000)]
     port: u16,
     /// Access key. By default one is generated and stored in the data directory.

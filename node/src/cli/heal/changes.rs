@@ -80,6 +80,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         | Command::SetNodeVote(_)
         | Command::DrainBackend(_)
         | Command::CordonBackend(_)
+        | Command::AssignHost(_)
         | Command::PutMasterKey(_)
         | Command::RaiseFeatureLevel(_)
         | Command::EndQuarantine(_)

@@ -115,6 +115,9 @@ impl Gateway {
             .as_ref()
             .map(customer_key::new_check)
             .transpose()?;
+        if request.website_redirect.is_some() {
+            super::website::require_websites(tables)?;
+        }
         if attributes != ObjectAttributes::default() {
             require_level(tables)?;
         }

@@ -145,7 +145,7 @@ pub(super) fn not_finalized() -> Error {
     )
 }
 
-fn blocked() -> Error {
+pub(super) fn blocked() -> Error {
     Error::refused(
         ErrorCode::AccessDenied,
         "Public access is blocked for this bucket or for the whole cluster.",
@@ -164,7 +164,7 @@ pub(super) fn check_deletable(
     Ok(())
 }
 
-fn has_admin_block(documents: &BucketDocuments) -> bool {
+pub(super) fn has_admin_block(documents: &BucketDocuments) -> bool {
     documents
         .text(DocumentKind::PublicAccessBlock)
         .is_some_and(|text| text.ends_with(PublicAccessBlock::BY_ADMIN))

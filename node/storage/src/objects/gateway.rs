@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use api_s3::documents::BucketDocuments;
+use api_s3::documents::website::Website;
 use api_s3::port::{
     BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
@@ -163,6 +164,28 @@ impl ObjectGateway for Gateway {
         bucket: &BucketName,
     ) -> Result<Arc<BucketDocuments>, Error> {
         self.do_bucket_documents(view, bucket).await
+    }
+
+    async fn website(
+        &self,
+        view: &RequestView,
+        host: String,
+        subdomain: Option<BucketName>,
+    ) -> Result<Option<(BucketName, Arc<Website>)>, Error> {
+        let context = (self.clone(), host, subdomain);
+        let found = view.decide(context, |view, (gateway, host, subdomain)| {
+            gateway.website_at(view.tables(), host, subdomain.as_ref())
+        });
+        Ok(found.await?.1)
+    }
+
+    async fn find_page(
+        &self,
+        view: &RequestView,
+        caller: Caller,
+        request: FindObject,
+    ) -> Result<Found<ObjectHandle>, Error> {
+        Box::pin(self.do_find_page(view, caller, request)).await
     }
 
     fn admit(&self, caller: &Caller) -> Result<(), Error> {

@@ -48,6 +48,7 @@ mod no_space;
 mod old_versions;
 mod owners;
 mod past;
+mod publish;
 mod put;
 mod read;
 mod read_only;
@@ -69,6 +70,7 @@ mod translate;
 mod upload_id;
 mod verify;
 mod versions;
+mod website;
 
 pub use access::{AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucket, usable_bucket};
 #[cfg(any(test, feature = "testing"))]

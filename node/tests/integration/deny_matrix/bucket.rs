@@ -126,6 +126,8 @@ impl<'a> Bucket<'a> {
         let before = self.state().await?;
         let response = self.send_case(caller).await?;
         let is_stopped = match self.is_shown(&response) {
+            // An object that is denied by its tags looks missing.
+            _ if self.entry == Entry::Website => [403, 404].contains(&response.status().as_u16()),
             Some(is_shown) => !is_shown && [200, 403].contains(&response.status().as_u16()),
 
             None => response.status() == 403 || response.body().contains("<Code>AccessDenied</Code>"),
@@ -177,6 +179,11 @@ impl<'a> Bucket<'a> {
         };
         statements
             .push(json!({"Effect": "Allow", "Principal": {"AWS": guest}, "Action": "s3:*", "Resource": "*"}));
+        if self.entry == Entry::Website {
+            statements.push(
+                json!({"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "*"}),
+            );
+        }
         if let Some(permission) = &self.row.fallback {
             statements.push(cells::deny(&[&format!("s3:{permission}")]));
         }

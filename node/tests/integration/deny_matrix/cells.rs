@@ -56,6 +56,7 @@ fn equals(value: &str) -> [Condition; 2] {
 fn on_client(case: &Case, key: Key) -> Option<[Condition; 2]> {
     const HOUR_MS: &str = "3600000";
     Some(match (key, case.entry) {
+        (Key::UserId | Key::UserName | Key::AuthType | Key::SignatureAge, Entry::Website) => return None,
         (Key::CurrentTime, _) => pair("DateGreaterThan", "2020-01-01T00:00:00Z", "2200-01-01T00:00:00Z"),
         (Key::EpochTime, _) => pair("NumericGreaterThan", "1600000000", "7000000000"),
         (Key::Referer, _) => equals(REFERER),

@@ -42,6 +42,7 @@ type Https = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 pub(super) struct Server {
     address: SocketAddr,
+    website: SocketAddr,
     /// For presigned requests.
     tls_1_2: Https,
     tls_1_3: Https,
@@ -116,7 +117,10 @@ impl Server {
         let folder = TempDir::new().unwrap();
         let root = folder.path();
         let address = free_address();
-        let issued = rcgen::generate_simple_self_signed(vec![address.ip().to_string()]).unwrap();
+        let website = free_address();
+        let issued =
+            rcgen::generate_simple_self_signed(vec![address.ip().to_string(), website.ip().to_string()])
+                .unwrap();
         fs::write(root.join("cert.pem"), issued.cert.pem()).unwrap();
         fs::write(root.join("key.pem"), issued.signing_key.serialize_pem()).unwrap();
         fs::set_permissions(root.join("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
@@ -137,6 +141,7 @@ impl Server {
             "data_dir": root.join("metadata"),
             "backends": [{"name": "disk", "type": "fs", "path": root.join("objects")}],
             "encryption": {"enabled": true, "master_key": BASE64_STANDARD.encode(Sha256::digest(SECRET))},
+            "website": {"listen_addr": website, "domain": "web.test"},
             "ui": {"enabled": true},
             "users": accounts,
             "oidc": issuer.settings(),
@@ -149,6 +154,7 @@ impl Server {
         manager.until("READY=1");
         let mut server = Self {
             address,
+            website,
             tls_1_2: client(&issued.cert, &TLS12),
             tls_1_3: client(&issued.cert, &TLS13),
             sessions: BTreeMap::new(),
@@ -339,6 +345,11 @@ impl Server {
             }
             Entry::Console => headers.extend(self.sessions[&caller.access_key].clone()),
             Entry::ShareLink => {}
+            Entry::Website => {
+                let (bucket, key) = target[1..].split_once('/').unwrap();
+                headers.insert("host", format!("{bucket}.web.test").parse().unwrap());
+                target = format!("https://{}/{key}", self.website);
+            }
         }
         self.exchange(client, method, &target, headers, body).await
     }
@@ -352,9 +363,14 @@ impl Server {
         body: String,
     ) -> Result<Response<String>, String> {
         headers.insert("content-length", body.len().into());
+        let url = if target.starts_with("https://") {
+            target.to_owned()
+        } else {
+            format!("https://{}{target}", self.address)
+        };
         let mut request = Request::builder()
             .method(method)
-            .uri(format!("https://{}{target}", self.address))
+            .uri(url)
             .body(Full::new(Bytes::from(body)))
             .unwrap();
         *request.headers_mut() = headers;

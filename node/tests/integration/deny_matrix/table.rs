@@ -53,6 +53,8 @@ pub(super) struct Row {
     pub(super) watch: Option<String>,
     /// An object that the denied request creates before it is stopped.
     pub(super) leaves: Option<String>,
+    /// Whether the request goes to the website listener.
+    website: bool,
     /// The row runs once with each.
     variants: Vec<Variant>,
 }
@@ -98,6 +100,8 @@ pub(super) enum Entry {
     MultipartForm,
     Console,
     ShareLink,
+    /// An anonymous request to the website listener.
+    Website,
 }
 
 /// One variant of a row through one entry point.
@@ -152,6 +156,7 @@ impl Table {
 impl Row {
     fn entries(&self) -> &'static [Entry] {
         match self.name.as_str() {
+            _ if self.website => &[Entry::Website],
             "PostObject" => &[Entry::SmallForm, Entry::MultipartForm],
             "ui/share" => &[Entry::ShareLink],
             name if name.starts_with("ui/") => &[Entry::Console],

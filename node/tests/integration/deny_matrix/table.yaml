@@ -112,6 +112,15 @@ rows:
   - {name: GetObject, request: "GET /$BUCKET/f/a", needs: [GetObject], shows: secret-content, variants: [*plain, *version]}
   - {name: HeadObject, request: "HEAD /$BUCKET/f/a", needs: [GetObject], variants: [*plain, *version]}
   - {name: GetObject, request: "GET /$BUCKET/f/a", needs: [GetObject], fixture: CustomerKey, variants: [*sse-c]}
+  - name: GetObject
+    request: "GET /$BUCKET/f/a"
+    needs: [GetObject]
+    shows: secret-content
+    website: true
+    watch: &site "/$BUCKET?website"
+    stored: &index-a <WebsiteConfiguration><IndexDocument><Suffix>a</Suffix></IndexDocument></WebsiteConfiguration>
+  - {name: HeadObject, request: "HEAD /$BUCKET/f/", needs: [GetObject], website: true, watch: *site, stored: *index-a}
+  - {name: GetObject, request: "GET /$BUCKET/f", needs: [GetObject], status: 302, website: true, watch: *site, stored: *index-a}
   - name: GetObjectAttributes
     request: "GET /$BUCKET/f/a?attributes"
     needs: [GetObject, GetObjectAttributes]
@@ -663,6 +672,16 @@ rows:
     needs: [GetBucketPolicy, PutBucketPolicy]
     user: guest
     watch: "/$BUCKET?policy"
+  - name: ui/publish-website
+    request: "POST /ui/publish-website?bucket=$BUCKET&index=a"
+    needs: [PutBucketPolicy, PutBucketWebsite]
+    user: guest
+    watch: "/$BUCKET?policy"
+  - name: ui/unpublish-website
+    request: "POST /ui/unpublish-website?bucket=$BUCKET"
+    needs: [DeleteBucketWebsite]
+    watch: *site
+    stored: *index-a
   - name: ui/bucket-share
     request: "POST /ui/bucket-share?bucket=$BUCKET&user=scoped&level=read"
     needs: [GetBucketPolicy, PutBucketPolicy]

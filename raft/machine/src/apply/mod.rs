@@ -54,6 +54,7 @@ mod upload;
 mod usage;
 mod user;
 mod versions;
+mod website;
 mod written;
 
 #[cfg(test)]

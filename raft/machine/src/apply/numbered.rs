@@ -208,6 +208,7 @@ fn dispatch<T: ReadTables>(
         Command::RelabelParts(command) => class::relabel_parts(context, &command),
         Command::ConfigureBucket(command) => configuration::configure_bucket(context, *command),
         Command::PutDocument(command) => super::document::put(context, *command),
+        Command::AssignHost(command) => super::website::assign_host(context, *command),
         Command::ChangeObject(command) => configuration::change_object(context, *command),
         Command::AdvanceLockClock(command) => lock::advance_clock(context, &command),
         Command::AdvanceEvents(command) => events::advance(context, command),

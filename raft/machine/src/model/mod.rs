@@ -525,6 +525,7 @@ impl Model {
 
             Command::AddUsage(_)
             | Command::ChangeReplication(_)
+            | Command::AssignHost(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutDocument(_)

@@ -4,6 +4,7 @@ use raft_types::current::{DocumentKind, Table};
 use raft_types::document::{DocumentKey, DocumentRecord};
 use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, KeyRange, LockClockKey};
 use raft_types::records::{BucketDocument, EventQueueRecord, EventsRecord};
+use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, MillisUtc};
 
 use crate::fault::Fault;
@@ -42,6 +43,23 @@ pub fn documents_of_kind(
     Ok(rows
         .into_iter()
         .map(|(key, record)| (key.bucket, record))
+        .collect())
+}
+
+/// The bucket that a custom host name is assigned to. It may have been deleted.
+#[doc(hidden)]
+pub fn website_host(tables: &impl ReadTables, host: String) -> Result<Option<BucketId>, Fault> {
+    Ok(rows::get(tables, &WebsiteHostKey { host })?.map(|row| row.bucket))
+}
+
+/// All custom host names, with their buckets.
+#[doc(hidden)]
+pub fn website_hosts(tables: &impl ReadTables) -> Result<Vec<(String, BucketId)>, Fault> {
+    let rows =
+        rows::page::<WebsiteHostKey>(tables, &KeyRange::of_table(Table::WebsiteHosts), None, usize::MAX)?;
+    Ok(rows
+        .into_iter()
+        .map(|(key, row)| (key.host, row.bucket))
         .collect())
 }
 

@@ -38,7 +38,10 @@ pub use cluster::{
     backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
     node_by_name, nodes, revision, settings, tokens,
 };
-pub use configuration::{bucket_documents, document, documents_of_kind, event_queue, events, lock_clock};
+pub use configuration::{
+    bucket_documents, document, documents_of_kind, event_queue, events, lock_clock, website_host,
+    website_hosts,
+};
 pub use content::{PieceSpan, resolve};
 pub use declarations::{conflicts_with_declaration, declaration};
 pub use digest::{StateDigest, state_digest};

@@ -8,6 +8,7 @@ use crate::document::PutDocument;
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
 use crate::replication::{ChangeReplication, ReplicationChange};
+use crate::website::AssignHost;
 
 extensible! {
     choice;
@@ -201,6 +202,8 @@ extensible! {
         241 => PutDocument(Box<PutDocument>),
         /// Changes the replication state of a bucket, or applies a replicated write.
         244 => ChangeReplication(Box<ChangeReplication>),
+        /// Assigns or frees the host name of a website.
+        250 => AssignHost(Box<AssignHost>),
     }
 }
 

@@ -113,6 +113,8 @@ extensible! {
         0x6c => Snapshots,
         /// Notification, replication and website documents.
         0x70 => Documents,
+        /// Custom host names of websites.
+        0x71 => WebsiteHosts,
         /// The replication state of buckets.
         0x80 => Sites,
         /// The origins and remote ids of versions.
@@ -183,6 +185,7 @@ impl Table {
             Table::TimeMarks => "time_marks",
             Table::Snapshots => "snapshots",
             Table::Documents => "documents",
+            Table::WebsiteHosts => "website_hosts",
             Table::Sites => "sites",
             Table::Tracked => "tracked",
             Table::Pending => "pending",

@@ -30,6 +30,7 @@ use http_body::Body;
 pub(crate) use copy::{COPY_SOURCE, copy_source_target};
 pub(crate) use document::{DocumentMemory, read as read_document};
 pub(crate) use form::{FORM_MEMORY, post_object};
+pub(crate) use read::website_page;
 
 use super::body::BodyKind;
 use super::checksum::encode_object;

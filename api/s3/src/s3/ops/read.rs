@@ -9,12 +9,15 @@ use http::{HeaderMap, StatusCode};
 use super::attributes::write_details;
 use super::{Call, parameter, write_checksum, write_encryption, write_etag, write_version};
 use crate::port::{
-    ByteRange, ChecksumType, FindObject, ObjectChecksum, ObjectGateway, ObjectInfo, ReadVerdict,
+    ByteRange, ChecksumType, FindObject, Found, ObjectChecksum, ObjectGateway, ObjectInfo, ReadConditions,
+    ReadVerdict,
 };
 use crate::s3::code::ErrorCode;
 use crate::s3::error::{S3Error, precondition_failed};
 use crate::s3::reply::{Content, Reply};
-use crate::s3::request::{ContentRange, Headers, Overrides, RangeSpec, read_conditions, write_metadata};
+use crate::s3::request::{
+    ContentRange, Headers, Overrides, Query, RangeSpec, read_conditions, write_metadata,
+};
 use crate::s3::time::{http_date, parse_http_date};
 
 /// The read options that apply once the object is found.
@@ -45,11 +48,19 @@ const BYTES: HeaderValue = HeaderValue::from_static("bytes");
 
 pub(super) async fn get_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {
     let service = call.service;
-    let (mut reply, opened) = open(call).await?;
+    let (reply, opened) = open(call).await?;
+    with_content(&service.gateway, reply, opened).await
+}
+
+async fn with_content<G: ObjectGateway>(
+    gateway: &G,
+    mut reply: Reply<G::ReadBody>,
+    opened: Opened<G>,
+) -> Result<Reply<G::ReadBody>, S3Error> {
     let Some((handle, range)) = opened.filter(|(_, range)| range.length > 0) else {
         return Ok(reply);
     };
-    let stream = service.gateway.read_object(handle, range).await?;
+    let stream = gateway.read_object(handle, range).await?;
     reply.content = Content::Stream {
         stream,
         remaining: range.length,
@@ -90,6 +101,34 @@ async fn open<G: ObjectGateway>(call: Call<'_, G>) -> Result<(Reply<G::ReadBody>
                 .await?
         }
     };
+    select(gateway, found, headers, &conditions, selection)
+}
+
+/// Responds with an object of a website. Only the conditions and the range among `headers` apply.
+pub(crate) async fn website_page<G: ObjectGateway>(
+    gateway: &G,
+    found: Found<G::Handle>,
+    method: &http::Method,
+    headers: &HeaderMap,
+) -> Result<Reply<G::ReadBody>, S3Error> {
+    let query = Query::parse(None)?;
+    let headers = Headers::new(headers, &query)?;
+    let selection = Selection {
+        range: Selection::range(&headers)?,
+        checksums: ShowChecksums::No,
+        overrides: Overrides::default(),
+    };
+    let (reply, opened) = select(gateway, found, &headers, &read_conditions(&headers)?, selection)?;
+    with_content(gateway, reply, opened.filter(|_| *method == http::Method::GET)).await
+}
+
+fn select<G: ObjectGateway>(
+    gateway: &G,
+    found: Found<G::Handle>,
+    headers: &Headers<'_>,
+    conditions: &ReadConditions,
+    selection: Selection,
+) -> Result<(Reply<G::ReadBody>, Opened<G>), S3Error> {
     let info = found.info;
     match conditions.evaluate(&info.etag, info.last_modified) {
         ReadVerdict::Proceed => {}
@@ -110,8 +149,13 @@ async fn open<G: ObjectGateway>(call: Call<'_, G>) -> Result<(Reply<G::ReadBody>
 }
 
 impl Selection {
+    fn range(headers: &Headers<'_>) -> Result<Option<(RangeSpec, String)>, S3Error> {
+        let range = headers.get(&RANGE)?;
+        Ok(range.and_then(|value| Some((RangeSpec::parse(value)?, value.to_owned()))))
+    }
+
     fn parse<G: ObjectGateway>(call: &Call<'_, G>) -> Result<Self, S3Error> {
-        let range = call.headers.get(&RANGE)?;
+        let range = Self::range(call.headers)?;
         let overrides = Overrides::parse(call.query)?;
         // Otherwise a link could serve any public object as HTML.
         if call.caller.is_anonymous() && overrides != Overrides::default() {
@@ -121,7 +165,7 @@ impl Selection {
             ));
         }
         Ok(Self {
-            range: range.and_then(|value| Some((RangeSpec::parse(value)?, value.to_owned()))),
+            range,
             checksums: match call.headers.amz("x-amz-checksum-mode")? {
                 Some(mode) if mode.eq_ignore_ascii_case("ENABLED") => ShowChecksums::Yes,
                 _ => ShowChecksums::No,

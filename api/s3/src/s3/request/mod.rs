@@ -25,4 +25,4 @@ pub(crate) use policy::check_amz_headers;
 pub(crate) use query::Query;
 pub(crate) use range::{ContentRange, RangeSpec};
 pub(crate) use route::{names_feature, route};
-pub(crate) use target::{Target, bucket_of_host, host};
+pub(crate) use target::{Target, bucket_of_host, host, without_port};

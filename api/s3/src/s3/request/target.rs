@@ -89,7 +89,7 @@ pub(crate) fn bucket_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str>
     (below && !bucket.is_empty()).then_some(bucket)
 }
 
-fn without_port(host: &str) -> &str {
+pub(crate) fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,

@@ -53,7 +53,11 @@ impl Write {
     fn new(world: &mut World) -> Option<Self> {
         let bucket = world.any_bucket()?;
         let mut options: Vec<&[_]> = vec![
-            &[("cache-control", "no-store"), ("x-amz-meta-colour", "red")],
+            &[
+                ("cache-control", "no-store"),
+                ("x-amz-meta-colour", "red"),
+                ("x-amz-website-redirect-location", "/moved"),
+            ],
             &[(CLASS_HEADER, CODED)],
             &[TAGGED],
             &CUSTOMER_KEY,

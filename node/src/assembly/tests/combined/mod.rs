@@ -39,6 +39,7 @@ mod tenants;
 mod transfer_rules;
 mod transfers;
 mod undeletes;
+mod websites;
 mod world;
 
 use std::time::{Duration, Instant};

@@ -313,6 +313,10 @@ impl Node {
             .extension(connection);
         let mut request = request.body(Full::new(Bytes::copy_from_slice(body))).unwrap();
         *request.headers_mut() = headers;
+        self.handle(request)
+    }
+
+    pub(super) fn handle(&self, request: Request<Full<Bytes>>) -> Response {
         self.requests.update(|count| count + 1);
         let member = &self.members[self.requests.get() % self.members.len()];
         let (head, body) = member

@@ -12,6 +12,7 @@ pub(super) fn is_stored(name: &str) -> bool {
     let prefixes = [
         "cache-control",
         "x-amz-meta-",
+        "x-amz-website-",
         "x-amz-storage-class",
         "x-amz-object-lock-",
         CUSTOMER_KEY[0].0,

@@ -134,6 +134,7 @@ const UNREACHED: &[Table] = &[
     Table::Principals,
     Table::Logouts,
     Table::FormerNames,
+    Table::WebsiteHosts,
     Table::Relabels,
     Table::Documents,
     Table::BucketDocuments,

@@ -1,0 +1,65 @@
+"""A small static site in a browser."""
+
+import mimetypes
+
+import pytest
+from browser import expect
+from cluster import error_code
+
+SITE = {
+    "index.html": '<!doctype html><link rel="stylesheet" href="style.css"><script type="module" src="app.js"></script>'
+                  '<h1>Home</h1><p></p><a href="docs">Manual</a>',
+    "style.css": "h1 { color: rgb(0, 128, 0) }",
+    "app.js": "document.querySelector('p').textContent = await (await fetch('/health')).text();",
+    "health": "Fetched by a script",
+    "docs/index.html": '<!doctype html><h1>Manual</h1><img src="our logo.svg" alt="Logo">',
+    "docs/our logo.svg": '<svg xmlns="http://www.w3.org/2000/svg" width="12" height="12"/>',
+    "404.html": "<!doctype html><h1>No such page</h1>",
+}
+
+
+@pytest.fixture
+def site(cluster, s3, bucket):
+    for key, body in SITE.items():
+        s3.put_object(Bucket=bucket, Key=key, Body=body, ContentType=mimetypes.guess_type(key)[0] or "text/plain")
+    return f"http://{bucket}.localhost:{cluster.port + 300}/"
+
+
+def test_console_publishes_and_unpublishes(ui, visit, s3, bucket, site):
+    ui.open(f"properties?bucket={bucket}")
+    ui.act("Publish", "Website published.", fields={"error": "404.html"})
+    expect(ui.page.get_by_role("link", name=site)).to_be_visible()
+    ui.check()
+
+    page = visit().page
+    page.goto(site)
+    expect(page.locator("p")).to_have_text(SITE["health"])
+    expect(page.locator("h1")).to_have_css("color", "rgb(0, 128, 0)")
+    page.get_by_role("link", name="Manual").click()
+    expect(page).to_have_url(site + "docs/")
+    expect(page.locator("img")).to_have_js_property("naturalWidth", 12)
+    for path in ["missing", "ui/", "metrics"]:
+        assert page.goto(site + path).status == 404
+        expect(page.locator("h1")).to_have_text("No such page")
+
+    ui.act("Unpublish", "Website unpublished.", fields={})
+    assert page.goto(site + "?uncached").status == 404
+    assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
+
+
+def test_custom_host_redirect_and_cors(cluster, visit, s3, bucket, site):
+    assert cluster.admin("buckets", "website", "publish", bucket)["url"] == site
+    cluster.admin("buckets", "website", "host", "custom.localhost", bucket)
+    origin = f"http://custom.localhost:{cluster.port + 300}"
+    s3.put_object(Bucket=bucket, Key="old", WebsiteRedirectLocation="/docs/")
+    head = s3.head_object(Bucket=bucket, Key="old")
+    assert (head["WebsiteRedirectLocation"], head["Metadata"]) == ("/docs/", {})
+
+    page = visit().page
+    page.goto(origin + "/old")
+    expect(page.locator("h1")).to_have_text("Manual")
+    fetch = "url => fetch(url, {headers: {'x-app': '1'}}).then(response => response.text(), () => 'refused')"
+    assert page.evaluate(fetch, site + "health") == "refused"
+    rule = {"AllowedOrigins": [origin], "AllowedMethods": ["GET"], "AllowedHeaders": ["x-app"]}
+    s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [rule]})
+    assert page.evaluate(fetch, site + "health") == SITE["health"]

@@ -1,0 +1,112 @@
+//! The `Websites` service of `api/proto/websites.proto`.
+
+use api_admin::authenticated_admin;
+use api_admin::port::Error;
+use api_admin::proto::websites_server::Websites;
+use api_admin::proto::{BucketWebsite, PublishWebsiteRequest, WebsiteHost};
+use api_s3::port::BucketName;
+use futures_util::FutureExt;
+use node_cluster::settings::managed::LoadedConfig;
+use node_common::audit;
+use node_identity::grants::names::access_documents;
+use raft::View;
+use raft_machine::{Fault, queries};
+use raft_types::BucketId;
+use raft_types::current::{Command, DocumentKind, Feature};
+use raft_types::website::AssignHost;
+use tonic::{Request, Response, Status};
+
+use crate::administrator::Administrator;
+use crate::history::shared::{as_owner, gateway_failed};
+use crate::service::{fault, require};
+
+const MAX_HOSTS: usize = 1_000;
+
+#[tonic::async_trait]
+impl Websites for Administrator {
+    async fn publish_website(
+        &self,
+        request: Request<PublishWebsiteRequest>,
+    ) -> Result<Response<BucketWebsite>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let request = request.into_inner();
+        let bucket = BucketName::new(&request.bucket).map_err(|error| Error::Invalid(error.to_string()))?;
+        let (_, id, record) = service.tenants_bucket(&request.bucket).await?;
+        let caller = as_owner(&record);
+        let view = service.metadata.view(service.metadata.barrier()).await;
+        let view = view.map_err(gateway_failed)?;
+        let gateway = &service.gateway;
+        let change = if request.unpublish {
+            gateway.unpublish(view, &caller, &bucket).boxed()
+        } else {
+            let error = request.error.as_deref();
+            gateway
+                .publish(view, &caller, &bucket, &request.index, error)
+                .boxed()
+        };
+        change.await.map_err(gateway_failed)?;
+        audit!(INFO, "admin.website", %admin, %bucket, published = !request.unpublish, "admin changed a website");
+        let config = service.config.clone();
+        let described = service.query(move |tables| describe(tables, &config, id).map_err(fault));
+        Ok(Response::new(described.await?))
+    }
+
+    async fn assign_website_host(
+        &self,
+        request: Request<WebsiteHost>,
+    ) -> Result<Response<WebsiteHost>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let request = request.into_inner();
+        let bucket = match &request.bucket {
+            Some(name) => Some(service.tenants_bucket(name).await?.1),
+            None => None,
+        };
+        let host = request.host.to_ascii_lowercase();
+        let command = service.query(move |tables| assignment(tables, host, bucket));
+        service.change_bucket(command.await?).await?;
+        audit!(INFO, "admin.website_host", %admin, host = %request.host, bucket = request.bucket.as_deref(), "admin assigned or freed a host name");
+        Ok(Response::new(request))
+    }
+}
+
+fn assignment(tables: &View, host: String, bucket: Option<BucketId>) -> Result<Command, Error> {
+    require(tables, Feature::Websites)?;
+    if !node_config::is_host_name(&host) {
+        let rule = "give a host name such as www.example.com, without scheme, port or `*`";
+        return Err(Error::Invalid(rule.to_owned()));
+    }
+    let hosts = queries::website_hosts(tables).map_err(fault)?;
+    let holder = hosts.iter().find(|(known, _)| *known == host);
+    let problem = match (holder, bucket) {
+        (None, None) => format!("{host} is not assigned"),
+        (Some((_, old)), Some(new)) if *old != new => format!("{host} has another bucket; remove it first"),
+        (None, _) if hosts.len() >= MAX_HOSTS => format!("there are {MAX_HOSTS} hosts; remove one first"),
+        _ => return Ok(Command::AssignHost(Box::new(AssignHost { host, bucket }))),
+    };
+    Err(Error::Refused(problem))
+}
+
+/// A bucket's website and its addresses.
+pub fn describe(tables: &View, config: &LoadedConfig, id: BucketId) -> Result<BucketWebsite, Fault> {
+    let mut website = BucketWebsite::default();
+    if let Some(record) = queries::bucket(tables, id)? {
+        let mut hosts = queries::website_hosts(tables)?;
+        hosts.retain(|(_, bucket)| *bucket == id);
+        website.hosts = hosts.into_iter().map(|(host, _)| host).collect();
+        website.bucket = record.name.to_string();
+        website.is_configured = queries::document(tables, id, DocumentKind::Website)?.is_some();
+        website.has_public_grant = access_documents(tables, id, &record)?.is_public();
+        website.url = url(config, &website.bucket);
+    }
+    Ok(website)
+}
+
+fn url(config: &LoadedConfig, bucket: &str) -> Option<String> {
+    let config = config.lock();
+    let scheme = config.node.server.tls.as_ref().map_or("http", |_| "https");
+    let domain = config.cluster.file.website_domain.as_ref()?;
+    let port = config.cluster.file.website_addr.as_ref()?.port;
+    Some(format!("{scheme}://{bucket}.{domain}:{port}/"))
+}

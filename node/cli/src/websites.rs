@@ -1,0 +1,78 @@
+//! `holdfast admin buckets website`.
+
+use api_admin::AdminClient;
+use api_admin::proto::websites_client::WebsitesClient;
+use api_admin::proto::{BucketWebsite, PublishWebsiteRequest, WebsiteHost};
+use clap::Subcommand;
+
+use crate::{AdminError, OutputFormat};
+
+#[derive(Subcommand)]
+pub(crate) enum WebsiteCommand {
+    /// Serve a bucket as a website, and let everyone read all its objects.
+    Publish {
+        /// Name of the bucket.
+        bucket: String,
+        /// The page of each directory.
+        #[arg(long, value_name = "NAME", default_value = "index.html")]
+        index: String,
+        /// The page for missing and denied objects.
+        #[arg(long, value_name = "KEY")]
+        error: Option<String>,
+    },
+    /// Delete a bucket's website configuration, and the policy statement that `publish` has added.
+    Unpublish {
+        /// Name of the bucket.
+        bucket: String,
+    },
+    /// Assign a custom host name to a bucket, or remove it.
+    Host {
+        /// The host name, such as `www.example.com`.
+        host: String,
+        /// Name of the bucket.
+        #[arg(required_unless_present = "remove")]
+        bucket: Option<String>,
+        /// Remove the host name from its bucket.
+        #[arg(long, conflicts_with = "bucket")]
+        remove: bool,
+    },
+}
+
+impl WebsiteCommand {
+    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = WebsitesClient::new(node.channel());
+        let mut change = PublishWebsiteRequest::default();
+        match self {
+            Self::Host { host, bucket, remove } => {
+                let mut request = WebsiteHost::default();
+                request.host = host;
+                request.bucket = bucket;
+                let done = client.assign_website_host(request).await?;
+                let verb = if remove { "removed" } else { "assigned" };
+                return form.write(done.get_ref(), |done| format!("{verb} {}", done.host));
+            }
+            Self::Publish { bucket, index, error } => {
+                change.bucket = bucket;
+                change.index = index;
+                change.error = error;
+            }
+            Self::Unpublish { bucket } => {
+                change.bucket = bucket;
+                change.unpublish = true;
+            }
+        }
+        form.write(client.publish_website(change).await?.get_ref(), show)
+    }
+}
+
+fn show(website: &BucketWebsite) -> String {
+    let bucket = website.bucket.escape_debug();
+    let mut lines = vec![match (website.is_configured, &website.url) {
+        (true, Some(url)) => format!("{bucket}: {url}"),
+        (true, None) => format!("{bucket}: published; set website.listen_addr and website.domain for a URL"),
+        _ if website.has_public_grant => format!("{bucket}: no website, but its policy or ACL is public"),
+        _ => format!("{bucket}: no website"),
+    }];
+    lines.extend(website.hosts.iter().map(|host| format!("  host {host}")));
+    lines.join("\n")
+}

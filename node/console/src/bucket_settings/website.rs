@@ -1,0 +1,69 @@
+//! Publishes a bucket as a static website.
+
+use api_admin::proto::BucketWebsite;
+use api_s3::documents::Permission;
+use api_s3::documents::website::Website;
+use api_s3::port::{BucketName, BucketSettings, Error};
+use maud::{Markup, html};
+use node_admin::service::fault;
+use node_admin::websites::describe;
+use raft_machine::queries;
+use raft_types::current::DocumentKind;
+
+use super::{BucketView, not_set};
+use crate::context::ConsoleContext;
+use crate::done::Done;
+use crate::html::{card_with, destructive, dialog, input, name};
+use crate::problem::Problem;
+
+const UNPUBLISH: &str = "The website's configuration and its policy statement are deleted. Other public statements and ACLs stay.";
+
+fn load(view: &BucketView<'_>) -> Result<(BucketWebsite, Website), Problem> {
+    let tables = view.context.tables();
+    let bucket = raft_types::BucketName::new(view.bucket.as_str()).map_err(Problem::internal)?;
+    let found = queries::bucket_by_name(&tables, &bucket).map_err(fault)?;
+    let (id, _) = found.ok_or(Error::NoSuchBucket)?;
+    let site = describe(&tables, view.context.console.services.config()?, id).map_err(fault)?;
+    let document = queries::document(&tables, id, DocumentKind::Website).map_err(fault)?;
+    let website = document.and_then(|document| Website::parse(&document.text).ok());
+    Ok((site, website.unwrap_or_default()))
+}
+
+pub(crate) fn card(view: &BucketView<'_>, _: &BucketSettings) -> Markup {
+    let (site, website) = match load(view) {
+        Ok(loaded) => loaded,
+        Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
+    };
+    let fields = html! {
+        p { "Anyone can then read every object in this bucket without a key." }
+        (input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
+        (input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
+    };
+    let controls = html! {
+        @if view.can(Permission::PutBucketWebsite) && view.can(Permission::PutBucketPolicy) {
+            (dialog("Publish", &view.url("publish-website", &[]), fields))
+        }
+        @if site.is_configured && view.can(Permission::DeleteBucketWebsite) {
+            (destructive("Unpublish", &view.url("unpublish-website", &[]), UNPUBLISH))
+        }
+    };
+    let content = html! {
+        @if !site.is_configured { (not_set("The bucket is not served as a website.")) }
+        @else if let Some(url) = &site.url { p { a href=(url) { (name(url)) } } }
+        @else if site.hosts.is_empty() { p.hint { "It has no address until an operator sets up the website listener." } }
+        @for host in &site.hosts { p { "Host name: " (name(host)) } }
+    };
+    card_with("Website", controls, content)
+}
+
+pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    let error = Some(context.params.get("error")).filter(|key| !key.is_empty());
+    let documents = (context.params.get("index"), error);
+    context.store.publish(bucket, Some(documents)).await?;
+    Ok(Done::message("Website published."))
+}
+
+pub(super) async fn unpublish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    context.store.publish(bucket, None).await?;
+    Ok(Done::message("Website unpublished."))
+}

@@ -1,0 +1,137 @@
+//! Publishes a bucket as a website: its configuration, and one statement of its policy.
+
+use api_s3::documents::website::Website;
+use api_s3::documents::{MAX_POLICY_BYTES, Permission};
+use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
+use api_s3::s3::ErrorCode;
+use raft_machine::queries;
+use raft_types::current;
+use raft_types::records::{BucketDocument, DocumentKind};
+use serde_json::{Value, json};
+
+use super::configuration::blocked;
+use super::errors::state_fault;
+use super::gateway::Gateway;
+use crate::metadata::RequestView;
+
+const SID: &str = "PublishWebsite";
+const WEBSITE: current::DocumentKind = current::DocumentKind::Website;
+
+/// The policy with or without the website's statement; `None` if it stays. A statement that the owner has narrowed
+/// is not replaced.
+fn edited_policy(stored: &str, bucket: &BucketName, publishes: bool) -> Option<String> {
+    let mut policy: Value = serde_json::from_str(stored).unwrap_or_else(|_| json!({"Version": "2012-10-17"}));
+    let mut statements = match policy.get_mut("Statement").map(Value::take) {
+        Some(Value::Array(list)) => list,
+        single => Vec::from_iter(single),
+    };
+    let is_ours = |statement: &Value| statement["Sid"] == SID && statement["Effect"] == "Allow";
+    if statements.iter().any(is_ours) == publishes {
+        return None;
+    }
+    statements.retain(|statement| !is_ours(statement));
+    if publishes {
+        statements.push(json!({
+            "Sid": SID, "Effect": "Allow", "Principal": "*",
+            "Action": "s3:GetObject", "Resource": format!("arn:aws:s3:::{bucket}/*"),
+        }));
+    } else if statements.is_empty() {
+        return Some(String::new());
+    }
+    policy
+        .as_object_mut()?
+        .insert("Statement".to_owned(), statements.into());
+    Some(policy.to_string())
+}
+
+/// Makes the caller's change fail unless the document is still `text`.
+fn having_seen(caller: &Caller, text: &str) -> Caller {
+    let mut context = caller.context().clone();
+    context.seen = Some(queries::revision_of(text));
+    caller.clone().with_context(context)
+}
+
+impl Gateway {
+    /// Sets a website's documents and lets everyone read its objects. A policy from the settings is left as it is.
+    #[doc(hidden)]
+    pub async fn publish(
+        &self,
+        view: RequestView,
+        caller: &Caller,
+        bucket: &BucketName,
+        index: &str,
+        error: Option<&str>,
+    ) -> Result<(), Error> {
+        let guarded = self
+            .authorized(&view, caller, bucket, Permission::PutBucketPolicy, "")
+            .await?;
+        let block = self.block(&guarded.documents);
+        if block.block_public_policy || block.restrict_public_buckets {
+            return Err(blocked());
+        }
+        let stored = view.decide(guarded.bucket.id, |view, id| {
+            let document = queries::document(view.tables(), *id, WEBSITE).map_err(state_fault)?;
+            let declaration = queries::declaration(view.tables(), *id).map_err(state_fault)?;
+            Ok((document.map(|old| old.text).unwrap_or_default(), declaration))
+        });
+        let (old, declaration) = stored.await?.1;
+        let website = Website::parse(&old).unwrap_or_default();
+        let website = website.with_documents(index, error)?.to_xml();
+        let old_policy = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
+        let is_declared = declaration.kinds.contains(&DocumentKind::Policy);
+        let policy = edited_policy(old_policy, bucket, true).filter(|_| !is_declared);
+        if is_declared && !guarded.documents.is_public() {
+            let message = "The bucket's policy is declared in the settings. Allow public reads there first.";
+            return Err(Error::refused(ErrorCode::AccessDenied, message));
+        }
+        if policy.as_ref().map_or(0, String::len) as u64 > MAX_POLICY_BYTES {
+            let message = "The bucket's policy would exceed 20 KiB. Shorten it first.";
+            return Err(Error::refused(ErrorCode::InvalidRequest, message));
+        }
+        // The policy comes last, so that a failure makes nothing public.
+        let resource = Resource::bucket(bucket.clone(), Permission::PutBucketWebsite);
+        let author = having_seen(caller, &old);
+        Box::pin(self.put_bucket_rules(view.clone(), author, resource, WEBSITE, website)).await?;
+        self.replace_policy(view, having_seen(caller, old_policy), bucket, policy)
+            .await
+    }
+
+    /// Deletes the statement that [`publish`](Self::publish) has added, and then the website configuration.
+    #[doc(hidden)]
+    pub async fn unpublish(
+        &self,
+        view: RequestView,
+        caller: &Caller,
+        bucket: &BucketName,
+    ) -> Result<(), Error> {
+        let permission = Permission::DeleteBucketWebsite;
+        let guarded = self.authorized(&view, caller, bucket, permission, "").await?;
+        let old = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
+        let policy = edited_policy(old, bucket, false);
+        self.replace_policy(view.clone(), having_seen(caller, old), bucket, policy)
+            .await?;
+        let resource = Resource::bucket(bucket.clone(), permission);
+        Box::pin(self.put_bucket_rules(view, caller.clone(), resource, WEBSITE, String::new())).await
+    }
+
+    async fn replace_policy(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: &BucketName,
+        text: Option<String>,
+    ) -> Result<(), Error> {
+        let permission = match text.as_deref() {
+            None => return Ok(()),
+            Some("") => Permission::DeleteBucketPolicy,
+            Some(_) => Permission::PutBucketPolicy,
+        };
+        let kind = DocumentKind::Policy;
+        let change = BucketChange {
+            document: text.map(|text| BucketDocument { kind, text }),
+            ..BucketChange::default()
+        };
+        let resource = Resource::bucket(bucket.clone(), permission);
+        Box::pin(self.configure_bucket(view, caller, resource, change)).await
+    }
+}
