@@ -144,3 +144,62 @@ resource "aws_s3_bucket_lifecycle_configuration" "archive" {
     expiration { date = "2040-01-01T00:00:00Z" }
   }
 }
+
+resource "aws_s3_bucket_website_configuration" "site" {
+  bucket = aws_s3_bucket.site.id
+  index_document { suffix = "index.html" }
+  error_document { key = var.changed ? "404.html" : "error.html" }
+  routing_rule {
+    condition { key_prefix_equals = "docs/" }
+    redirect { replace_key_prefix_with = "manual/" }
+  }
+}
+
+# The operator has granted this bucket the targets `hook` and `second-site`.
+resource "aws_s3_bucket_notification" "archive" {
+  bucket = aws_s3_bucket.archive.id
+  queue {
+    queue_arn     = "arn:aws:sqs:::hook"
+    events        = ["s3:ObjectCreated:*", "s3:ObjectTagging:*"]
+    filter_prefix = "scans/"
+    filter_suffix = var.changed ? ".pdf" : ".png"
+  }
+  topic {
+    id        = "removals"
+    topic_arn = "arn:aws:sns:::hook"
+    events    = ["s3:ObjectRemoved:*", "s3:LifecycleExpiration:*"]
+  }
+}
+
+resource "aws_s3_bucket_replication_configuration" "archive" {
+  bucket = aws_s3_bucket.archive.id
+  role   = "arn:aws:iam:::role/second-site"
+  rule {
+    status = "Enabled"
+    filter {}
+    delete_marker_replication { status = var.changed ? "Disabled" : "Enabled" }
+    existing_object_replication { status = "Enabled" }
+    destination { bucket = "arn:aws:s3:::two" }
+  }
+  rule {
+    id       = "contracts"
+    status   = "Enabled"
+    priority = 2
+    filter {
+      and {
+        prefix = "scans/"
+        tags   = { kind = "contract", signed = "yes" }
+      }
+    }
+    delete_marker_replication { status = "Disabled" }
+    source_selection_criteria {
+      sse_kms_encrypted_objects { status = "Enabled" }
+    }
+    destination {
+      bucket        = "arn:aws:s3:::two"
+      storage_class = "STANDARD_IA"
+      encryption_configuration { replica_kms_key_id = "arn:aws:kms:::key/contracts" }
+      metrics { status = "Enabled" }
+    }
+  }
+}
