@@ -56,7 +56,20 @@ impl Demo {
     /// A demo that deletes garbage at once, for tests that delete or replace objects before the final audit.
     pub(crate) async fn start_collecting(home: &Path, ports: &Ports) -> Self {
         let (data, overlay) = (home.join("data"), home.join("overlay.yaml"));
-        std::fs::write(&overlay, "garbage: {min_age: 0s, interval: 300ms}").unwrap();
+        let endpoint = format!("http://{}", ports[0].address());
+        let settings = serde_json::json!({
+            "garbage": {"min_age": "0s", "interval": "300ms"},
+            // For the rules of the bucket `archive`, which stays empty.
+            "targets": [
+                {"name": "hook", "type": "webhook", "endpoint": endpoint, "grants": [{"bucket": "archive"}]},
+                {
+                    "name": "second-site", "type": "s3", "endpoint": endpoint,
+                    "access_key_id": "nobody", "secret_access_key": "an-unused-secret",
+                    "grants": [{"bucket": "archive", "destination": "two"}],
+                },
+            ],
+        });
+        std::fs::write(&overlay, settings.to_string()).unwrap();
         Self::run(command(&data, ports).arg("--config").arg(overlay), &data, ports).await
     }
 

@@ -20,6 +20,8 @@ mod permission;
 mod policy;
 #[doc(hidden)]
 pub mod replication;
+#[cfg(test)]
+mod rule_tests;
 mod rule_text;
 mod tagging;
 #[cfg(test)]

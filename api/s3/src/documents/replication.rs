@@ -130,7 +130,7 @@ impl ReplicationRules {
         let rule = matching.max_by_key(|rule| rule.priority())?;
         let is_excluded = version.is_delete_marker && !rule.sends_markers()
             || version.is_existing && !rule.sends_existing()
-            || version.uses_named_key && rule.criteria().sse_kms_encrypted_objects != ON;
+            || version.uses_named_key && !rule.sends_sse_kms();
         (!is_excluded).then_some(rule)
     }
 
@@ -165,6 +165,10 @@ impl ReplicationRule {
     pub fn replica_key(&self) -> Option<&str> {
         let encryption = self.destination.encryption_configuration.as_ref()?;
         Some(&encryption.key)
+    }
+
+    pub fn sends_sse_kms(&self) -> bool {
+        self.criteria().sse_kms_encrypted_objects == ON
     }
 
     fn bucket(&self) -> &str {
@@ -256,7 +260,7 @@ impl ReplicationRule {
             .is_some_and(|key| key.is_empty() || !key.is_ascii())
         {
             Some("ReplicaKmsKeyID must be the name or ARN of a key at the destination")
-        } else if self.replica_key().is_some() && self.criteria().sse_kms_encrypted_objects != ON {
+        } else if self.replica_key().is_some() && !self.sends_sse_kms() {
             Some("ReplicaKmsKeyID applies only to objects with SSE-KMS; enable SseKmsEncryptedObjects")
         } else {
             None

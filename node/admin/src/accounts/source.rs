@@ -57,12 +57,15 @@ impl SourceBucket {
             Document::Encryption => self.is_encrypted = text.contains("<SSEAlgorithm>"),
             Document::Replication if text.contains("<Rule>") => {
                 return Err(
-                    "replication rules are not supported; see `holdfast admin transfers export --follow`"
+                    "add the destination with `holdfast admin settings targets add`, then put the rules again"
                         .to_owned(),
                 );
             }
             Document::Notification if text.contains("<Event>") => {
-                return Err("set `notifications` in the cluster settings instead".to_owned());
+                return Err(
+                    "add the targets with `holdfast admin settings targets add`, then put the rules again"
+                        .to_owned(),
+                );
             }
             _ => {}
         }

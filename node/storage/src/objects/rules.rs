@@ -13,7 +13,7 @@ use raft_types::records::Versioning;
 
 use super::authorize::Guarded;
 use super::configuration::{has_feature, not_finalized};
-use super::decision::Decision;
+use super::decision::{Decision, is_admin};
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use crate::metadata::RequestView;
@@ -114,11 +114,20 @@ impl Gateway {
     /// The text to store, if the caller may set these rules.
     fn checked_replication(&self, caller: &Caller, guarded: &Guarded, text: &str) -> Result<String, Error> {
         let new = ReplicationRules::parse(text)?;
+        let bucket = &guarded.bucket.record;
+        let has_owners_keys = bucket.owner.as_str() == &**caller.user()
+            || bucket.owner.as_str() == node_common::OPERATOR
+            || is_admin(&*self.policy(), caller);
         for rule in new.rules().iter().filter(|rule| rule.is_enabled()) {
             self.require_on_prefix(caller, guarded, LISTS, rule.prefix())?;
             self.require_on_prefix(caller, guarded, READS, rule.prefix())?;
+            if rule.sends_sse_kms() && !has_owners_keys {
+                return Err(Error::refused(
+                    ErrorCode::AccessDenied,
+                    "Only the bucket's owner can enable SseKmsEncryptedObjects, which uses the owner's keys.",
+                ));
+            }
         }
-        let bucket = &guarded.bucket.record;
         if bucket.versioning != Versioning::Enabled {
             return Err(Error::refused(
                 ErrorCode::InvalidRequest,

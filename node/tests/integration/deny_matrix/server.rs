@@ -145,6 +145,14 @@ impl Server {
             "ui": {"enabled": true},
             "users": accounts,
             "oidc": issuer.settings(),
+            // Rules need granted targets, but nothing has to arrive.
+            "targets": [
+                {"name": "hook", "type": "webhook", "endpoint": format!("https://{address}/"), "grants": [{"bucket": "*"}]},
+                {
+                    "name": "site", "type": "s3", "endpoint": format!("https://{address}"), "grants": [{"bucket": "*"}],
+                    "access_key_id": "nobody", "secret_access_key": SECRET,
+                },
+            ],
         });
         let manager = Manager::in_folder(&folder);
         let mut command = holdfast(&["serve", "--config", &file(&folder, &config.to_string())]);

@@ -177,7 +177,8 @@ impl Row {
         row.facts
             .entry("CreatesObject".to_owned())
             .or_insert_with(|| "false".to_owned());
-        if !row.permissions().contains(&Permission::PutObject) {
+        let skips_tag = row.decided_earlier.iter().any(|key| key == "ExistingTag");
+        if !skips_tag && !row.permissions().contains(&Permission::PutObject) {
             row.facts.insert("ExistingTag".to_owned(), "blue".to_owned());
         }
         row

@@ -317,6 +317,25 @@ rows:
   - {name: GetObjectLockConfiguration, request: "GET /$BUCKET?object-lock", needs: [GetBucketObjectLockConfiguration]}
   - {name: GetBucketReplication, request: "GET /$BUCKET?replication", needs: [GetReplicationConfiguration], status: 404}
   - {name: GetBucketWebsite, request: "GET /$BUCKET?website", needs: [GetBucketWebsite], status: 404}
+  - name: PutBucketWebsite
+    request: "PUT /$BUCKET?website"
+    needs: [PutBucketWebsite]
+    body: &website-document <WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix></IndexDocument></WebsiteConfiguration>
+    fixture: Empty
+  - {name: DeleteBucketWebsite, request: "DELETE /$BUCKET?website", needs: [DeleteBucketWebsite], stored: *website-document, fixture: Empty}
+  - name: PutBucketNotificationConfiguration
+    request: "PUT /$BUCKET?notification"
+    needs: [PutBucketNotification, ListBucket, ListBucketVersions]
+    body: <NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>
+    fixture: Empty
+    # A rule covers many objects, so a Deny stops it whatever value it names for these keys.
+    decided_earlier: &per-object [Prefix, Delimiter, MaxKeys, ExistingTag, CustomerAlgorithm]
+  - name: PutBucketReplication
+    request: "PUT /$BUCKET?replication"
+    needs: [PutReplicationConfiguration, ListBucket, ListBucketVersions, GetObject, GetObjectTagging]
+    body: &replication <ReplicationConfiguration><Role>site</Role><Rule><Prefix/><Status>Enabled</Status><Destination><Bucket>arn:aws:s3:::$BUCKET</Bucket></Destination></Rule></ReplicationConfiguration>
+    decided_earlier: *per-object
+  - {name: DeleteBucketReplication, request: "DELETE /$BUCKET?replication", needs: [PutReplicationConfiguration], stored: *replication}
   - name: PutBucketAcl
     request: "PUT /$BUCKET?acl"
     needs: [PutBucketAcl]

@@ -22,6 +22,7 @@ mod multipart;
 mod objects;
 mod presigned_v2;
 mod reading;
+mod rules;
 mod storage_classes;
 mod support;
 mod tolerance;
