@@ -78,6 +78,9 @@ pub struct RequestContext {
     /// The revision of the setting that a change replaces, as its author saw it.
     #[doc(hidden)]
     pub seen: Option<raft_types::Digest>,
+    /// Set if another cluster replicates the version that the request writes.
+    #[doc(hidden)]
+    pub replica: Option<Box<raft_types::replication::Replica>>,
     /// `x-amz-bypass-governance-retention`.
     pub bypasses_governance: bool,
     /// Tags, ACL and Object Lock of a new object.

@@ -40,6 +40,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use raft_types::commands::ObjectChange;
 use raft_types::current::DocumentKind;
+use raft_types::replication::{PeerRequest, PeerResponse};
 
 use crate::documents::BucketDocuments;
 use crate::documents::website::Website;
@@ -401,6 +402,24 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         _text: String,
     ) -> impl Future<Output = Result<(), Error>> + Send {
         ready(Err(Error::NotImplemented))
+    }
+
+    /// Serves a request of another cluster that replicates to the bucket.
+    #[doc(hidden)]
+    fn replicate(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _bucket: BucketName,
+        _request: PeerRequest,
+    ) -> impl Future<Output = Result<PeerResponse, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// The `x-amz-replication-status` of a version that was found.
+    #[doc(hidden)]
+    fn replication_status(&self, _handle: &Self::Handle) -> Option<&'static str> {
+        None
     }
 
     /// A version, which must exist, without its content.

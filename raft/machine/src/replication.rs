@@ -6,14 +6,15 @@ use raft_types::current::Table;
 use raft_types::keys::{KeyRange, VersionKey};
 use raft_types::records::{Identity, MetadataPair, VersionEntry, VersionName};
 use raft_types::replication::{
-    ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, ReceivedKey, Replica, Report,
-    ReportKey, Revisions, SiteKey, SiteRecord, TrackedKey, TrackedRecord, VersionPage,
+    ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, ReceivedKey, Replica,
+    ReplicaAttributes, Report, ReportKey, Revisions, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
+    VersionPage,
 };
 use raft_types::{BucketId, Digest, MillisUtc, ObjectKey, Record, VersionId};
 
 use crate::fault::Fault;
 use crate::port::{ReadTables, StorageFault};
-use crate::queries::{self, VersionListEntry, VersionStart, VersionsQuery};
+use crate::queries::{self, Lookup, VersionListEntry, VersionStart, VersionsQuery};
 use crate::rows;
 
 /// The replication state of a bucket.
@@ -135,6 +136,44 @@ pub fn entry_by_origin(
         }
         _ => Ok(None),
     }
+}
+
+/// The entry that a change of attributes is for.
+pub fn addressed_entry(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    new: &ReplicaAttributes,
+) -> Result<Option<VersionEntry>, Fault> {
+    let by_origin = entry_by_origin(tables, bucket, &new.key, new.origin)?;
+    if by_origin.is_some() || new.version.is_none() {
+        return Ok(by_origin);
+    }
+    let found = queries::lookup(tables, bucket, &new.key, new.version.as_ref())?;
+    Ok(match found {
+        Lookup::Object(object) => Some(VersionEntry::Object(object)),
+        Lookup::DeleteMarker(marker) => Some(VersionEntry::DeleteMarker(marker)),
+        Lookup::Nothing => None,
+    })
+}
+
+/// The value of `x-amz-replication-status` for a version.
+pub fn status(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    version: VersionId,
+) -> Result<Option<&'static str>, Fault> {
+    let Some(site) = site(tables, bucket)? else {
+        return Ok(None);
+    };
+    let pending = pending_version(tables, bucket, version)?.filter(|_| site.has_rule);
+    let tracked = rows::get(tables, &TrackedKey { bucket, version })?;
+    Ok(match (pending, tracked) {
+        (Some(pending), _) if pending.failure.is_some() => Some("FAILED"),
+        (Some(_), _) => Some("PENDING"),
+        (None, Some(tracked)) if tracked.received.is_some() => Some("REPLICA"),
+        (None, Some(tracked)) if tracked.remote.is_some() => Some("COMPLETED"),
+        (None, _) => None,
+    })
 }
 
 /// What replication knows of a version. One without a row was written here, at its date.

@@ -52,7 +52,9 @@ pub use policy::{
     ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, PolicyChange, ServiceAction, SessionPolicy,
 };
 pub(crate) use tagging::bucket_tags;
-pub use tagging::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, parse_tag_header, parse_tags, tags_document};
+pub use tagging::{
+    MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, checked_object_tags, parse_tag_header, parse_tags, tags_document,
+};
 pub(crate) use xml::NAMESPACE;
 
 use crate::code::ErrorCode;

@@ -55,6 +55,12 @@ pub fn parse_tag_header(value: &str) -> Result<Vec<MetadataPair>, Invalid> {
     checked(tags.into_iter(), MAX_OBJECT_TAGS)
 }
 
+/// Validates and sorts the tags of an object.
+#[doc(hidden)]
+pub fn checked_object_tags(tags: Vec<MetadataPair>) -> Result<Vec<MetadataPair>, Invalid> {
+    checked(tags.into_iter().map(|tag| (tag.name, tag.value)), MAX_OBJECT_TAGS)
+}
+
 /// Validates the keys and values of a new bucket's tags.
 pub(crate) fn bucket_tags(tags: Vec<(String, String)>) -> Result<Vec<MetadataPair>, Invalid> {
     checked(tags.into_iter(), MAX_BUCKET_TAGS)

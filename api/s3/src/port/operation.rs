@@ -92,5 +92,6 @@ operations! {
         PutBucketWebsite like PutBucketCors,
         DeleteBucketReplication like DeleteBucketCors,
         DeleteBucketWebsite like DeleteBucketCors,
+        Replicate like PutObjectTagging,
     }
 }

@@ -5,6 +5,7 @@ use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, PutUser};
 use raft_types::current::{Command, Proposal};
 use raft_types::history::{HistoryChange, HistoryKey};
+use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, ObjectKey};
 
 /// One line per change. Housekeeping has none.
@@ -44,6 +45,18 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
             "change",
             format!("{}: {:?}", object(change.bucket, &change.key), change.change),
         ),
+        // Replicated versions are left out, because the other cluster has them.
+        Command::ChangeReplication(command) => match &command.change {
+            ReplicationChange::Promote | ReplicationChange::Demote(_) | ReplicationChange::Unpair => (
+                "access",
+                format!(
+                    "bucket {}: {}",
+                    bucket(command.bucket),
+                    command.change.variant_name()
+                ),
+            ),
+            _ => return Vec::new(),
+        },
         Command::CreateBucket(create) => ("create", format!("bucket {}", create.name)),
         Command::DeleteBucket(delete) => ("delete", bucket(delete.bucket)),
         Command::SetVersioning(set) => (

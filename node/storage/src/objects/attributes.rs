@@ -71,6 +71,7 @@ impl Gateway {
         key: &str,
     ) -> Result<ObjectAttributes, Error> {
         let basis = self.decide(caller, guarded, Permission::PutObject, key, None)?;
+        super::standby::check_client_write(tables, guarded)?;
         let request = caller.context();
         let record = &guarded.bucket.record;
         let mut attributes = request.attributes.clone();

@@ -23,6 +23,8 @@ pub(super) struct Guarded {
     pub(super) statements: OnceLock<ClientStatements>,
     /// Whether it was opened through an alias.
     pub(super) is_past: bool,
+    /// Whether it was opened for a replication request of its replication user.
+    pub(super) is_replication: bool,
 }
 
 impl Gateway {
@@ -45,6 +47,7 @@ impl Gateway {
             bucket: UsableBucket { id, record },
             statements: OnceLock::new(),
             is_past: false,
+            is_replication: super::standby::admit_replica(tables, caller, id)?,
         })
     }
 

@@ -337,7 +337,7 @@ impl Decision<'_> {
         }
         match self.permission.audience() {
             Audience::Owners => self.is_owner(grant),
-            Audience::Users | Audience::Anyone => self.is_member(grant),
+            Audience::Users | Audience::Anyone => self.guarded.is_replication || self.is_member(grant),
         }
     }
 

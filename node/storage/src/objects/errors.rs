@@ -186,6 +186,23 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
             ErrorCode::InvalidBucketState,
             "A bucket with Object Lock must have versioning enabled.",
         ),
+        Rejection::Standby => Error::refused(
+            ErrorCode::InvalidBucketState,
+            "This bucket is a read-only standby. Write to its primary, or ask an operator to run `holdfast admin \
+             buckets replication promote`.",
+        ),
+        Rejection::NotStandby => Error::refused(
+            ErrorCode::InvalidBucketState,
+            "This bucket accepts no replicated writes until its operator demotes it to a standby.",
+        ),
+        Rejection::ReplicationNeedsVersioning => Error::refused(
+            ErrorCode::InvalidBucketState,
+            "A replicated bucket must have versioning enabled.",
+        ),
+        Rejection::AheadOfClock => Error::refused(
+            ErrorCode::RequestTimeTooSkewed,
+            "The version is dated more than 15 minutes ahead. Synchronize the clocks of both clusters.",
+        ),
         Rejection::ExternalContent => Error::refused(
             ErrorCode::InvalidRequest,
             "An imported version cannot be locked. Copy it, and lock the copy.",

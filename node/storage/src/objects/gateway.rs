@@ -19,6 +19,7 @@ use api_s3::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
 use raft_types::commands::ObjectChange;
 use raft_types::current::DocumentKind;
+use raft_types::replication::{PeerRequest, PeerResponse};
 
 use super::access::AccessPolicy;
 use super::body::ObjectBody;
@@ -504,6 +505,20 @@ impl ObjectGateway for Gateway {
         resource: Resource,
     ) -> Result<ObjectDescription, Error> {
         self.do_describe_object(view, caller, resource).await
+    }
+
+    async fn replicate(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        request: PeerRequest,
+    ) -> Result<PeerResponse, Error> {
+        self.do_replicate(view, caller, bucket, request).await
+    }
+
+    fn replication_status(&self, handle: &ObjectHandle) -> Option<&'static str> {
+        handle.replication
     }
 
     async fn change_object(

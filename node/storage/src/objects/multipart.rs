@@ -367,7 +367,7 @@ impl Gateway {
         self.prepare_write(&view, &bucket, &request.upload.key, &request.conditions)
             .await?;
         // The list may name ten thousand parts.
-        let ((.., request), accepted) = view
+        let ((_, caller, request), accepted) = view
             .decide_on_disk(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| gateway.accept_complete(view, caller, request),
@@ -398,6 +398,7 @@ impl Gateway {
             conditions: translate::conditions(&request.conditions),
             kept_millis: u64::try_from(self.parts.limits.completed_retention.as_millis()).unwrap_or(u64::MAX),
         }));
+        let command = super::standby::commit_for(&caller, command);
         let committed = match commit(&self.parts.metadata, command, Vec::new())
             .await
             .map_err(execute_failed)?

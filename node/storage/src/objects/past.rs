@@ -98,6 +98,7 @@ impl Gateway {
             bucket: UsableBucket { id, record },
             statements: OnceLock::new(),
             is_past: true,
+            is_replication: false,
         })
     }
 }

@@ -156,6 +156,7 @@ impl Gateway {
             conditions: translate::conditions(&request.conditions),
             order,
         }));
+        let command = super::standby::commit_for(&caller, command);
         let committed = match attempts
             .commit(&self.parts.metadata, command)
             .await

@@ -8,7 +8,8 @@ use api_s3::port::{
 };
 use raft_machine::history;
 use raft_machine::queries::{self, Lookup};
-use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName};
+use raft_machine::replication;
+use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName, Versioning};
 use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::access::UsableBucket;
@@ -34,6 +35,7 @@ pub struct ObjectHandle {
     external: Option<Box<External>>,
     /// Without it, SSE-C content is read as ciphertext.
     key: Option<ContentKey>,
+    pub(super) replication: Option<&'static str>,
     pub(super) details: ObjectDetails,
 }
 
@@ -103,6 +105,7 @@ pub(super) struct Seen {
     pub(super) details: ObjectDetails,
     pub(super) info: ObjectInfo,
     pub(super) record: ObjectRecord,
+    replication: Option<&'static str>,
     /// A blob of it that was looked up already.
     known: Option<(BlobId, BlobRecord)>,
     external: Option<Box<External>>,
@@ -133,6 +136,7 @@ impl Gateway {
                 known,
                 external,
                 details,
+                replication,
                 ..
             },
         ) = self
@@ -149,6 +153,7 @@ impl Gateway {
                 external,
                 key,
                 details,
+                replication,
             },
         })
     }
@@ -204,6 +209,7 @@ impl Gateway {
             external,
             key: None,
             details: ObjectDetails::default(),
+            replication: None,
         })
     }
 
@@ -317,7 +323,12 @@ impl Gateway {
         if let Some(external) = &mut external {
             external.imports_changes = at.is_none();
         }
+        let replication = match bucket.versioning {
+            Versioning::Off => None,
+            _ => replication::status(view.tables(), id, object.version).map_err(state_fault)?,
+        };
         Ok(Sought::Seen(Seen {
+            replication,
             external,
             info: translate::object_info(&object, bucket.versioning, encryption, part),
             details: self.details(caller, &guarded, key.as_str(), &object, version.is_none()),

@@ -304,6 +304,8 @@ rows:
   - {name: DeleteBucket, request: "DELETE /$BUCKET", needs: [DeleteBucket], fixture: Empty}
   - {name: GetBucketLocation, request: "GET /$BUCKET?location", needs: [GetBucketLocation]}
   - {name: GetBucketVersioning, request: "GET /$BUCKET?versioning", needs: [GetBucketVersioning]}
+  # The body is a Describe. The other replication requests need a standby, and have their Denies in the storage crate's tests.
+  - {name: Replicate, request: "POST /$BUCKET?holdfast-replication", body: "\x0a\x00", needs: [GetBucketVersioning]}
   - {name: GetBucketAcl, request: "GET /$BUCKET?acl", needs: [GetBucketAcl]}
   - {name: GetBucketAccelerateConfiguration, request: "GET /$BUCKET?accelerate", needs: [GetAccelerateConfiguration]}
   - {name: GetBucketEncryption, request: "GET /$BUCKET?encryption", needs: [GetEncryptionConfiguration]}

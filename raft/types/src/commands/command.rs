@@ -1,5 +1,6 @@
 //! The commands that a session can send.
 
+use super::replication::{ChangeReplication, ReplicationChange};
 use super::*;
 use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
@@ -7,7 +8,6 @@ use crate::codec::extensible;
 use crate::document::PutDocument;
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
-use crate::replication::{ChangeReplication, ReplicationChange};
 use crate::website::AssignHost;
 
 extensible! {

@@ -21,6 +21,7 @@ mod key;
 mod member;
 mod object;
 mod rebuild;
+pub(crate) mod replication;
 mod reservation;
 mod role;
 mod session;

@@ -54,10 +54,16 @@
 //! | `removals` | bucket u64, time u64, position, version | the object key, derived |
 //! | `time_marks` | bucket u64, start of a second u64 | position of the first change in that second |
 //! | `snapshots` | bucket u64, name | `SnapshotRecord` |
+//! | `sites` | bucket u64 | `SiteRecord` |
+//! | `tracked` | bucket u64, version | `TrackedRecord` |
+//! | `pending` | bucket u64, version | `PendingRecord` |
+//! | `received` | bucket u64, origin | the local version, derived |
+//! | `site_reports` | bucket u64 | `Report` |
 //!
 //! A layout never changes once released; a new meaning gets a new table.
 
 mod object;
+pub(crate) mod replication;
 pub(crate) mod row;
 mod rows;
 pub(crate) mod table;

@@ -4,21 +4,21 @@
 //! Version ids are local to a cluster. Across clusters, a version is identified and ordered by its [`Origin`]. A standby
 //! stores each origin once and in that order, so the result does not depend on when or how often a request arrives.
 
-mod commands;
 mod peer;
-mod rows;
+#[cfg(test)]
+mod tests;
 
-pub use commands::{
+pub use crate::commands::replication::{
     ChangeReplication, Mark, Marks, Progress, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
     ReplicationChange,
+};
+pub use crate::keys::replication::{
+    Compared, DocumentDigest, Origin, PendingKey, PendingRecord, ReceivedKey, ReceivedRecord, Report,
+    ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
 };
 pub use peer::{
     Gaps, ListPosition, ListVersions, ListedVersion, PeerMarker, PeerRequest, PeerResponse, PeerSite,
     VersionPage,
-};
-pub use rows::{
-    Compared, DocumentDigest, Origin, PendingKey, PendingRecord, ReceivedKey, ReceivedRecord, Report,
-    ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
 };
 
 /// The sub-resource of a bucket to which a [`PeerRequest`] is posted.

@@ -1,8 +1,7 @@
 //! The messages between two clusters. Decoding rejects unknown fields, so a later release must add new requests
 //! instead of extending these.
 
-use super::commands::{Replica, ReplicaAttributes};
-use super::rows::{Report, Role};
+use super::{Replica, ReplicaAttributes, Report, Role};
 use crate::codec::{choice, record};
 use crate::digest::Digest;
 use crate::ids::VersionId;

@@ -18,6 +18,13 @@ impl Policy {
         sid.is_some_and(|sid| sid.starts_with(Self::IMPORTED))
     }
 
+    /// The principals of all statements.
+    pub fn principals(&self) -> impl Iterator<Item = &String> {
+        self.statements
+            .iter()
+            .flat_map(|statement| &statement.principals.items)
+    }
+
     pub(super) fn names_user(&self, name: &str) -> bool {
         self.statements.iter().any(|statement| {
             let required = statement

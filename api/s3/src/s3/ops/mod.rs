@@ -14,6 +14,7 @@ mod multipart;
 mod parameter;
 mod put;
 mod read;
+mod replicate;
 pub(crate) mod restore;
 mod rules;
 mod slow;
@@ -88,6 +89,11 @@ where
         Op::CreateMultipartUpload => return Box::pin(multipart::create_upload(call, payload)).await,
         Op::CompleteMultipartUpload => return Box::pin(complete::complete_upload(call, payload)).await,
         Op::PutBucketVersioning => return Box::pin(versions::put_versioning(call, payload)).await,
+        Op::Replicate => {
+            let limit = raft_types::replication::MAX_REQUEST as u64;
+            let body = document::read(call.service, call.parts, payload, BodyKind::Document, limit).await?;
+            return Box::pin(replicate::replicate(call, body.bytes.into())).await;
+        }
         // Some SDKs frame the empty body of a copy in chunks.
         Op::CopyObject | Op::UploadPartCopy => {
             document::read_empty(call.service, call.parts, payload).await?;

@@ -145,6 +145,11 @@ fn select<G: ObjectGateway>(
     };
     let mut reply = answer(info, extent, range, selection)?;
     write_details(&mut reply.headers, gateway.object_details(&found.handle));
+    if let Some(status) = gateway.replication_status(&found.handle) {
+        reply
+            .headers
+            .insert("x-amz-replication-status", HeaderValue::from_static(status));
+    }
     Ok((reply, Some((found.handle, range))))
 }
 

@@ -5,9 +5,11 @@ use base64::engine::general_purpose::STANDARD;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use md5::{Digest as _, Md5};
+use raft_types::Record as _;
 use raft_types::records::{
     AclGrant, AclPermission, BucketDocument, BucketLock, DocumentKind, ObjectAttributes,
 };
+use raft_types::replication::{REPLICA_HEADER, Replica};
 use zeroize::Zeroizing;
 
 use super::Headers;
@@ -58,6 +60,7 @@ pub(crate) fn request_context(
         }));
     }
     context.expected_owner = given(headers, "x-amz-expected-bucket-owner")?.map(str::to_owned);
+    context.replica = replica(operation, headers)?;
     context.bypasses_governance = is_true(headers, "x-amz-bypass-governance-retention")?;
     context.customer_key = customer_key(headers, SSE_C, connection)?;
     context.creates_object = matches!(
@@ -91,6 +94,30 @@ pub(crate) fn request_context(
         _ => {}
     }
     Ok(context)
+}
+
+/// The header gives the replication user a member's rights, so it must reach no other operation.
+fn replica(operation: Operation, headers: &Headers<'_>) -> Result<Option<Box<Replica>>, S3Error> {
+    use Operation as Op;
+    let Some(text) = given(headers, REPLICA_HEADER)? else {
+        return Ok(None);
+    };
+    let uploads = matches!(
+        operation,
+        Op::PutObject
+            | Op::CreateMultipartUpload
+            | Op::UploadPart
+            | Op::CompleteMultipartUpload
+            | Op::AbortMultipartUpload
+    );
+    match hex::decode(text).map(|bytes| Replica::decode(bytes.into())) {
+        Ok(Ok(replica)) if uploads => Ok(Some(Box::new(replica))),
+        _ => Err(S3Error::invalid_argument(
+            REPLICA_HEADER,
+            text,
+            "This header is only for the uploads of a replicating cluster.",
+        )),
+    }
 }
 
 fn new_object(headers: &Headers<'_>, context: &mut RequestContext) -> Result<(), S3Error> {

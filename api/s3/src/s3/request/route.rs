@@ -108,6 +108,7 @@ const TABLE: &[Row] = rows! {
     DELETE Bucket ["website"] DeleteBucketWebsite &[];
     DELETE Bucket [] DeleteBucket &[];
     POST Bucket ["delete"] DeleteObjects &[];
+    POST Bucket ["holdfast-replication"] Replicate &[];
     POST Bucket [] PostObject &[];
     GET Object ["uploadId"] ListParts &["encoding-type", "max-parts", "part-number-marker"];
     GET Object ["acl"] GetObjectAcl &["versionId"];

@@ -10,7 +10,7 @@ use raft::View;
 use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
-use raft_machine::{Fault, ReadTables};
+use raft_machine::{Fault, ReadTables, replication};
 use raft_types::commands::ExpireTarget;
 use raft_types::records::{BucketRecord, Content, DocumentKind, StorageClass, VersionEntry, VersionName};
 use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
@@ -73,6 +73,7 @@ pub struct ExpiryScan {
     /// Transitions in the latest page that are due, but would weaken a locked version.
     pub(super) blocked_transitions: u64,
     lock_clock: Option<MillisUtc>,
+    is_replicated: bool,
     /// All keys up to this one have been scanned.
     pub(super) done: Bytes,
     last: Bytes,
@@ -161,6 +162,7 @@ impl ExpiryScan {
             transitions: Vec::new(),
             blocked_transitions: 0,
             lock_clock: None,
+            is_replicated: false,
             is_resumed: !after.is_empty(),
             next_due: u64::MAX,
             page_rows: 0,
@@ -201,6 +203,7 @@ impl ExpiryScan {
     pub fn next_page(&mut self, tables: &impl ReadTables) -> Result<Option<Vec<Expired>>, Fault> {
         self.transitions.clear();
         self.blocked_transitions = 0;
+        self.is_replicated = replication::site(tables, self.bucket)?.is_some();
         if !self.keys.is_empty() {
             return self.next_keys(tables).map(Some);
         }
@@ -227,7 +230,7 @@ impl ExpiryScan {
                     is_latest,
                 } = entry
                 {
-                    self.visit(key, &entry, is_latest, &mut expired);
+                    self.visit(tables, key, &entry, is_latest, &mut expired)?;
                 }
             }
             self.versions = page.next;
@@ -291,7 +294,7 @@ impl ExpiryScan {
                         entry,
                         is_latest,
                     } if key == wanted => {
-                        self.visit(key, &entry, is_latest, &mut expired);
+                        self.visit(tables, key, &entry, is_latest, &mut expired)?;
                     }
                     _ => self.versions = None,
                 }
@@ -380,7 +383,14 @@ impl ExpiryScan {
         });
     }
 
-    fn visit(&mut self, key: ObjectKey, entry: &VersionEntry, is_latest: bool, expired: &mut Vec<Expired>) {
+    fn visit(
+        &mut self,
+        tables: &impl ReadTables,
+        key: ObjectKey,
+        entry: &VersionEntry,
+        is_latest: bool,
+        expired: &mut Vec<Expired>,
+    ) -> Result<(), Fault> {
         let is_new_key = self.last != key.as_str().as_bytes();
         expired.extend(self.marker.take().filter(|_| is_new_key));
         if is_new_key {
@@ -392,8 +402,15 @@ impl ExpiryScan {
         };
         // If the newer entries of this key were not seen, the version counts as replaced just now.
         let modified = entry.modified().0;
-        let (since, newer) = if is_new_key { (self.now, 0) } else { self.newer };
-        self.newer = (modified, if is_latest { 0 } else { newer + 1 });
+        let (mut since, newer) = if is_new_key { (self.now, 0) } else { self.newer };
+        // A replica replaces its predecessor when it arrives, so that a false date cannot make that one expire at once.
+        let mut arrived = modified;
+        if self.is_replicated {
+            let tracked = replication::tracked(tables, self.bucket, entry.version(), entry.modified())?;
+            arrived = tracked.received.map_or(modified, |received| received.0);
+            since = since.max(arrived);
+        }
+        self.newer = (arrived, if is_latest { 0 } else { newer + 1 });
         let expiry = |rule: &Rule| match size {
             _ if !rule.matches(key.as_str(), size, tags) => None,
             _ if !is_latest => rule.noncurrent_due(since, newer, self.day),
@@ -401,19 +418,23 @@ impl ExpiryScan {
             None => rule.marker_due(modified, self.day),
         };
         let earliest = self.rules.iter().filter_map(expiry).min().unwrap_or(u64::MAX);
-        if earliest > self.now {
+        let is_current = is_latest && size.is_some();
+        if earliest > self.now
+            || self.is_replicated
+                && replication::blocks_expiry(tables, self.bucket, entry.version(), is_current)?
+        {
             self.next_due = self.next_due.min(earliest);
             self.find_transition(key, entry, (!is_latest).then_some((since, newer)));
-            return;
+            return Ok(());
         }
         let Some(rule) = self.due(expiry) else {
-            return;
+            return Ok(());
         };
         let name = VersionName::of(entry.version(), entry.is_null());
         let target = ExpireTarget {
             key: key.clone(),
             version: entry.version(),
-            is_current: is_latest && size.is_some(),
+            is_current,
             tags: tags.to_vec(),
         };
         let found = |what| Expired {
@@ -428,5 +449,6 @@ impl ExpiryScan {
             (None, false) => expired.push(found(ExpiredItem::Marker(name, target))),
             (None, true) => self.marker = Some(found(ExpiredItem::Marker(name, target))),
         }
+        Ok(())
     }
 }

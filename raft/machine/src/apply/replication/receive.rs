@@ -15,7 +15,7 @@ use raft_types::{BucketId, Committed, ETag, VersionId};
 use crate::apply::context::Context;
 use crate::apply::numbered::required;
 use crate::apply::stop::Stop;
-use crate::apply::versions::{self, Found, Place};
+use crate::apply::versions::{self, Place};
 use crate::apply::{attempts, bucket, commit, complete, configuration, events, upload};
 use crate::port::ReadTables;
 use crate::{replication, rows};
@@ -244,9 +244,20 @@ pub(super) fn attributes<T: ReadTables>(
     new: ReplicaAttributes,
 ) -> Result<Outcome, Stop> {
     check_clock(context, new.origin, new.revisions)?;
-    let entry = required(addressed_entry(context, bucket, &new)?, Rejection::NoSuchRow)?;
+    let entry = replication::addressed_entry(&*context.tx, bucket, &new)?;
+    let entry = required(entry, Rejection::NoSuchRow)?;
     let version = entry.version();
     let mut tracked = replication::tracked(&*context.tx, bucket, version, entry.modified())?;
+    let index = ReceivedKey {
+        bucket,
+        origin: new.origin,
+    };
+    // A copy from before replication, or a rebuilt replica, is dated when it arrived here.
+    if tracked.received.is_none() && new.origin < tracked.origin && context.get(&index)?.is_none() {
+        tracked.origin = new.origin;
+        tracked.received = Some(context.now);
+        context.put(&index, &ReceivedRecord { version });
+    }
     let held = &mut tracked.revisions;
     let retention = new
         .retention
@@ -282,20 +293,4 @@ pub(super) fn attributes<T: ReadTables>(
     }
     context.put(&TrackedKey { bucket, version }, &tracked);
     Ok(committed(&entry))
-}
-
-fn addressed_entry<T: ReadTables>(
-    context: &Context<'_, '_, T>,
-    bucket: BucketId,
-    new: &ReplicaAttributes,
-) -> Result<Option<VersionEntry>, Stop> {
-    let by_origin = replication::entry_by_origin(&*context.tx, bucket, &new.key, new.origin)?;
-    let Some(name) = new.version.filter(|_| by_origin.is_none()) else {
-        return Ok(by_origin);
-    };
-    let place = Place::new(bucket, &bucket::open(context, bucket)?, &new.key);
-    Ok(versions::find(context, &place, &name)?.map(|found| match found {
-        Found::Current(object) => VersionEntry::Object(object),
-        Found::Noncurrent(entry) => entry,
-    }))
 }

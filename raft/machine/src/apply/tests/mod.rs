@@ -20,6 +20,7 @@ mod lives;
 mod members;
 mod numbers;
 mod objects;
+mod replication;
 mod reservations;
 mod roles;
 mod shards;

@@ -128,3 +128,15 @@ async fn deletes_between_pages_skip_nothing() {
     assert_eq!(contents(&world), ["k:5", "noncurrent k:4", "noncurrent k:3"]);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_standby_expires_only_noncurrent_versions() {
+    let world = versioned().await;
+    put(&world, "a", 1).await;
+    put(&world, "a", 2).await;
+    set_rules(&world, &[rule("", CURRENT), rule("", NONCURRENT)].concat()).await;
+    let demote = raft_types::replication::ReplicationChange::Demote("peer".parse().unwrap());
+    execute(&world, Command::replication(super::bucket(&world).0, demote)).await;
+    run(&world).await;
+    assert_eq!(contents(&world), ["a:2"]);
+}

@@ -23,6 +23,7 @@ mod objects;
 mod presigned_v2;
 mod reading;
 mod rules;
+mod standby;
 mod storage_classes;
 mod support;
 mod tolerance;

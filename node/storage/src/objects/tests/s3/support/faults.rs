@@ -110,6 +110,10 @@ impl ObjectGateway for TestGateway {
         self.world().gateway.object_details(handle)
     }
 
+    fn replication_status(&self, handle: &Self::Handle) -> Option<&'static str> {
+        self.world().gateway.replication_status(handle)
+    }
+
     async fn put_object<B: VerifiedBody>(
         &self,
         view: Self::View,
@@ -155,6 +159,7 @@ impl ObjectGateway for TestGateway {
     }
 
     forward! {
+        replicate(bucket: BucketName, request: raft_types::replication::PeerRequest) -> raft_types::replication::PeerResponse;
         list_buckets(request: ListBuckets) -> BucketList;
         create_bucket(request: CreateBucket) -> ();
         delete_bucket(bucket: BucketName) -> ();

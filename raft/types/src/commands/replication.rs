@@ -1,10 +1,10 @@
 //! The command of replication.
 
-use super::rows::{Compared, Origin, Report, Revisions};
 use crate::codec::{choice, record};
 use crate::commands::{CommitObject, CompleteUpload, Written};
 use crate::etag::ETag;
 use crate::ids::{BucketId, VersionId};
+use crate::keys::replication::{Compared, Origin, Report, Revisions};
 use crate::names::{ObjectKey, PrincipalName};
 use crate::records::{MetadataPair, Retention, VersionName};
 use crate::time::MillisUtc;
@@ -58,7 +58,7 @@ choice! {
 }
 
 record! {
-    /// Progress on at most [`MAX_MARKS`](super::MAX_MARKS) versions. Those that are gone are ignored.
+    /// Progress on at most `MAX_MARKS` versions. Those that are gone are ignored.
     pub struct Marks {
         /// The round that the sender read. The command is rejected if it has changed.
         1 => round: u64,
@@ -141,7 +141,8 @@ record! {
         1 => key: ObjectKey,
         /// The version's origin.
         2 => origin: Origin,
-        /// Its id at the receiver, for a version that a comparison has matched by content.
+        /// Its id at the receiver, for a version that a comparison has matched by content. The version then takes
+        /// this origin if that is earlier, so that it does not outrank its successors.
         3 => version: Option<VersionName>,
         /// The revisions of the following fields.
         4 => revisions: Revisions,

@@ -73,7 +73,7 @@ record! {
         2 => incarnation: Incarnation,
         /// Identifies the target and its bucket.
         3 => destination: String,
-        /// [`PeerSite::instance`](super::PeerSite::instance); `None` for a plain S3 bucket.
+        /// The other cluster's `PeerSite::instance`; `None` for a plain S3 bucket.
         4 => instance: Option<String>,
     }
 }

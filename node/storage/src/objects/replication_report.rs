@@ -1,0 +1,74 @@
+//! Tells a standby's operator what has not arrived, and which users and documents the standby lacks.
+
+use std::collections::BTreeSet;
+
+use api_s3::port::Error;
+use raft_machine::{ReadTables, queries, replication};
+use raft_types::BucketId;
+use raft_types::replication::{DocumentDigest, Gaps, Report};
+
+use super::errors::state_fault;
+use super::gateway::Gateway;
+
+/// These two limits keep a report within the size of a request.
+const REPORTED_VERSIONS: usize = 10;
+const REPORTED_USERS: usize = 250;
+
+impl Gateway {
+    /// The report that this side of a bucket sends to the other.
+    #[doc(hidden)]
+    pub fn replication_report(&self, tables: &impl ReadTables, bucket: BucketId) -> Result<Report, Error> {
+        let site = replication::site(tables, bucket).map_err(state_fault)?;
+        let sample = replication::pending(tables, bucket, None, REPORTED_VERSIONS).map_err(state_fault)?;
+        let users = self.users_of_bucket(tables, bucket)?;
+        Ok(Report {
+            time: queries::clock(tables).map_err(state_fault)?,
+            pending: site.unwrap_or_default().pending,
+            sample: sample.into_iter().map(|(_, row)| row).collect(),
+            users: users.into_iter().take(REPORTED_USERS).collect(),
+            documents: digests(tables, bucket)?,
+        })
+    }
+
+    /// What this side of a bucket lacks of the other side's report.
+    #[doc(hidden)]
+    pub fn replication_gaps(
+        &self,
+        tables: &impl ReadTables,
+        bucket: BucketId,
+        report: &Report,
+    ) -> Result<Gaps, Error> {
+        let own_users = self.users_of_bucket(tables, bucket)?;
+        let own_documents = digests(tables, bucket)?;
+        let users = report.users.iter().filter(|user| !own_users.contains(*user));
+        let documents = report.documents.iter().filter(|one| !own_documents.contains(one));
+        Ok(Gaps {
+            users: users.cloned().collect(),
+            documents: documents.map(|document| document.kind.clone()).collect(),
+        })
+    }
+
+    /// The existing users who own the bucket, are granted it by name, or are named in its policy.
+    fn users_of_bucket(&self, tables: &impl ReadTables, bucket: BucketId) -> Result<BTreeSet<String>, Error> {
+        let record = queries::bucket(tables, bucket)
+            .map_err(state_fault)?
+            .ok_or(Error::NoSuchBucket)?;
+        let access = self.policy();
+        let mut users = BTreeSet::from_iter(access.grantees(record.name.as_str()));
+        users.insert(record.owner.to_string());
+        if let Some(policy) = &self.documents.get(tables, bucket, &record)?.policy {
+            users.extend(policy.principals().cloned());
+        }
+        users.retain(|user| access.has_user(user));
+        Ok(users)
+    }
+}
+
+fn digests(tables: &impl ReadTables, bucket: BucketId) -> Result<Vec<DocumentDigest>, Error> {
+    let documents = queries::bucket_documents(tables, bucket).map_err(state_fault)?;
+    let digests = documents.into_iter().map(|document| DocumentDigest {
+        kind: format!("{:?}", document.kind),
+        digest: queries::revision_of(document.text),
+    });
+    Ok(digests.collect())
+}

@@ -1,0 +1,248 @@
+//! The receiving side of replication. The bucket's replication user counts as a member in replication requests, and
+//! only in those. The limits of its key and every Deny still hold.
+
+use api_s3::documents::{self, Permission};
+use api_s3::port::{BucketName, Caller, Error, Intent};
+use api_s3::s3::ErrorCode;
+use raft_machine::{ReadTables, replication};
+use raft_types::commands::{ObjectChange, TagSet};
+use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::records::{VersionEntry, VersionName};
+use raft_types::replication::{
+    PeerMarker, PeerRequest, PeerResponse, PeerSite, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
+    ReplicationChange, Revisions, SiteRecord,
+};
+use raft_types::{BucketId, MillisUtc};
+
+use super::authorize::Guarded;
+use super::errors::{execute_failed, rejected, state_fault, unexpected};
+use super::gateway::Gateway;
+use super::translate;
+use crate::metadata::RequestView;
+
+/// The last date that a header can show, in December 9999.
+const LAST_DATE: MillisUtc = MillisUtc(253_402_207_200_000);
+
+fn refusal(rejection: Rejection) -> Error {
+    rejected("ChangeReplication", rejection, &Default::default())
+}
+
+fn is_granted(site: &SiteRecord, caller: &Caller) -> bool {
+    !caller.is_anonymous()
+        && site
+            .user
+            .as_ref()
+            .is_some_and(|user| user.as_str() == &**caller.user())
+}
+
+/// Whether the request is a replicated write. It fails unless it comes from the replication user of a standby.
+pub(super) fn admit_replica(
+    tables: &impl ReadTables,
+    caller: &Caller,
+    bucket: BucketId,
+) -> Result<bool, Error> {
+    if caller.context().replica.is_none() {
+        return Ok(false);
+    }
+    let site = replication::site(tables, bucket)
+        .map_err(state_fault)?
+        .unwrap_or_default();
+    // An ACL would let the user publish content, or read it.
+    if !is_granted(&site, caller) || !caller.context().attributes.grants.is_empty() {
+        return Err(Error::AccessDenied);
+    }
+    if !site.is_standby() {
+        return Err(refusal(Rejection::NotStandby));
+    }
+    Ok(true)
+}
+
+/// Refuses a client's write to a standby before its body is read. The state machine checks again.
+pub(super) fn check_client_write(tables: &impl ReadTables, guarded: &Guarded) -> Result<(), Error> {
+    if !guarded.is_replication && replication::is_standby(tables, guarded.bucket.id).map_err(state_fault)? {
+        return Err(refusal(Rejection::Standby));
+    }
+    Ok(())
+}
+
+/// Turns the commit of a new version into that of a replica, if the request is a replicated write.
+pub(super) fn commit_for(caller: &Caller, command: Command) -> Command {
+    let Some(mut replica) = caller.context().replica.as_deref().copied() else {
+        return command;
+    };
+    let (bucket, content) = match command {
+        Command::CommitObject(commit) => {
+            // A rewrite checks the bytes against an ETag without parts, so that one must be the computed MD5.
+            replica.etag = replica.etag.filter(|etag| etag.parts.is_some());
+            (commit.bucket, ReplicatedContent::Object(commit))
+        }
+        Command::CompleteUpload(complete) => (complete.target.bucket, ReplicatedContent::Upload(complete)),
+        other => return other,
+    };
+    Command::replication(
+        bucket,
+        ReplicationChange::Write(ReplicaWrite { replica, content }),
+    )
+}
+
+/// An authorized request.
+enum Accepted {
+    Read(PeerResponse),
+    Write(Command),
+    Report(Command, PeerResponse),
+}
+
+impl Gateway {
+    pub(super) async fn do_replicate(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        bucket: BucketName,
+        request: PeerRequest,
+    ) -> Result<PeerResponse, Error> {
+        let context = (self.clone(), caller, bucket, request);
+        let accepted = view.decide_on_disk(context, |view, (gateway, caller, bucket, request)| {
+            gateway.accept_peer(view.tables(), caller, bucket, request)
+        });
+        let (command, response) = match accepted.await?.1 {
+            Accepted::Read(response) => return Ok(response),
+            Accepted::Write(command) => (command, None),
+            Accepted::Report(command, response) => (command, Some(response)),
+        };
+        self.check_writable(&view).await?;
+        drop(view);
+        match self
+            .parts
+            .metadata
+            .execute(command)
+            .await
+            .map_err(execute_failed)?
+        {
+            Outcome::Committed(stored) => Ok(PeerResponse::Stored(VersionName::of(
+                stored.version,
+                stored.is_null,
+            ))),
+            Outcome::Rejected(Rejection::NoSuchRow) => Err(Error::NoSuchVersion),
+            Outcome::Rejected(other) => Err(refusal(other)),
+            other => response.ok_or_else(|| unexpected("ChangeReplication", &other)),
+        }
+    }
+
+    fn accept_peer(
+        &self,
+        tables: &impl ReadTables,
+        caller: &Caller,
+        bucket: &BucketName,
+        request: &PeerRequest,
+    ) -> Result<Accepted, Error> {
+        let mut guarded = self.guarded(tables, caller, bucket)?;
+        let id = guarded.bucket.id;
+        let site = replication::site(tables, id)
+            .map_err(state_fault)?
+            .unwrap_or_default();
+        guarded.is_replication = is_granted(&site, caller);
+        let require = |permission, key: &str| self.decide(caller, &guarded, permission, key, None);
+        let command = |change| Command::replication(id, change);
+        Ok(match request.clone() {
+            PeerRequest::Describe => {
+                require(Permission::GetBucketVersioning, "")?;
+                Accepted::Read(PeerResponse::Site(PeerSite {
+                    role: site.role,
+                    instance: replication::instance(tables, id).map_err(state_fault)?,
+                    is_granted: guarded.is_replication,
+                    has_lock: guarded.bucket.record.lock.is_some(),
+                    pending: if site.has_rule { site.pending } else { 0 },
+                    is_comparing: replication::is_comparing(tables, &site).map_err(state_fault)?,
+                }))
+            }
+            _ if !guarded.is_replication => return Err(Error::AccessDenied),
+            PeerRequest::List(list) => {
+                require(Permission::ListBucketVersions, "")?;
+                let page = replication::list(tables, id, list.after.as_ref()).map_err(state_fault)?;
+                Accepted::Read(PeerResponse::Versions(page))
+            }
+            PeerRequest::Report(report) => {
+                require(Permission::ListBucketVersions, "")?;
+                let gaps = PeerResponse::Gaps(self.replication_gaps(tables, id, &report)?);
+                if site.is_standby() {
+                    Accepted::Report(command(ReplicationChange::Report(report)), gaps)
+                } else {
+                    Accepted::Read(gaps)
+                }
+            }
+            _ if !site.is_standby() => return Err(refusal(Rejection::NotStandby)),
+            PeerRequest::Marker(PeerMarker { key, replica }) => {
+                require(Permission::DeleteObject, key.as_str())?;
+                // A listing fails on a key that no S3 request could name.
+                translate::port_object_key(&key).ok_or_else(|| invalid("The key is not valid."))?;
+                let content = ReplicatedContent::Marker(key);
+                Accepted::Write(command(ReplicationChange::Write(ReplicaWrite {
+                    replica,
+                    content,
+                })))
+            }
+            PeerRequest::Attributes(mut new) => {
+                new.tags = documents::checked_object_tags(new.tags).map_err(Error::Refused)?;
+                if new.retention.is_some_and(|retention| retention.until > LAST_DATE) {
+                    return Err(invalid("The retention must end before the year 10000."));
+                }
+                self.authorize_attributes(tables, caller, &guarded, &new)?;
+                Accepted::Write(command(ReplicationChange::Attributes(new)))
+            }
+        })
+    }
+
+    /// Decides each attribute that has ever changed like a client's change of it.
+    fn authorize_attributes(
+        &self,
+        tables: &impl ReadTables,
+        caller: &Caller,
+        guarded: &Guarded,
+        new: &ReplicaAttributes,
+    ) -> Result<(), Error> {
+        let key = new.key.as_str();
+        let entry = replication::addressed_entry(tables, guarded.bucket.id, new)
+            .map_err(state_fault)?
+            .ok_or(Error::NoSuchVersion)?;
+        let version = translate::port_version(VersionName::of(entry.version(), entry.is_null()));
+        let object = match &entry {
+            VersionEntry::Object(object) => Some(&**object),
+            VersionEntry::DeleteMarker(_) => None,
+        };
+        let require = |permission, change: ObjectChange| {
+            let caller = caller.clone().intending(Intent::Change(Some(&version), &change));
+            self.decide(&caller, guarded, permission, key, object)
+                .map(|_| caller)
+        };
+        // Without any revision, the request still changes the version's origin.
+        if new.revisions.tags > 0 || new.revisions == Revisions::default() {
+            let tags = new.tags.clone();
+            require(
+                Permission::PutObjectVersionTagging,
+                ObjectChange::Tags(TagSet { tags }),
+            )?;
+        }
+        if new.revisions.legal_hold > 0 {
+            require(
+                Permission::PutObjectLegalHold,
+                ObjectChange::LegalHold(new.legal_hold),
+            )?;
+        }
+        if new.revisions.retention > 0 {
+            let change = new
+                .retention
+                .map_or(ObjectChange::NoRetention, ObjectChange::Retention);
+            let caller = require(Permission::PutObjectRetention, change)?;
+            let old = object.and_then(|object| object.attributes()?.retention);
+            let shortens = new.retention.map(|new| new.until) < old.map(|old| old.until);
+            if shortens && self.is_denied(&caller, guarded, Permission::BypassGovernanceRetention, key) {
+                return Err(Error::AccessDenied);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn invalid(message: &str) -> Error {
+    Error::refused(ErrorCode::InvalidRequest, message)
+}

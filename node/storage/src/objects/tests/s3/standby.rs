@@ -1,0 +1,205 @@
+//! A standby bucket that Alice owns, and to which Bob replicates.
+
+use raft_machine::queries;
+use raft_types::current::{Command, Outcome};
+use raft_types::records::MetadataPair;
+use raft_types::replication::{
+    ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Replica, ReplicaAttributes,
+    ReplicationChange, Report, Revisions,
+};
+use raft_types::{ClusterId, ETag, MillisUtc, Record, VersionId};
+
+use super::support::House;
+use super::support::ask::{Ask, BOB};
+use super::support::xml::values;
+
+const ETAG: ETag = ETag::of_parts([7; 16], 3);
+
+async fn change(house: &House, change: ReplicationChange) {
+    let metadata = &house.gateway.world().metadata;
+    let found = queries::bucket_by_name(&metadata.local(), &"books".parse().unwrap());
+    let command = Command::replication(found.unwrap().unwrap().0, change);
+    assert_eq!(metadata.execute(command).await, Ok(Outcome::Done));
+}
+
+/// It has one replica, `a`.
+async fn standby() -> House {
+    let house = House::with_books();
+    house.gateway.keep_versions("books");
+    change(&house, ReplicationChange::Demote("bob".parse().unwrap())).await;
+    replicated(Ask::put("/books/a", "one"), 1)
+        .by(&house, BOB)
+        .await
+        .expect(200);
+    house
+}
+
+fn replica(second: u64) -> Replica {
+    let time = MillisUtc(second * 1000);
+    Replica {
+        origin: Origin {
+            time,
+            cluster: ClusterId([9; 16]),
+            version: VersionId::from_bytes([9; 16]),
+        },
+        modified: time,
+        revisions: Revisions::default(),
+        etag: Some(ETAG),
+    }
+}
+
+fn replicated(ask: Ask, second: u64) -> Ask {
+    ask.header(REPLICA_HEADER, hex::encode(replica(second).encode()))
+}
+
+fn peer(request: &PeerRequest) -> Ask {
+    Ask::post("/books?holdfast-replication", request.encode())
+}
+
+fn tag(name: &str) -> Ask {
+    peer(&PeerRequest::Attributes(ReplicaAttributes {
+        key: "a".parse().unwrap(),
+        origin: replica(1).origin,
+        version: None,
+        revisions: Revisions {
+            tags: 1,
+            ..Revisions::default()
+        },
+        tags: vec![MetadataPair {
+            name: name.to_owned(),
+            value: String::new(),
+        }],
+        retention: None,
+        legal_hold: false,
+    }))
+}
+
+/// Each replicated write, with the action that it needs.
+fn writes() -> [(&'static str, Ask); 4] {
+    let marker = PeerMarker {
+        key: "a".parse().unwrap(),
+        replica: replica(4),
+    };
+    [
+        ("PutObject", replicated(Ask::put("/books/a", "two"), 2)),
+        ("PutObject", replicated(Ask::post("/books/a?uploads", ""), 3)),
+        ("PutObjectVersionTagging", tag("team")),
+        ("DeleteObject", peer(&PeerRequest::Marker(marker))),
+    ]
+}
+
+#[tokio::test]
+async fn an_upload_keeps_its_date_and_etag() {
+    let house = standby().await;
+    let send = |ask| replicated(ask, 2).by(&house, BOB);
+    let created = send(Ask::post("/books/a?uploads", "")).await.expect(200);
+    let target = format!("/books/a?uploadId={}", values(created.text(), "UploadId")[0]);
+    let part = send(Ask::put(&format!("{target}&partNumber=1"), "two"))
+        .await
+        .expect(200);
+    let etag = part.header("etag").unwrap();
+    let list = format!(
+        "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>"
+    );
+    let completed = send(Ask::post(&target, list)).await.expect(200);
+    let again = send(Ask::put("/books/a", "two")).await.expect(200);
+    assert_eq!(
+        again.header("x-amz-version-id"),
+        completed.header("x-amz-version-id")
+    );
+    let read = Ask::get("/books/a").ask(&house).await.expect(200);
+    assert_eq!(read.text(), "two");
+    assert_eq!(read.header("etag").unwrap(), format!("\"{ETAG}\""));
+    assert_eq!(
+        read.header("last-modified"),
+        Some("Thu, 01 Jan 1970 00:00:02 GMT")
+    );
+    assert_eq!(read.header("x-amz-replication-status"), Some("REPLICA"));
+}
+
+#[tokio::test]
+async fn the_role_decides_who_writes() {
+    let house = standby().await;
+    tag("team").by(&house, BOB).await.expect(200);
+    for ask in [
+        Ask::put("/books/a", "x"),
+        Ask::put("/books/b", "").header("x-amz-copy-source", "books/a"),
+        Ask::post("/books/a?uploads", ""),
+        Ask::delete("/books/a"),
+        Ask::delete("/books/a?tagging"),
+    ] {
+        ask.ask(&house).await.expect_error(409, "InvalidBucketState");
+    }
+    for (_, ask) in writes() {
+        ask.ask(&house).await.expect_error(403, "AccessDenied");
+    }
+    change(&house, ReplicationChange::Promote).await;
+    for (_, ask) in writes() {
+        ask.by(&house, BOB).await.expect_error(409, "InvalidBucketState");
+    }
+    Ask::put("/books/a", "x").ask(&house).await.expect(200);
+}
+
+#[tokio::test]
+async fn the_replication_user_can_only_replicate() {
+    let house = standby().await;
+    let copy = Ask::put("/books/b", "").header("x-amz-copy-source", "books/a");
+    let public = Ask::put("/books/b", "x").header("x-amz-acl", "public-read");
+    for (ask, status) in [
+        (Ask::get("/books/a"), 403),
+        (Ask::put("/books/a", "x"), 403),
+        (replicated(public, 2), 403),
+        (replicated(copy, 2), 400),
+        (replicated(Ask::get("/books/a"), 2), 400),
+        (replicated(Ask::delete("/books/a"), 2), 400),
+        (Ask::put("/books/a", "x").header(REPLICA_HEADER, "00"), 400),
+        (Ask::post("/books?holdfast-replication", "x"), 400),
+        (tag(""), 400),
+    ] {
+        ask.by(&house, BOB).await.expect(status);
+    }
+}
+
+#[tokio::test]
+async fn a_deny_stops_replication() {
+    let house = standby().await;
+    let requests = || {
+        let list = peer(&PeerRequest::List(ListVersions { after: None }));
+        writes().into_iter().chain([("ListBucketVersions", list)])
+    };
+    for (action, ask) in requests() {
+        let policy = format!(
+            r#"{{"Version": "2012-10-17", "Statement": [{{"Effect": "Deny", "Principal": "*", "Action": "s3:{action}", "Resource": "*"}}]}}"#
+        );
+        assert!(
+            Ask::put("/books?policy", policy)
+                .ask(&house)
+                .await
+                .status
+                .is_success()
+        );
+        ask.by(&house, BOB).await.expect_error(403, "AccessDenied");
+    }
+    Ask::delete("/books?policy").ask(&house).await.expect(204);
+    for (_, ask) in requests() {
+        ask.by(&house, BOB).await.expect(200);
+    }
+}
+
+#[tokio::test]
+async fn a_report_is_answered_with_the_missing_users() {
+    let house = standby().await;
+    let report = Report {
+        time: MillisUtc(0),
+        pending: 0,
+        sample: Vec::new(),
+        users: vec!["alice".to_owned(), "carol".to_owned()],
+        documents: Vec::new(),
+    };
+    let answer = peer(&PeerRequest::Report(report))
+        .by(&house, BOB)
+        .await
+        .expect(200);
+    let response = PeerResponse::decode(answer.body).unwrap();
+    assert!(matches!(response, PeerResponse::Gaps(gaps) if gaps.users == ["carol"]));
+}

@@ -1,0 +1,396 @@
+//! Replication between two clusters, with the test as the sender.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+use raft_types::commands::{
+    BindCluster, BucketTarget, ChangeObject, ConfigureBucket, DeleteBucket, ExpireObjects, ExpireTarget,
+    ObjectChange, SetVersioning,
+};
+use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
+use raft_types::document::PutDocument;
+use raft_types::records::{BucketLock, Retention, RetentionMode, VersionName, Versioning};
+use raft_types::replication::{
+    ListedVersion, MAX_AHEAD, Mark, Marks, Origin, Progress, ReplicaAttributes, ReplicaWrite,
+    ReplicatedContent, ReplicationChange, SiteRecord,
+};
+use raft_types::{ClusterId, FeatureLevel, MillisUtc, VersionId};
+
+use super::fixture::{Machine, bind, key};
+use crate::{history, replication};
+
+const KEY: &str = "key";
+
+fn rule(machine: &Machine, text: &str) -> Command {
+    Command::PutDocument(Box::new(PutDocument {
+        bucket: machine.bucket,
+        kind: DocumentKind::Replication,
+        text: text.to_owned(),
+        seen: None,
+    }))
+}
+
+/// A cluster whose bucket has Object Lock and a rule.
+fn cluster(id: u8) -> Machine {
+    let mut machine = Machine::founded(BindCluster {
+        cluster: ClusterId([id; 16]),
+        ..bind()
+    });
+    machine.session = machine.open_session(1, 1);
+    machine.attach_active("one");
+    machine.attach_active("two");
+    machine.bucket = machine.create_bucket("bucket");
+    machine.set_versioning(Versioning::Enabled);
+    machine.done(Command::ConfigureBucket(Box::new(ConfigureBucket {
+        bucket: BucketTarget::Existing(machine.bucket),
+        documents: Vec::new(),
+        lock: Some(BucketLock::default()),
+    })));
+    machine.done(rule(&machine, "rule"));
+    machine
+}
+
+fn pair() -> (Machine, Machine) {
+    let mut standby = cluster(2);
+    demote(&mut standby);
+    (cluster(1), standby)
+}
+
+fn change(machine: &mut Machine, change: ReplicationChange) -> Outcome {
+    machine.command(Command::replication(machine.bucket, change))
+}
+
+fn demote(machine: &mut Machine) {
+    assert_eq!(
+        change(machine, ReplicationChange::Demote("peer".parse().unwrap())),
+        Outcome::Done
+    );
+}
+
+fn site(machine: &Machine) -> SiteRecord {
+    replication::site(&machine.tables, machine.bucket)
+        .unwrap()
+        .unwrap()
+}
+
+/// Newest first.
+fn versions(machine: &Machine) -> Vec<ListedVersion> {
+    replication::list(&machine.tables, machine.bucket, None)
+        .unwrap()
+        .versions
+}
+
+fn origins(machine: &Machine) -> Vec<Origin> {
+    versions(machine)
+        .iter()
+        .map(|version| version.replica.origin)
+        .collect()
+}
+
+fn put(machine: &mut Machine) -> ListedVersion {
+    machine.put(KEY);
+    versions(machine).remove(0)
+}
+
+fn edit(machine: &mut Machine, change: ObjectChange) -> ListedVersion {
+    let version = versions(machine)[0].version;
+    machine.done(Command::ChangeObject(Box::new(ChangeObject {
+        bucket: machine.bucket,
+        key: key(KEY),
+        version,
+        change,
+        bypasses_governance: false,
+    })));
+    versions(machine).remove(0)
+}
+
+fn send(to: &mut Machine, version: &ListedVersion, in_parts: bool) -> Outcome {
+    let replica = version.replica;
+    let content = if replica.etag.is_none() {
+        ReplicatedContent::Marker(key(KEY))
+    } else if in_parts {
+        let upload = to.create_upload(KEY);
+        to.put_part(&upload, 1, version.size);
+        ReplicatedContent::Upload(Box::new(to.complete(&upload, &[1])))
+    } else {
+        let written = to.written(version.size);
+        ReplicatedContent::Object(Box::new(to.commit(KEY, written)))
+    };
+    change(to, ReplicationChange::Write(ReplicaWrite { replica, content }))
+}
+
+fn send_attributes(to: &mut Machine, version: &ListedVersion, remote: Option<VersionId>) {
+    let new = ReplicaAttributes {
+        key: key(KEY),
+        origin: version.replica.origin,
+        version: remote.map(VersionName::Id),
+        revisions: version.replica.revisions,
+        tags: Vec::new(),
+        retention: version.retention,
+        legal_hold: version.legal_hold,
+    };
+    to.committed(Command::replication(
+        to.bucket,
+        ReplicationChange::Attributes(new),
+    ));
+}
+
+fn sent(machine: &Machine, version: &ListedVersion) -> Command {
+    let marks = vec![Mark {
+        key: key(KEY),
+        version: version.version,
+        seen: version.replica.revisions,
+        progress: Progress::Sent("remote".to_owned()),
+    }];
+    let round = site(machine).round;
+    Command::replication(machine.bucket, ReplicationChange::Mark(Marks { round, marks }))
+}
+
+fn expires(machine: &mut Machine, version: VersionId, is_current: bool) -> bool {
+    let targets = vec![ExpireTarget {
+        key: key(KEY),
+        version,
+        is_current,
+        tags: Vec::new(),
+    }];
+    match machine.command(Command::ExpireObjects(ExpireObjects {
+        bucket: machine.bucket,
+        documents_revision: 0,
+        targets,
+    })) {
+        Outcome::Deleted(deletions) => matches!(deletions.results[0], DeleteResult::Gone(_)),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn replication_needs_level_7_and_versioning() {
+    let outcome = change(
+        &mut Machine::ready_at(FeatureLevel(6)),
+        ReplicationChange::Promote,
+    );
+    assert!(matches!(outcome, Outcome::Rejected(Rejection::Malformed(_))));
+    let mut machine = Machine::ready();
+    assert_eq!(
+        machine.rejection(rule(&machine, "rule")),
+        Rejection::ReplicationNeedsVersioning
+    );
+    machine.set_versioning(Versioning::Enabled);
+    machine.done(rule(&machine, "rule"));
+    let suspend = Command::SetVersioning(SetVersioning {
+        bucket: machine.bucket,
+        versioning: Versioning::Suspended,
+    });
+    assert_eq!(
+        machine.rejection(suspend.clone()),
+        Rejection::ReplicationNeedsVersioning
+    );
+    machine.done(rule(&machine, ""));
+    machine.done(suspend);
+}
+
+#[test]
+fn outdated_progress_leaves_a_version_pending() {
+    let mut machine = cluster(1);
+    let first = put(&mut machine);
+    let held = edit(&mut machine, ObjectChange::LegalHold(true));
+    machine.done(sent(&machine, &first));
+    let under_old_rule = sent(&machine, &held);
+    machine.done(rule(&machine, "other"));
+    assert_eq!(machine.rejection(under_old_rule), Rejection::Changed);
+    assert_eq!(site(&machine).pending, 1);
+    machine.done(sent(&machine, &held));
+    let status = replication::status(&machine.tables, machine.bucket, held.version);
+    assert_eq!(status.unwrap(), Some("COMPLETED"));
+}
+
+#[test]
+fn expiry_waits_until_a_version_is_sent() {
+    let mut machine = Machine::ready();
+    let null = put(&mut machine);
+    machine.set_versioning(Versioning::Enabled);
+    machine.done(rule(&machine, "rule"));
+    let pending = put(&mut machine);
+    put(&mut machine);
+    for version in [null, pending] {
+        assert!(!expires(&mut machine, version.version, false));
+        machine.done(sent(&machine, &version));
+        assert!(expires(&mut machine, version.version, false));
+    }
+}
+
+#[test]
+fn a_standby_takes_no_local_write() {
+    let (mut primary, mut standby) = pair();
+    send(&mut standby, &put(&mut primary), false);
+    let written = standby.written(1);
+    let commit = standby.commit(KEY, written);
+    assert_eq!(
+        standby.rejection(Command::CommitObject(Box::new(commit))),
+        Rejection::Standby
+    );
+    let version = versions(&standby)[0].version;
+    assert!(!expires(&mut standby, version, true));
+}
+
+#[test]
+fn a_duplicate_is_discarded() {
+    let (mut primary, mut standby) = pair();
+    standby.now.0 += 5000;
+    let version = put(&mut primary);
+    let first = send(&mut standby, &version, true);
+    assert_eq!(send(&mut standby, &version, false), first);
+    assert_eq!(standby.garbage(1).len(), 1);
+    assert_eq!(send(&mut standby, &version, true), first);
+    assert_eq!(standby.releases().len(), 1);
+    assert_eq!(versions(&standby)[0].replica, version.replica);
+}
+
+#[test]
+fn late_versions_keep_their_order_and_leave_the_past_alone() {
+    let (mut primary, mut standby) = pair();
+    let written = [(); 4].map(|()| put(&mut primary));
+    for index in [0, 3, 1, 2] {
+        send(&mut standby, &written[index], false);
+    }
+    assert_eq!(origins(&standby), origins(&primary));
+    let stored = versions(&standby);
+    let before_newest = history::object_at(&standby.tables, standby.bucket, &key(KEY), stored[0].version);
+    assert_eq!(before_newest.unwrap().unwrap().record.version, stored[3].version);
+}
+
+#[test]
+fn a_version_from_the_future_is_rejected() {
+    let (mut primary, mut standby) = pair();
+    primary.now.0 += MAX_AHEAD + 1;
+    assert_eq!(
+        send(&mut standby, &put(&mut primary), false),
+        Outcome::Rejected(Rejection::AheadOfClock)
+    );
+}
+
+#[test]
+fn attributes_never_go_back_or_weaken_compliance() {
+    let (mut primary, mut standby) = pair();
+    send(&mut standby, &put(&mut primary), false);
+    let retention = Retention {
+        mode: RetentionMode::Compliance,
+        until: MillisUtc(9_000_000),
+    };
+    edit(&mut primary, ObjectChange::Retention(retention));
+    let released = edit(&mut primary, ObjectChange::LegalHold(false));
+    let mut weakened = edit(&mut primary, ObjectChange::LegalHold(true));
+    weakened.retention = None;
+    weakened.replica.revisions.retention += 1;
+    for version in [&released, &weakened, &released] {
+        send_attributes(&mut standby, version, None);
+    }
+    let stored = versions(&standby).remove(0);
+    assert_eq!(stored.retention, Some(retention));
+    assert!(stored.legal_hold);
+}
+
+#[test]
+fn a_matched_copy_does_not_outrank_its_successor() {
+    let mut primary = cluster(1);
+    let [first, second] = [(); 2].map(|()| put(&mut primary));
+    let mut standby = cluster(2);
+    standby.now.0 += 5000;
+    let copy = put(&mut standby);
+    demote(&mut standby);
+    send_attributes(&mut standby, &first, Some(copy.version));
+    send(&mut standby, &second, false);
+    assert_eq!(origins(&standby), origins(&primary));
+}
+
+#[test]
+fn rows_go_with_their_version_and_bucket() {
+    let (mut primary, mut standby) = pair();
+    send(&mut standby, &put(&mut primary), false);
+    change(&mut standby, ReplicationChange::Promote);
+    for mut machine in [primary, standby] {
+        let version = versions(&machine)[0].version;
+        machine.delete(KEY, Some(VersionName::Id(version)));
+        machine.done(Command::DeleteBucket(DeleteBucket {
+            bucket: machine.bucket,
+        }));
+        assert!(replication::sites(&machine.tables).unwrap().is_empty());
+    }
+}
+
+/// The reference model of one side: a set of origins, of which the greatest is current.
+#[derive(Default)]
+struct Side {
+    is_standby: bool,
+    origins: BTreeSet<Origin>,
+    written: u64,
+}
+
+impl Side {
+    fn assert_matches(&self, machine: &Machine) {
+        let mut stored = origins(machine);
+        assert_eq!(stored.first(), self.origins.last());
+        stored.sort();
+        assert_eq!(stored, Vec::from_iter(self.origins.iter().copied()));
+        assert_eq!(site(machine).pending, self.written);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// Roles change freely, clocks drift, and any version can arrive anywhere, at any time and again.
+    #[test]
+    fn both_sides_converge(steps in prop::collection::vec((0..2_usize, 0..5_u8, 0..100_usize), 0..30)) {
+        converge(steps);
+    }
+}
+
+fn converge(steps: Vec<(usize, u8, usize)>) {
+    let mut sides = [1, 2].map(|id| (cluster(id), Side::default()));
+    let mut written: Vec<ListedVersion> = Vec::new();
+    for (side, action, number) in steps {
+        let (machine, model) = &mut sides[side];
+        machine.now.0 += number as u64;
+        match action {
+            0 if model.is_standby => {
+                change(machine, ReplicationChange::Promote);
+                model.is_standby = false;
+            }
+            0 => {
+                demote(machine);
+                model.is_standby = true;
+            }
+            1..=3 if !model.is_standby => {
+                if action == 1 {
+                    machine.delete(KEY, None);
+                } else {
+                    machine.put(KEY);
+                }
+                let version = versions(machine).remove(0);
+                model.origins.insert(version.replica.origin);
+                model.written += 1;
+                written.push(version);
+            }
+            _ if written.is_empty() => {}
+            _ => {
+                let version = &written[number % written.len()];
+                let outcome = send(machine, version, action == 2);
+                if model.is_standby {
+                    model.origins.insert(version.replica.origin);
+                } else {
+                    assert_eq!(outcome, Outcome::Rejected(Rejection::NotStandby));
+                }
+            }
+        }
+        model.assert_matches(machine);
+    }
+    for (machine, model) in &mut sides {
+        demote(machine);
+        for version in &written {
+            send(machine, version, false);
+            model.origins.insert(version.replica.origin);
+        }
+        model.assert_matches(machine);
+    }
+}
