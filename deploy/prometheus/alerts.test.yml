@@ -247,6 +247,18 @@ tests:
           - {labels: '{alertname="HoldfastHistoryShortened"}', value: 1}
       - {expr: *firing, eval_time: 11m, exp_samples: []}
 
+  - name: events wait for a target, and some are dropped
+    interval: 1m
+    input_series:
+      - *up
+      - *quorum
+      - {series: 'holdfast_events_lag_seconds{job="holdfast",instance="a"}', values: 0+60x9 0x10}
+      - {series: 'holdfast_events_dropped_total{job="holdfast",instance="a"}', values: 0x9 7x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 8m, exp_samples: [{labels: '{alertname="HoldfastEventsLate"}', value: 1}]}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="HoldfastEventsDropped"}', value: 1}]}
+
   - name: backups lag by 300 s, then fail, then catch up
     interval: 1m
     input_series:

@@ -181,6 +181,21 @@ groups:
           summary: Garbage cannot be deleted from backend {{ $labels.backend }}
           runbook: docs/reference/alerts.md#holdfastgarbagestuck
 
+      - alert: HoldfastEventsLate
+        expr: max by (job) (holdfast_events_lag_seconds{job="holdfast"}) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Bucket events have waited for a target for more than 5 minutes
+          runbook: docs/reference/alerts.md#holdfasteventslate
+
+      - alert: HoldfastEventsDropped
+        expr: sum by (job) (increase(holdfast_events_dropped_total{job="holdfast"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Bucket events were dropped before their delivery
+          runbook: docs/reference/alerts.md#holdfasteventsdropped
+
       - alert: HoldfastHistoryShortened
         expr: max by (job) (holdfast_history_shortened_buckets{job="holdfast"}) > 0
         for: 1m

@@ -23,6 +23,8 @@ mod configuration;
 mod copy;
 pub mod current;
 mod error;
+#[doc(hidden)]
+pub mod feed;
 mod identity;
 mod intent;
 mod list;
@@ -483,6 +485,27 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
                 StorageClasses::new(),
             ))
         }
+    }
+
+    /// One page of a bucket's change feed; `None` if the changes after the cursor are not all available.
+    #[doc(hidden)]
+    fn read_changes(
+        &self,
+        _view: Self::View,
+        _caller: Caller,
+        _request: feed::ReadChanges,
+    ) -> impl Future<Output = Result<Option<feed::ChangePage>, Error>> + Send {
+        ready(Err(Error::NotImplemented))
+    }
+
+    /// Completes when a read after the cursor may have a new result.
+    #[doc(hidden)]
+    fn await_changes(
+        &self,
+        _bucket: raft_types::BucketId,
+        _cursor: feed::FeedCursor,
+    ) -> impl Future<Output = ()> + Send {
+        std::future::pending()
     }
 
     /// Like [`list_parts`](Self::list_parts), with the upload's storage class unless that is `STANDARD`.

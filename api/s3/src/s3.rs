@@ -23,6 +23,7 @@ mod checksum;
 mod config;
 mod cors;
 mod error;
+mod event_record;
 mod incoming;
 mod misdirected;
 mod observe;
@@ -41,6 +42,8 @@ use crate::{code, time};
 
 pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
+#[doc(hidden)]
+pub use event_record::event_record;
 pub use observe::{Ending, RequestDetails, RequestObserver, RequestRecord};
 #[doc(hidden)]
 pub use observed_call::ObservedCall;

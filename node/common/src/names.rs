@@ -123,6 +123,10 @@ pub const NOTIFICATIONS_FAILED: &str = "s3o_notification_failed_total";
 pub const NOTIFICATIONS_DROPPED: &str = "s3o_notification_dropped_total";
 pub const NOTIFICATION_QUEUE: &str = "s3o_notification_queue_depth";
 pub const NOTIFICATION_DURATION: &str = "s3o_notification_duration_seconds";
+pub const EVENTS_SENT: &str = "holdfast_events_sent_total";
+pub const EVENTS_FAILURES: &str = "holdfast_events_failures_total";
+pub const EVENTS_DROPPED: &str = "holdfast_events_dropped_total";
+pub const EVENTS_LAG: &str = "holdfast_events_lag_seconds";
 pub const RATE_LIMIT_REJECTIONS: &str = "s3o_rate_limit_rejections_total";
 pub const TENANT_REJECTIONS: &str = "holdfast_tenant_rejections_total";
 pub const ADMISSION_REJECTIONS: &str = "s3o_admission_rejections_total";
@@ -542,6 +546,26 @@ pub const CATALOGUE: &[Metric] = &[
         "Expired items that were left for the next run, because they are locked or have changed.",
     ),
     counter(LIFECYCLE_RUNS, &["status"], "Finished runs of the lifecycle job."),
+    counter(
+        EVENTS_SENT,
+        &["target"],
+        "Events that the target of a notification rule has accepted.",
+    ),
+    counter(
+        EVENTS_FAILURES,
+        &["target"],
+        "Failed attempts to deliver a batch of events to a target.",
+    ),
+    counter(
+        EVENTS_DROPPED,
+        &[],
+        "Events evicted from a full change feed while they waited for a target.",
+    ),
+    gauge(
+        EVENTS_LAG,
+        &[],
+        "Age of the oldest event that waits for a target. Reported by the leader.",
+    ),
     counter(
         NOTIFICATIONS_SENT,
         &["endpoint", "event_type"],

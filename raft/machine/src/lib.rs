@@ -13,6 +13,8 @@
 
 pub mod apply;
 #[doc(hidden)]
+pub mod feed;
+#[doc(hidden)]
 pub mod history;
 pub mod invariants;
 pub mod listed;

@@ -20,6 +20,8 @@ pub mod current;
 pub mod document;
 pub mod feature_level;
 #[doc(hidden)]
+pub mod feed;
+#[doc(hidden)]
 pub mod history;
 pub mod ids;
 pub mod keys;

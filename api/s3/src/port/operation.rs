@@ -86,6 +86,8 @@ operations! {
         DeleteBucketEncryption, DeleteBucketOwnershipControls, DeletePublicAccessBlock,
     }
     added {
+        GetBucketChanges like ListMultipartUploads,
+        ListenBucketNotification like ListMultipartUploads,
         RestoreObject like GetObjectAttributes,
         PutBucketNotificationConfiguration like PutBucketCors,
         PutBucketReplication like PutBucketCors,

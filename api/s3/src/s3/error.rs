@@ -17,6 +17,8 @@ pub(crate) struct S3Error {
     code: ErrorCode,
     /// Replaces the name of `code` in the document.
     name: Option<&'static str>,
+    /// Replaces the status of `code`.
+    status: Option<http::StatusCode>,
     message: Option<Cow<'static, str>>,
     details: Vec<(&'static str, String)>,
     headers: Vec<(HeaderName, HeaderValue)>,
@@ -39,6 +41,7 @@ impl S3Error {
         Self {
             code,
             name: None,
+            status: None,
             message: None,
             details: Vec::new(),
             headers: Vec::new(),
@@ -122,6 +125,16 @@ impl S3Error {
     pub(crate) fn named(mut self, name: &'static str) -> Self {
         self.name = Some(name);
         self
+    }
+
+    /// Sends a status that no [`ErrorCode`] has.
+    pub(crate) fn with_status(mut self, status: http::StatusCode) -> Self {
+        self.status = Some(status);
+        self
+    }
+
+    pub(crate) fn status(&self) -> http::StatusCode {
+        self.status.unwrap_or(self.code.status())
     }
 
     /// The text of `<Code>`.

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -39,6 +40,8 @@ pub(crate) enum Content<R> {
     },
     /// Bytes of unknown length.
     Unsized(R),
+    /// Lines of an event stream.
+    Events(BoxStream<'static, Bytes>),
     /// A document that is not finished yet.
     KeepAlive(KeepAlive),
 }
@@ -110,7 +113,7 @@ impl<R> Reply<R> {
         let body = response.body_mut();
         let length = match &body.content {
             // A HEAD response reports the length of the body that it omits.
-            Content::Empty | Content::Unsized(_) | Content::KeepAlive(_) => None,
+            Content::Empty | Content::Unsized(_) | Content::Events(_) | Content::KeepAlive(_) => None,
             Content::Whole(bytes) => Some(bytes.len() as u64),
             Content::Stream { remaining, .. } => Some(*remaining),
         };
@@ -177,7 +180,7 @@ where
         let ended = match &this.content {
             Content::Empty | Content::Whole(_) => true,
             Content::Stream { remaining, .. } => *remaining == 0,
-            Content::Unsized(_) => false,
+            Content::Unsized(_) | Content::Events(_) => false,
             Content::KeepAlive(keep_alive) => keep_alive.ended,
         };
         if ended {
@@ -195,7 +198,7 @@ where
             Content::Empty => SizeHint::with_exact(0),
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Content::Stream { remaining, .. } => SizeHint::with_exact(*remaining),
-            Content::Unsized(_) | Content::KeepAlive(_) => SizeHint::default(),
+            Content::Unsized(_) | Content::Events(_) | Content::KeepAlive(_) => SizeHint::default(),
         }
     }
 }
@@ -216,6 +219,10 @@ where
                 take(next, remaining).map(|bytes| (bytes, None))
             }
             Self::Unsized(stream) => return stream.poll_next_unpin(context).map_ok(|bytes| (bytes, None)),
+            Self::Events(lines) => match ready!(lines.poll_next_unpin(context)) {
+                Some(bytes) => Ok((bytes, None)),
+                None => return Poll::Ready(None),
+            },
             Self::KeepAlive(keep_alive) => Ok(ready!(keep_alive.poll_next(context))),
         };
         Poll::Ready(Some(next))
@@ -262,7 +269,7 @@ impl<R> std::fmt::Debug for ReplyBody<R> {
         let content = match &self.content {
             Content::Empty => "Empty",
             Content::Whole(_) => "Whole",
-            Content::Stream { .. } | Content::Unsized(_) => "Stream",
+            Content::Stream { .. } | Content::Unsized(_) | Content::Events(_) => "Stream",
             Content::KeepAlive(_) => "KeepAlive",
         };
         f.debug_tuple("ReplyBody").field(&content).finish()

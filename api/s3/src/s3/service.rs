@@ -28,7 +28,7 @@ use super::error::{Framing, S3Error};
 use super::incoming::{Payload, Tracked};
 use super::misdirected;
 use super::observe::{RequestObserver, RequestRecord, Watch};
-use super::ops::{COPY_SOURCE, Call, DocumentMemory, FORM_MEMORY, dispatch, post_object};
+use super::ops::{COPY_SOURCE, Call, DocumentMemory, FORM_MEMORY, Waiters, dispatch, post_object};
 use super::reply::{Content, Reply, ReplyBody};
 use super::request::{
     Headers, Query, Target, bucket_of_host, check_amz_headers, echo_customer_key, guard, host,
@@ -57,6 +57,7 @@ pub(crate) struct Inner<G> {
     pub(crate) bodies: BodyResources,
     pub(crate) documents: DocumentMemory,
     pub(crate) forms: DocumentMemory,
+    pub(crate) waiters: Waiters,
     signing_keys: SigningKeys,
     observer: Arc<dyn RequestObserver>,
     ids: RequestIds,
@@ -113,6 +114,7 @@ impl<G: ObjectGateway> S3Service<G> {
             auth: config.auth(),
             documents: DocumentMemory::new(config.limits.document_memory),
             forms: DocumentMemory::new(FORM_MEMORY),
+            waiters: Waiters::default(),
             config,
             bodies,
             signing_keys: SigningKeys::new(),
@@ -492,7 +494,7 @@ pub(super) fn finish<R>(
 
 /// Builds an error response.
 fn refusal<R>(parts: &Parts, error: &S3Error, watch: &mut Watch, host_id: &str) -> Reply<R> {
-    let mut reply = Reply::empty(error.code().status());
+    let mut reply = Reply::empty(error.status());
     for (name, value) in error.headers() {
         reply.headers.insert(name.clone(), value.clone());
     }

@@ -35,6 +35,7 @@ mod stream_stalls;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod waiting;
 
 pub(crate) use crate::surface::BoxError;
 pub use crate::surface::S3Surface;

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_s3::port::TlsVersion;
+use api_s3::port::feed::SharedListener;
 use api_s3::s3::RequestIds;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
-use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use raft_trace::Instrument;
@@ -21,6 +22,7 @@ use super::activity::Activity;
 use super::phase::Phases;
 use super::response_body::AnswerBody;
 use super::routes::Routes;
+use super::waiting::WaitingRequest;
 use super::{S3Surface, server::Counters};
 use crate::telemetry::{answered_for_the_surface, for_request, request_span};
 
@@ -47,7 +49,9 @@ pub(super) struct Peer {
 /// Counts a request as running until it is dropped.
 pub(super) struct RequestGuard {
     gauge: metrics::Gauge,
-    _slot: Option<OwnedSemaphorePermit>,
+    slot: Option<OwnedSemaphorePermit>,
+    /// Holds the slot instead, for a request that may wait for changes.
+    _waiting: Option<SharedListener>,
 }
 
 impl RequestGuard {
@@ -55,7 +59,8 @@ impl RequestGuard {
         gauge.increment(1.0);
         Self {
             gauge: gauge.clone(),
-            _slot: slot,
+            slot,
+            _waiting: None,
         }
     }
 }
@@ -147,7 +152,15 @@ pub(super) async fn answer<S: S3Surface>(
             answer.map(|body| AnswerBody::own(body, in_flight))
         }
         (None, Some(surface)) => {
-            let counted = RequestGuard::new(shared.counters.in_flight(request.method()), slot);
+            let mut counted = RequestGuard::new(shared.counters.in_flight(request.method()), slot);
+            if request.method() == Method::GET && request.uri().query().is_some() {
+                let waiting: SharedListener = Arc::new(WaitingRequest::new(
+                    counted.slot.take(),
+                    shared.phases.subscribe(),
+                ));
+                request.extensions_mut().insert(Arc::clone(&waiting));
+                counted._waiting = Some(waiting);
+            }
             let id = shared.ids.next();
             let path = request.uri().clone();
             request.extensions_mut().insert(id);

@@ -85,13 +85,19 @@ impl RequestLog {
                 })
                 .increment(1);
         }
-        of_method.duration.record(record.duration.as_secs_f64());
-        of_method.first_byte.record(record.first_byte.as_secs_f64());
+        let operation = operation_of(record, details);
+        // These wait on purpose, and would set off the latency alerts.
+        if !matches!(
+            operation,
+            Some(Operation::GetBucketChanges | Operation::ListenBucketNotification)
+        ) {
+            of_method.duration.record(record.duration.as_secs_f64());
+            of_method.first_byte.record(record.first_byte.as_secs_f64());
+        }
         of_method.request_size.record(record.bytes_in as f64);
         of_method.response_size.record(record.bytes_out as f64);
 
         let position = |operation| Operation::ALL.iter().position(|known| *known == operation);
-        let operation = operation_of(record, details);
         let index = operation.and_then(position).unwrap_or(Operation::ALL.len());
         let outcome = outcome(record.ending, status);
         if let Some(action) = details.sts_action {

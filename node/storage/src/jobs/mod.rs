@@ -18,6 +18,7 @@ mod compare_disks;
 mod control;
 mod convert;
 mod deletion;
+mod deliver;
 mod discard;
 mod drain;
 mod fence_silent;
@@ -55,6 +56,7 @@ mod sweep_range;
 mod tests;
 mod tick;
 mod transfer;
+mod trim_feeds;
 mod watch_backends;
 mod watch_load;
 
@@ -200,6 +202,8 @@ enum JobError {
     /// The thread that read the state panicked, or the process is going down.
     #[error("failed to read the metadata")]
     Reader(#[from] tokio::task::JoinError),
+    #[error("failed to read the notification rules of a bucket")]
+    NotificationRules(#[source] api_s3::port::Error),
     /// The keyring was not written.
     #[error(transparent)]
     Keys(#[from] KeysError),
@@ -321,6 +325,7 @@ impl Jobs {
         jobs.spawn(keep_lock_clock::KeepLockClock);
         jobs.spawn(keep_session::KeepSession(lost));
         jobs.spawn(notify::Notify::default());
+        jobs.spawn(deliver::Deliver::default());
         jobs.spawn(prove_keys::ProveKeys::default());
         jobs.spawn(skip_unreachable::SkipUnreachable::default());
         jobs.spawn(suspect::MarkSuspects {
@@ -343,6 +348,7 @@ impl Jobs {
         jobs.add(|_| convert::Convert::<false>::default());
         jobs.add(|_| drain::Drain);
         jobs.add(|_| history::History::default());
+        jobs.add(|_| trim_feeds::TrimFeeds);
         jobs.add(|_| keep_epochs::KeepEpochs);
         jobs.add(|_| keep_keyring::KeepKeyring);
         jobs.add(|_| lifecycle::Lifecycle::default());

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api_s3::documents::BucketDocuments;
 use api_s3::documents::website::Website;
+use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::{
     BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
@@ -315,6 +316,19 @@ impl ObjectGateway for Gateway {
         request: ListObjects,
     ) -> Result<(ListPage, StorageClasses), Error> {
         self.do_list_objects(view, caller, request).await
+    }
+
+    async fn read_changes(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: ReadChanges,
+    ) -> Result<Option<ChangePage>, Error> {
+        self.do_read_changes(view, caller, request).await
+    }
+
+    async fn await_changes(&self, bucket: raft_types::BucketId, cursor: FeedCursor) {
+        self.do_await_changes(bucket, cursor).await;
     }
 
     async fn create_upload(

@@ -79,5 +79,5 @@ fn resource_v2(target: &str) -> String {
     signed.retain(|pair| !UNSIGNED_IN_V2.iter().any(|name| pair.starts_with(*name)));
     signed.sort_unstable();
     let separator = if signed.is_empty() { "" } else { "?" };
-    format!("{path}{separator}{}", signed.join("&"))
+    format!("{path}{separator}{}", signed.join("&").replace("%3A", ":"))
 }

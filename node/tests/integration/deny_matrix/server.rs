@@ -387,6 +387,14 @@ impl Server {
             .await
             .map_err(|error| format!("{error:?}"))?;
         let (head, body) = response.into_parts();
+        // An event stream has no end.
+        if head
+            .headers
+            .get("content-type")
+            .is_some_and(|kind| kind == "text/event-stream")
+        {
+            return Ok(Response::from_parts(head, String::new()));
+        }
         let body = body.collect().await.map_err(|error| format!("{error:?}"))?;
         Ok(Response::from_parts(
             head,

@@ -148,6 +148,14 @@ rows:
     request: "GET /$BUCKET?versions&max-keys=7&prefix=f%2F&delimiter=%2F"
     needs: [ListBucketVersions]
     facts: *listed
+  - name: GetBucketChanges
+    request: "GET /$BUCKET?changes&max-keys=7&prefix=f%2F"
+    needs: [ListBucket]
+    facts: {Prefix: f/, MaxKeys: 7}
+  - name: ListenBucketNotification
+    request: "GET /$BUCKET?events=s3%3AObjectCreated%3APut&prefix=f%2F"
+    needs: [ListBucket]
+    facts: {Prefix: f/, MaxKeys: 1000}
   - name: ListMultipartUploads
     request: "GET /$BUCKET?uploads&max-uploads=7&prefix=f%2F&delimiter=%2F"
     needs: [ListBucketMultipartUploads]

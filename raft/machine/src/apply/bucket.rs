@@ -80,6 +80,7 @@ pub(super) fn delete<T: ReadTables>(
     }
     super::transfer::delete_all(context, bucket, &record)?;
     super::document::delete_all(context, bucket)?;
+    super::feed::close(context, bucket)?;
     super::replication::delete_bucket(context, bucket)?;
     if record.lock.is_some() {
         super::lock::remove_bucket(context)?;

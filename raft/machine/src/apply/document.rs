@@ -62,6 +62,9 @@ pub(super) fn replace<T: ReadTables>(
     if kind == DocumentKind::Replication {
         super::replication::set_rule(context, bucket, !text.is_empty())?;
     }
+    if kind == DocumentKind::Notification {
+        super::feed::replace_rules(context, bucket, !text.is_empty())?;
+    }
     let key = DocumentKey { kind, bucket };
     if text.is_empty() {
         context.delete(&key);

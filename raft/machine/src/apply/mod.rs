@@ -27,6 +27,7 @@ mod delete;
 mod document;
 mod drain;
 mod events;
+mod feed;
 mod history;
 mod import;
 mod job;

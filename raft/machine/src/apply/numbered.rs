@@ -212,6 +212,7 @@ fn dispatch<T: ReadTables>(
         Command::ChangeObject(command) => configuration::change_object(context, *command),
         Command::AdvanceLockClock(command) => lock::advance_clock(context, &command),
         Command::AdvanceEvents(command) => events::advance(context, command),
+        Command::ChangeFeed(command) => super::feed::change(context, *command),
         Command::CopyReference(command) => copy::copy_reference(context, *command),
         Command::CreateUpload(command) => upload::create(context, *command),
         Command::CommitPart(command) => upload::commit_part(context, *command),

@@ -6,6 +6,7 @@
 
 mod blobs;
 mod classes;
+mod feed;
 mod history;
 mod names;
 mod objects;
@@ -170,6 +171,8 @@ pub fn violations(tables: &impl ReadTables) -> Result<Vec<Violation>, Fault> {
     }
     let found = history.i22_tables_agree(&world).into_iter();
     violations.extend(found.map(|detail| Violation { id: "I22", detail }));
+    let found = feed::feeds_match_rows(tables)?.into_iter();
+    violations.extend(found.map(|detail| Violation { id: "I23", detail }));
     let found = replication::tables_agree(tables, &world)?.into_iter();
     violations.extend(found.map(|detail| Violation { id: "I24", detail }));
     Ok(violations)

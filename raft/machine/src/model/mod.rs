@@ -526,6 +526,7 @@ impl Model {
             Command::AddUsage(_)
             | Command::ChangeReplication(_)
             | Command::AssignHost(_)
+            | Command::ChangeFeed(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutDocument(_)

@@ -29,7 +29,7 @@ pub struct Transaction<'t, T> {
 }
 
 /// Tables whose few rows nearly every command reads: they are read from the base once per transaction.
-const HOT: [Table; 8] = [
+const HOT: &[Table] = &[
     Table::History,
     Table::Cluster,
     Table::Buckets,
@@ -38,6 +38,7 @@ const HOT: [Table; 8] = [
     Table::Epochs,
     Table::Reservations,
     Table::Keys,
+    Table::Feeds,
 ];
 
 /// Limit of rows carried to the next transaction. Beyond it the cache starts empty.
@@ -116,6 +117,15 @@ impl<'t, T: ReadTables> Transaction<'t, T> {
     /// How many rows the present command has written.
     pub(crate) fn written(&self) -> usize {
         self.undo.len()
+    }
+
+    /// A row as it was before the present command.
+    pub(crate) fn get_before_command(&self, key: &[u8]) -> Result<Option<Bytes>, StorageFault> {
+        match self.undo.iter().find(|(written, _)| written[..] == *key) {
+            Some((_, Some(slot))) => Ok(slot.value.clone()),
+            Some((_, None)) => self.base.get(key),
+            None => self.get(key),
+        }
     }
 
     /// Takes back everything that the present command has written.

@@ -6,6 +6,7 @@ use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
 use crate::codec::extensible;
 use crate::document::PutDocument;
+use crate::feed::ChangeFeed;
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
 use crate::website::AssignHost;
@@ -200,6 +201,8 @@ extensible! {
         240 => ChangeHistory(Box<ChangeHistory>),
         /// Stores or deletes a notification, replication or website document.
         241 => PutDocument(Box<PutDocument>),
+        /// Leases or trims a change feed, or moves the cursor of one of its targets.
+        242 => ChangeFeed(Box<ChangeFeed>),
         /// Changes the replication state of a bucket, or applies a replicated write.
         244 => ChangeReplication(Box<ChangeReplication>),
         /// Assigns or frees the host name of a website.

@@ -115,6 +115,12 @@ extensible! {
         0x70 => Documents,
         /// Custom host names of websites.
         0x71 => WebsiteHosts,
+        /// The bounds and cursors of each bucket's change feed.
+        0x78 => Feeds,
+        /// The events of the change feeds.
+        0x79 => FeedEvents,
+        /// Replaced notification rules whose events are still in a feed.
+        0x7a => FormerRules,
         /// The replication state of buckets.
         0x80 => Sites,
         /// The origins and remote ids of versions.
@@ -186,6 +192,9 @@ impl Table {
             Table::Snapshots => "snapshots",
             Table::Documents => "documents",
             Table::WebsiteHosts => "website_hosts",
+            Table::Feeds => "feeds",
+            Table::FeedEvents => "feed_events",
+            Table::FormerRules => "former_rules",
             Table::Sites => "sites",
             Table::Tracked => "tracked",
             Table::Pending => "pending",

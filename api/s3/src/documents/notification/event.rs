@@ -22,7 +22,6 @@ macro_rules! events {
 
 events! {
     Put "s3:ObjectCreated:Put";
-    Post "s3:ObjectCreated:Post";
     Copy "s3:ObjectCreated:Copy";
     CompleteMultipartUpload "s3:ObjectCreated:CompleteMultipartUpload";
     Delete "s3:ObjectRemoved:Delete";

@@ -7,6 +7,7 @@ mod configuration;
 mod copy;
 mod delete;
 mod document;
+mod feed;
 mod form;
 mod list;
 pub(crate) mod list_metadata;
@@ -30,6 +31,7 @@ use http_body::Body;
 
 pub(crate) use copy::{COPY_SOURCE, copy_source_target};
 pub(crate) use document::{DocumentMemory, read as read_document};
+pub(crate) use feed::Waiters;
 pub(crate) use form::{FORM_MEMORY, post_object};
 pub(crate) use read::website_page;
 
@@ -130,6 +132,8 @@ where
         Op::CopyObject => Box::pin(copy::copy_object(call)).await,
         Op::UploadPartCopy => Box::pin(copy::copy_part(call)).await,
         Op::ListObjectVersions => versions::list_versions(call).await,
+        Op::GetBucketChanges => Box::pin(feed::get_changes(call)).await,
+        Op::ListenBucketNotification => Box::pin(feed::listen(call)).await,
         Op::DeleteObjectTagging => Box::pin(attributes::change(operation, call, "")).await,
         _ if call.target.key().is_some() => Box::pin(attributes::get(operation, call)).await,
         _ if call.parts.method == http::Method::DELETE => {

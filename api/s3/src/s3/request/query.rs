@@ -105,6 +105,13 @@ impl<'r> Query<'r> {
                 continue;
             }
             let value = value.map_err(|_| ErrorCode::InvalidUri)?;
+            // MinIO's clients repeat this parameter for each pattern.
+            if name == "events"
+                && let Some(known) = parameters.iter_mut().find(|known| known.name == name)
+            {
+                known.value = format!("{},{value}", known.value).into();
+                continue;
+            }
             if is_repeated && super::route::is_unimplemented(&name) {
                 return Err(S3Error::query_not_implemented(&name));
             }

@@ -75,6 +75,8 @@ const TABLE: &[Row] = rows! {
     GET Bucket ["requestPayment"] GetBucketRequestPayment &[];
     GET Bucket ["tagging"] GetBucketTagging &[];
     GET Bucket ["website"] GetBucketWebsite &[];
+    GET Bucket ["changes"] GetBucketChanges &["after", "max-keys", "prefix", "wait"];
+    GET Bucket ["events"] ListenBucketNotification &["ping", "prefix", "suffix"];
     GET Bucket ["versions"] ListObjectVersions
         &["delimiter", "encoding-type", "key-marker", "max-keys", "prefix", "version-id-marker"];
     GET Bucket ["uploads"] ListMultipartUploads
@@ -137,7 +139,6 @@ const FEATURES: &[&str] = &[
     "abac",
     "analytics",
     "bucket-region",
-    "events",
     "intelligent-tiering",
     "inventory",
     "lambdaArn",

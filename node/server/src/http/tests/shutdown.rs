@@ -167,3 +167,18 @@ async fn every_interface_is_ipv4_too() {
             .is_ok()
     );
 }
+
+#[tokio::test]
+async fn waiting_request_frees_its_slot_and_ends_with_the_drain() {
+    let running = start_with(LONG_TIMEOUTS, "server: {max_concurrent_requests: 1}", None);
+    let mut client = Raw::connect(running.address).await;
+    client.send("GET /wait?changes HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    running.surface.held.acquire().await.unwrap().forget();
+    let mut other = Raw::connect(running.address).await;
+    assert_eq!(other.get("/").await.status(), 200);
+    drop(other);
+
+    let draining = tokio::spawn(running.server.drain(SOON));
+    assert_eq!(client.answer().await.body, b"draining");
+    assert_eq!(soon(draining).await.unwrap(), Drained::Whole);
+}

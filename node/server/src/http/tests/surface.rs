@@ -27,6 +27,7 @@ pub(super) const REFUSAL: &str = "<Error><Code>AccessDenied</Code><Message>Not f
 /// Serves by path:
 /// - `/echo` responds with the body;
 /// - `/hold` waits until it is released;
+/// - `/wait` gives up its slot, and waits until the server drains;
 /// - `/panic` panics;
 /// - `/broken` panics in its body;
 /// - `/endless` never stops sending;
@@ -123,6 +124,14 @@ impl TestSurface {
                 self.held.add_permits(1);
                 self.release.acquire().await.unwrap().forget();
                 TestBody::text("released")
+            }
+            "/wait" => {
+                let listener: api_s3::port::feed::SharedListener =
+                    request.extensions().get().cloned().unwrap();
+                listener.release_slot();
+                self.held.add_permits(1);
+                listener.draining().await;
+                TestBody::text("draining")
             }
             "/panic" => panic!("a handler panics, as it was told to"),
             "/broken" => TestBody::Broken,

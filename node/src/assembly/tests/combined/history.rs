@@ -97,11 +97,13 @@ impl History {
         let mut world = World::new(self.seed);
         let mut steps_begun = 0;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let mut consumers = super::feeds::Consumers::default();
             for (action, seed) in &self.steps {
                 steps_begun += 1;
                 world.rng = Rng::with_seed((*seed).into());
                 world.journal.push(action.name.to_owned());
                 (action.run)(&mut world);
+                consumers.check(&world);
                 world.end_action();
             }
             super::audit::check_when_quiet(&mut world);

@@ -16,6 +16,7 @@ mod cluster;
 mod coded_recoveries;
 mod coverage;
 mod declarations;
+mod feeds;
 mod held_jobs;
 mod history;
 mod holds;

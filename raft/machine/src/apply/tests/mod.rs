@@ -12,6 +12,7 @@ mod copies;
 mod declarations;
 mod drains;
 mod epochs;
+mod feed;
 mod fixture;
 mod history;
 mod keys;

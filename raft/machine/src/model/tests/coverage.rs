@@ -139,6 +139,9 @@ const UNREACHED: &[Table] = &[
     Table::Documents,
     Table::BucketDocuments,
     Table::Events,
+    Table::Feeds,
+    Table::FeedEvents,
+    Table::FormerRules,
 ];
 
 /// The name of a variant: what stands before its fields.

@@ -1,6 +1,7 @@
 //! Delivery of events to webhooks. The size of an object identifies its event.
 
 mod receiver;
+mod rules;
 
 use node_common::Webhook;
 use raft_machine::queries;

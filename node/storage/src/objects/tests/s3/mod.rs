@@ -11,6 +11,7 @@ mod copying;
 mod deleting;
 mod documents;
 mod expected_owner;
+mod feed;
 mod fuzz;
 mod header_v2;
 mod hostile;

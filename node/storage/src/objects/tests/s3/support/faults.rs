@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::*;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
@@ -106,6 +107,10 @@ impl ObjectGateway for TestGateway {
         self.world().gateway.bucket_documents(view, bucket).await
     }
 
+    async fn await_changes(&self, bucket: raft_types::BucketId, cursor: FeedCursor) {
+        self.world().gateway.await_changes(bucket, cursor).await;
+    }
+
     fn object_details(&self, handle: &Self::Handle) -> ObjectDetails {
         self.world().gateway.object_details(handle)
     }
@@ -181,6 +186,7 @@ impl ObjectGateway for TestGateway {
         delete_versions(bucket: BucketName, versions: Vec<DeleteVersion>) -> Vec<Result<DeletedObject, Error>>;
         list_objects(request: ListObjects) -> ListPage;
         list_versions(request: ListVersions) -> VersionPage;
+        read_changes(request: ReadChanges) -> Option<ChangePage>;
         create_upload(request: CreateUpload) -> CreatedUpload;
         list_parts(request: ListParts) -> PartPage;
         list_parts_with_class(request: ListParts) -> (PartPage, Option<String>);

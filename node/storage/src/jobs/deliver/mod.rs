@@ -1,0 +1,198 @@
+//! Delivers the change feeds to the targets of notification rules. Pausing `notify` pauses this job too.
+//!
+//! Each pair of bucket and target has its own cursor, task and backoff, so none delays another.
+
+mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use node_common::names;
+use raft::{RowWatch, View};
+use raft_machine::{feed, queries};
+use raft_types::current::{Row, Table};
+use raft_types::feed::{FeedKey, RETENTION};
+use raft_types::keys::KeyRange;
+use raft_types::{BucketId, BucketName};
+use tokio::task::JoinSet;
+
+use self::worker::Worker;
+use super::runner::{Job, Scope, Turn};
+use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
+use crate::objects::{DeliveryStatus, Gateway};
+
+const POLL: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Deliver {
+    /// `None` while this node does not lead.
+    watch: Option<RowWatch>,
+    buckets: BTreeMap<BucketId, Vec<Delivery>>,
+}
+
+struct Delivery {
+    bucket_name: BucketName,
+    status: DeliveryStatus,
+    attempts: Attempts,
+}
+
+#[derive(Default)]
+struct Attempts {
+    /// At most one worker, which is aborted when this is dropped.
+    running: JoinSet<Result<(), worker::Failure>>,
+    backoff: Duration,
+    /// When to retry, and why.
+    failure: Option<(Instant, String)>,
+}
+
+impl Job for Deliver {
+    const SCOPE: Scope = Scope::Leader("deliver-events");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
+    const TRACES_STEPS: bool = false;
+
+    async fn wait(&mut self, shared: &Shared) {
+        next_tick(POLL.min(shared.times.repair_tick)).await;
+    }
+
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        self.refresh(shared).await?;
+        let may_run = !self.buckets.is_empty() && shared.may_run(JobId::Notify);
+        for (bucket, deliveries) in &mut self.buckets {
+            for delivery in deliveries {
+                if may_run {
+                    delivery.drive(shared, *bucket);
+                } else {
+                    delivery.attempts = Attempts::default();
+                }
+            }
+        }
+        self.report(shared);
+        Ok(())
+    }
+
+    async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        if self.watch.is_some() || !self.buckets.is_empty() {
+            *self = Self::default();
+            self.report(shared);
+        }
+        Ok(())
+    }
+}
+
+impl Deliver {
+    /// Reloads the buckets whose feeds were written. A failure drops the watch, so the next step reloads all.
+    async fn refresh(&mut self, shared: &Shared) -> Result<(), JobError> {
+        let watch = self
+            .watch
+            .take()
+            .unwrap_or_else(|| shared.metadata.handle().watch_rows());
+        let written = watch.take(&KeyRange::of_table(Table::Feeds).lower);
+        let view = shared.metadata.local();
+        let changed: BTreeSet<BucketId> = match written {
+            Some(keys) => keys
+                .iter()
+                .filter_map(|key| Some(FeedKey::decode_key(key).ok()?.bucket))
+                .collect(),
+            None => {
+                let all = view.query(feed::buckets).await?;
+                self.buckets.keys().copied().chain(all).collect()
+            }
+        };
+        for bucket in changed {
+            let gateway = shared.gateway.clone();
+            let view = view.clone();
+            let mut deliveries = tokio::task::spawn_blocking(move || load(&gateway, &view, bucket)).await??;
+            for old in self.buckets.remove(&bucket).unwrap_or_default() {
+                if let Some(new) = deliveries
+                    .iter_mut()
+                    .find(|new| new.status.target == old.status.target)
+                {
+                    new.attempts = old.attempts;
+                }
+            }
+            if !deliveries.is_empty() {
+                self.buckets.insert(bucket, deliveries);
+            }
+        }
+        self.watch = Some(watch);
+        Ok(())
+    }
+
+    fn report(&self, shared: &Shared) {
+        let all = || self.buckets.values().flatten();
+        let oldest = all().filter_map(|delivery| delivery.status.oldest).min();
+        let lag = oldest.map_or(0, |oldest| now().0.saturating_sub(oldest.0));
+        metrics::gauge!(names::EVENTS_LAG).set(lag as f64 / 1e3);
+        let status = &shared.local_status;
+        status.set_lasting_problem("event targets", all().find_map(Delivery::failure_problem));
+        status.set_problem("dropped events", all().find_map(Delivery::drop_problem));
+    }
+}
+
+fn load(gateway: &Gateway, view: &View, bucket: BucketId) -> Result<Vec<Delivery>, JobError> {
+    let Some(record) = queries::bucket(view, bucket)? else {
+        return Ok(Vec::new());
+    };
+    let statuses = gateway
+        .deliveries(view, bucket)
+        .map_err(JobError::NotificationRules)?;
+    let delivery = |status| Delivery {
+        bucket_name: record.name.clone(),
+        status,
+        attempts: Attempts::default(),
+    };
+    Ok(statuses.into_iter().map(delivery).collect())
+}
+
+impl Delivery {
+    /// Collects the result of the last worker, and starts the next one when it is due.
+    fn drive(&mut self, shared: &Shared, bucket: BucketId) {
+        let attempts = &mut self.attempts;
+        let target = &self.status.target;
+        match attempts.running.try_join_next() {
+            Some(Ok(Err(failure))) => {
+                metrics::counter!(names::EVENTS_FAILURES, "target" => target.clone()).increment(1);
+                tracing::warn!(bucket = %self.bucket_name, destination = %target, error = %failure.reason, "event delivery failed; will retry");
+                attempts.backoff = if failure.made_progress {
+                    POLL
+                } else {
+                    (attempts.backoff * 2).clamp(POLL, MAX_BACKOFF)
+                };
+                attempts.failure = Some((Instant::now() + attempts.backoff, failure.reason));
+            }
+            Some(_) => *attempts = Attempts::default(),
+            None => {}
+        }
+        let is_due = match &attempts.failure {
+            Some((retry_at, _)) => *retry_at <= Instant::now(),
+            None => self.status.pending > 0,
+        };
+        if is_due && attempts.running.is_empty() {
+            let worker = Worker {
+                shared: shared.clone(),
+                bucket,
+                target: target.clone(),
+            };
+            attempts.running.spawn(worker.run(attempts.failure.is_some()));
+        }
+    }
+
+    fn failure_problem(&self) -> Option<String> {
+        let (_, reason) = self.attempts.failure.as_ref()?;
+        Some(format!(
+            "events of bucket {} cannot be delivered to target {}: {reason}",
+            self.bucket_name, self.status.target
+        ))
+    }
+
+    fn drop_problem(&self) -> Option<String> {
+        self.status
+            .dropped_at
+            .filter(|at| now() < at.plus_millis(RETENTION))?;
+        Some(format!(
+            "{} events of bucket {} were dropped because target {} fell too far behind; its consumer must list the bucket",
+            self.status.dropped, self.bucket_name, self.status.target
+        ))
+    }
+}

@@ -1,0 +1,65 @@
+//! Queries on change feeds.
+
+use std::ops::Range;
+
+use raft_types::current::{Row, Table};
+use raft_types::feed::{FeedEvent, FeedEventKey, FeedKey, FeedRecord, FormerRules, FormerRulesKey};
+use raft_types::keys::KeyRange;
+use raft_types::{BucketId, Record};
+
+use crate::fault::Fault;
+use crate::port::ReadTables;
+use crate::rows;
+
+/// Counted for each row beside its value.
+const ROW_OVERHEAD: u64 = 64;
+
+pub(crate) fn weight(row: &impl Record) -> u64 {
+    row.encoded_len() as u64 + ROW_OVERHEAD
+}
+
+/// The feed of a bucket, if its events are recorded.
+pub fn record(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<FeedRecord>, Fault> {
+    rows::get(tables, &FeedKey { bucket })
+}
+
+/// The live and deleted buckets that have a feed.
+pub fn buckets(tables: &impl ReadTables) -> Result<Vec<BucketId>, Fault> {
+    let rows = rows::page::<FeedKey>(tables, &KeyRange::of_table(Table::Feeds), None, usize::MAX)?;
+    Ok(rows.into_iter().map(|(key, _)| key.bucket).collect())
+}
+
+/// One event.
+pub fn event(tables: &impl ReadTables, bucket: BucketId, number: u64) -> Result<Option<FeedEvent>, Fault> {
+    rows::get(tables, &FeedEventKey { bucket, number })
+}
+
+/// The events with these numbers.
+pub fn events(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    numbers: Range<u64>,
+) -> Result<Vec<(u64, FeedEvent)>, Fault> {
+    if numbers.is_empty() {
+        return Ok(Vec::new());
+    }
+    let bound = |number| FeedEventKey { bucket, number }.encode_key();
+    let range = KeyRange {
+        lower: bound(numbers.start),
+        upper: bound(numbers.end),
+    };
+    let rows = rows::page::<FeedEventKey>(tables, &range, None, usize::MAX)?;
+    Ok(rows.into_iter().map(|(key, event)| (key.number, event)).collect())
+}
+
+/// The first replaced rules that apply to this event or to later ones, with the end of their events.
+pub fn former_rules(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    number: u64,
+) -> Result<Option<(u64, FormerRules)>, Fault> {
+    let range = KeyRange::under(Table::FormerRules, &bucket);
+    let after = FormerRulesKey { bucket, end: number };
+    let row = rows::page(tables, &range, Some(&after), 1)?.pop();
+    Ok(row.map(|(key, rules)| (key.end, rules)))
+}
