@@ -17,6 +17,7 @@ The body goes to standard output, the footer as JSON to standard error. Needs re
 
 import argparse
 import base64
+import contextlib
 import hmac
 import itertools
 import json
@@ -40,6 +41,7 @@ MAX_PLAINTEXT_LEN = 1 << 30
 FRAME_LEN = 256 << 10
 MAX_FRAMES = 64
 CLUSTER_SECRET = b"cluster-secret\0\0"
+NAMED = 1 << 31
 ZERO_NONCE = bytes(12)
 
 
@@ -174,7 +176,7 @@ def text(values, number):
 class Keyring:
     """The bucket keys of a keyring object, unwrapped."""
 
-    def __init__(self, data, master_key):
+    def __init__(self, data, master_key, share=None):
         require(data[:8] == b"HOLDKEYS", "not a keyring object")
         require(data[8] == 1, f"keyring version {data[8]}")
         require(len(data) >= 24 + 32 + 16, "the keyring object is too short")
@@ -193,6 +195,7 @@ class Keyring:
         keys = [message(k) for k in contents.get(8, [])]
         require(one(contents, 5, 0) == signer, "the keyring object's active master key")
         self.keys = {}
+        self.locked = {}
         if authority == 0:
             require(signer == 0 and not keys and mac == bytes(32), "keys that nothing authenticates")
             return
@@ -203,13 +206,34 @@ class Keyring:
         unwrap(check, one(masters[signer], 2, b""), f"the check value of master key version {signer}")
         mac_key = self._derive(master_key, b"holdfast/keyring/v1\0", struct.pack(">I", signer))
         require(hmac.compare_digest(hmac.digest(mac_key, covered, "sha256"), mac), "the keyring object was altered")
-        for key in keys:
+        secrets = {}
+        # Named keys have the highest numbers, so their secrets are unwrapped first.
+        for key in sorted(keys, key=lambda key: one(key, 4, 0)):
             key_id, version, bucket, master = one(key, 1, b""), one(key, 2, 0), one(key, 3, 0), one(key, 4, 0)
-            if master != signer:
-                continue  # wrapped by another version of the master key
+            parent = master_key if master == signer else None
+            if master >= NAMED and master in masters and version in secrets:
+                parent = self._named_key(masters[master], secrets[version], share)
+            if parent is None:
+                continue  # needs another version of the master key, or another share
             info = struct.pack(">IQ", master, bucket) + key_id + struct.pack(">I", version)
-            wrapping = self._derive(master_key, b"holdfast/wrap-bucket-key/v1\0", info)
+            wrapping = self._derive(parent, b"holdfast/wrap-bucket-key/v1\0", info)
             self.keys[key_id, version] = unwrap(wrapping, one(key, 5, b""), f"bucket key {key_id.hex()}")
+            if bucket == 0:
+                secrets[version] = self.keys[key_id, version]
+
+    def _named_key(self, entry: dict, secret: bytes, share: bytes | None) -> bytes | None:
+        """One version of a named key, or None if it needs another share."""
+        label, base, check = b"holdfast/named-key/v1\0", one(entry, 1, 0), one(entry, 2, b"")
+        if not any(check):
+            return hkdf(self.domain, secret, label)
+        if share is not None:
+            with contextlib.suppress(Damaged):
+                wrapping = self._derive(share, b"holdfast/wrap-master-check/v1\0", struct.pack(">I", base))
+                unwrap(wrapping, check, "the share")
+                return hkdf(share, secret, label)
+        record = message(one(entry, 4, b""))
+        self.locked[base] = f"needs --share-file: decrypt {text(record, 5)!r} with Transit key {text(record, 4)!r}"
+        return None
 
     def _derive(self, key, label, info):
         return hkdf(self.domain, key, label + info)
@@ -221,6 +245,9 @@ class Keyring:
     def data_key(self, trailer):
         require(trailer.domain == self.domain, "the blob belongs to another encryption domain")
         bucket_key = self.keys.get((trailer.key_id, trailer.key_version))
+        if bucket_key is None and trailer.key_version >= NAMED:
+            why = self.locked.get(trailer.key_version & ~0xFF, "is destroyed, or not in this keyring")
+            raise Damaged(f"the blob's named key {why}")
         require(bucket_key is not None, f"bucket key {trailer.key_id.hex()} version {trailer.key_version} is unknown")
         info = trailer.key_id + struct.pack(">I", trailer.key_version) + trailer.header[16:]
         wrapping = self._derive(bucket_key, b"holdfast/wrap-data-key/v1\0", info)
@@ -565,6 +592,7 @@ def main():
     parser.add_argument("--self-test", metavar="DIRECTORY", type=pathlib.Path)
     parser.add_argument("--keyring", type=pathlib.Path, action="append", help="the keyring object; repeat for its delta")
     parser.add_argument("--master-key-file", type=pathlib.Path, help="32 raw bytes, or their base64 or hex")
+    parser.add_argument("--share-file", type=pathlib.Path, help="a named key's share, as Vault has decrypted it")
     parser.add_argument("--clear", action="store_true", help="the blob was stored unencrypted")
     parser.add_argument("--footer-only", action="store_true", help="print the footer to standard output")
     packs = parser.add_mutually_exclusive_group()
@@ -579,10 +607,11 @@ def main():
     keyring = None
     if arguments.keyring is not None:
         key = None if arguments.master_key_file is None else read_key(arguments.master_key_file)
+        share = None if arguments.share_file is None else read_key(arguments.share_file)
         intact = []
         for path in arguments.keyring:
             try:
-                intact.append(Keyring(path.read_bytes(), key))
+                intact.append(Keyring(path.read_bytes(), key, share))
             except Damaged as error:
                 if len(arguments.keyring) == 1:
                     raise
@@ -592,6 +621,7 @@ def main():
         for other in others:
             require(other.domain == keyring.domain, "the keyring objects belong to different encryption domains")
             keyring.keys.update(other.keys)
+            keyring.locked.update(other.locked)
     if arguments.list:
         import pack_reader
 

@@ -88,6 +88,14 @@ pub struct KeyVersion(pub u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct MasterVersion(pub u32);
 
+impl MasterVersion {
+    /// Whether a keyring entry with this number is a named key instead of a master key.
+    #[doc(hidden)]
+    pub const fn is_named(self) -> bool {
+        self.0 >> 31 == 1
+    }
+}
+
 /// One version of one bucket key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KeyRef {

@@ -52,6 +52,8 @@ pub(crate) mod label {
     pub(crate) const MASTER_ID: &[u8] = b"holdfast/master-id/v1\0";
     /// A master key from a seed string.
     pub(crate) const MASTER_SEED: &[u8] = b"holdfast/master-seed/v1\0";
+    /// A version of a named key, from its secret and its share.
+    pub(crate) const NAMED_KEY: &[u8] = b"holdfast/named-key/v1\0";
     /// Authenticates a keyring object.
     pub(crate) const KEYRING: &[u8] = b"holdfast/keyring/v1\0";
     /// Wraps the data keys of pass-through objects.

@@ -20,6 +20,8 @@ pub mod invariants;
 pub mod listed;
 #[cfg(any(test, feature = "testing"))]
 pub mod model;
+#[doc(hidden)]
+pub mod named_keys;
 pub mod queries;
 #[doc(hidden)]
 pub mod replication;

@@ -48,6 +48,8 @@ mod token;
 
 pub use address::{AttemptAddress, BlobAttempt, PhysicalKey};
 pub use codec::{DecodeError, Record};
+#[doc(hidden)]
+pub use commands::named_key;
 pub use commands::{Command, Envelope, Numbered, Proposal};
 pub use compat::{DeleteResult, Deletions, Outcome, Rejection};
 pub use digest::Digest;

@@ -118,6 +118,25 @@ text_name! {
     SnapshotName, "snapshot name", check_snapshot
 }
 
+text_name! {
+    /// Name of a key for SSE-KMS.
+    #[doc(hidden)]
+    KeyName, "key name", check_key
+}
+
+fn check_key(name: &str) -> Result<(), &'static str> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if name.len() > 64
+        || !name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        || !name.chars().all(is_allowed)
+    {
+        return Err(
+            "it must have 1 to 64 letters, digits, '.', '_' or '-', and start with a letter or digit",
+        );
+    }
+    Ok(())
+}
+
 fn check_snapshot(name: &str) -> Result<(), &'static str> {
     if !(1..=32).contains(&name.len()) {
         return Err("it must have 1 to 32 characters");

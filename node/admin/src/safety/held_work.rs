@@ -11,14 +11,15 @@ use node_cluster::backup::position::JOB as BACKUP;
 use node_planner::SealedEpochs;
 use node_planner::repair::{Lane, preview};
 use node_storage::jobs::{
-    ExpiredItem, ExpiryScan, JobId, Progress, RebalancePlan, UPLOAD_EXPIRY, due_history_changes, goals,
-    holds_drain, holds_sweep, holds_transfer, stale_uploads,
+    ExpiredItem, ExpiryScan, JobId, KEY_DESTRUCTION, Progress, RebalancePlan, UPLOAD_EXPIRY,
+    due_history_changes, goals, holds_drain, holds_sweep, holds_transfer, stale_uploads,
 };
 use node_storage::replicas::{Backends, StoragePolicy};
 use node_storage::rows;
 use raft::{Clock, SystemClock, View};
-use raft_machine::{Fault, RecoveryHold, history, queries};
+use raft_machine::{Fault, RecoveryHold, history, named_keys, queries};
 use raft_types::history::HistoryChange;
+use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
 
 use crate::service::{AdminService, fault};
@@ -80,6 +81,7 @@ impl Count<'_> {
             Some(JobId::History) => self.history()?,
             Some(JobId::Transfer) => self.transfers()?,
             Some(job @ (JobId::EncryptExisting | JobId::DecryptExisting)) => self.conversion(job)?,
+            None if name == KEY_DESTRUCTION => self.destructions()?,
             None if name == UPLOAD_EXPIRY => self.uploads()?,
             None if name == BACKUP => {
                 let earlier =
@@ -304,6 +306,19 @@ impl Count<'_> {
                     ),
                     open.uploads,
                     open.part_bytes,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn destructions(&mut self) -> Result<(), Fault> {
+        for (name, key) in named_keys::all(self.view)? {
+            if key.state == NamedKeyState::Scheduled {
+                self.add(
+                    &format!("destroy key {name} when it is due, and so erase its objects"),
+                    1,
+                    0,
                 );
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::aead;
 use crate::chunk::{ChunkSize, EncryptionDescriptor, Opener, Protection, Sealer};
 use crate::kdf::{Prk, UnwrapFailed, WrappedKey, WrappingKey, label};
-use crate::keys::{BucketEntry, ContentsError, Error, KeyEntry, KeyringContents, MasterKey};
+use crate::keys::{BucketEntry, ContentsError, Error, KeyCheck, KeyEntry, KeyringContents, MasterKey};
 use crate::secret::SecretKey;
 use crate::{BlobId, BucketId, DomainId, KeyId, KeyRef, MasterVersion};
 
@@ -56,6 +56,7 @@ impl Keyring {
         let available: HashMap<MasterVersion, &MasterKey> = contents
             .masters
             .iter()
+            .filter(|entry| entry.check != KeyCheck::NONE)
             .filter_map(|entry| {
                 let key = masters
                     .iter()
@@ -66,6 +67,7 @@ impl Keyring {
         let slots = contents
             .keys
             .iter()
+            .filter(|entry| !entry.master.is_named())
             .map(|entry| {
                 (
                     entry.key,
@@ -78,11 +80,62 @@ impl Keyring {
             .iter()
             .filter_map(|BucketEntry { bucket, active, .. }| Some((*bucket, (*active)?)))
             .collect();
-        Ok(Self {
+        let mut keyring = Self {
             domain,
             slots,
             ids: contents.keys.iter().map(|entry| entry.key.id).collect(),
             active,
+        };
+        keyring.unlock_named(contents, &available);
+        Ok(keyring)
+    }
+
+    /// Unwraps the bucket keys under named keys, whose secrets are the keys of bucket 0 with the same version.
+    fn unlock_named(&mut self, contents: &KeyringContents, shares: &HashMap<MasterVersion, &MasterKey>) {
+        let secrets = contents.keys.iter().filter(|entry| entry.bucket == BucketId(0));
+        let secrets: HashMap<_, _> = secrets.map(|entry| (entry.key.version, entry.key)).collect();
+        let without_share = contents
+            .masters
+            .iter()
+            .filter(|entry| entry.check == KeyCheck::NONE);
+        let without_share: HashSet<_> = without_share.map(|entry| entry.version).collect();
+        for entry in contents.keys.iter().filter(|entry| entry.master.is_named()) {
+            let share = shares.get(&entry.master).copied();
+            let parent = secrets
+                .get(&entry.key.version)
+                .filter(|_| share.is_some() || without_share.contains(&entry.master))
+                .and_then(|secret| self.named_key(*secret, share).ok());
+            self.slots
+                .insert(entry.key, Slot::unlock(self.domain, entry, parent.as_ref()));
+        }
+    }
+
+    /// Derives a version of a named key, which wraps bucket keys as a master key does.
+    ///
+    /// # Errors
+    /// The secret cannot be used here.
+    #[doc(hidden)]
+    pub fn named_key(&self, secret: KeyRef, share: Option<&MasterKey>) -> Result<MasterKey, Error> {
+        let salt = share.map_or(self.domain.as_bytes().as_slice(), |share| {
+            share.expose().as_slice()
+        });
+        let bytes = Prk::extract(salt, &self.ready(secret)?.secret).expand::<32>(&[label::NAMED_KEY]);
+        SecretKey::from_bytes(&bytes)
+            .map(MasterKey::from)
+            .map_err(|_| Error::Damaged(secret))
+    }
+
+    /// A keyring with only this key, which is its bucket's active one. `None` unless the key is ready.
+    #[doc(hidden)]
+    pub fn with_only(&self, key: KeyRef) -> Option<Self> {
+        let Slot::Ready(bucket_key) = self.slots.get(&key)? else {
+            return None;
+        };
+        Some(Self {
+            domain: self.domain,
+            slots: HashMap::from([(key, Slot::Ready(Arc::clone(bucket_key)))]),
+            ids: HashSet::from([key.id]),
+            active: HashMap::from([(bucket_key.bucket, key)]),
         })
     }
 

@@ -6,7 +6,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-use crate::kdf::{Prk, UnwrapFailed, WrappedKey, WrappingKey, label};
+use crate::kdf::{Prk, UnwrapFailed, WRAPPED_KEY_LEN, WrappedKey, WrappingKey, label};
 use crate::secret::{NoEntropy, SecretKey, WeakKey};
 use crate::{BucketId, DomainId, KeyRef, MasterVersion};
 
@@ -23,6 +23,12 @@ pub struct MasterKey(Arc<SecretKey>);
 /// to the cluster that it holds the version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyCheck(pub WrappedKey);
+
+impl KeyCheck {
+    /// Marks a named key that has no share.
+    #[doc(hidden)]
+    pub const NONE: Self = Self(WrappedKey([0; WRAPPED_KEY_LEN]));
+}
 
 /// The key does not match the check value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -26,6 +26,7 @@ fn the_format_page_names_every_label_and_magic() {
         label::MASTER_PROOF,
         label::MASTER_ID,
         label::MASTER_SEED,
+        label::NAMED_KEY,
         label::KEYRING,
         label::CLUSTER_SECRET,
     ];

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Arc;
 
-use crate::common::{contents, plaintext, store};
+use crate::common::{BUCKET, MASTER, contents, plaintext, store};
 use node_crypto::frame::ChunkSize;
-use node_crypto::keys::{Authority, Keyring, MasterKey};
-use node_crypto::{Encryption, EncryptionDisabled};
+use node_crypto::keys::{Authority, KeyCheck, KeyEntry, Keyring, MasterEntry, MasterKey};
+use node_crypto::{BucketId, Encryption, EncryptionDisabled, KeyId, KeyRef, KeyVersion, MasterVersion};
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -128,4 +128,64 @@ fn the_python_reader_reads_packs() {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
+}
+
+#[test]
+fn the_python_reader_opens_named_keys() {
+    let Some(python) = python("the_python_reader_opens_named_keys") else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, bytes: &[u8]| {
+        let path = folder.path().join(name);
+        fs::write(&path, bytes).unwrap();
+        path
+    };
+    let held = [(); 2].map(|()| MasterKey::generate().unwrap());
+    let base = MasterVersion(0x8000_0100);
+    for share in [None, Some(&held[1])] {
+        let mut contents = contents(&held[0]);
+        let domain = contents.domain;
+        let entry = |parent: &MasterKey, master, bucket| {
+            let key = KeyRef {
+                id: KeyId::generate().unwrap(),
+                version: KeyVersion(base.0 + 1),
+            };
+            let wrapped = parent.new_bucket_key(domain, master, bucket, key).unwrap();
+            KeyEntry {
+                key,
+                bucket,
+                master,
+                wrapped,
+            }
+        };
+        contents.keys.push(entry(&held[0], MASTER, BucketId(0)));
+        let named = Keyring::unlock(&contents, &held)
+            .unwrap()
+            .named_key(contents.keys[1].key, share);
+        contents.keys.push(entry(&named.unwrap(), base, BUCKET));
+        contents.masters.push(MasterEntry {
+            version: base,
+            check: share.map_or(KeyCheck::NONE, |share| share.new_check(domain, base).unwrap()),
+            provider: "tenant".to_owned(),
+            sealed: Vec::new(),
+        });
+        let keyring = Keyring::unlock(&contents, &held)
+            .unwrap()
+            .with_only(contents.keys[2].key);
+        let encryption = Encryption::Enabled(Arc::new(keyring.unwrap()));
+        let stored = store(&encryption, ChunkSize::from_log2(12).unwrap(), b"body");
+        let arguments = [
+            write("blob", &stored.bytes),
+            "--keyring".into(),
+            write("keyring", &contents.encode(Authority::Master(&held[0])).unwrap()),
+            "--master-key-file".into(),
+            write("master", held[0].expose()),
+            "--share-file".into(),
+            write("share", held[1].expose()),
+        ];
+        let arguments = arguments.each_ref().map(PathBuf::as_path);
+        assert_eq!(reader(&python, &arguments).stdout, b"body");
+        assert_eq!(reader(&python, &arguments[..5]).status.success(), share.is_none());
+    }
 }

@@ -5,12 +5,14 @@ mod vault;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use node_config::{MasterKeySource, NodeConfig};
 use node_crypto::DomainId;
 use node_crypto::keys::{KeyringContents, LoadRequest, MasterKey, ProviderError};
-use node_storage::keys::{KeyService, KeysError, Master, MasterKeys, MasterSources};
+use node_storage::keys::{KeyService, KeysError, Master, MasterKeys, MasterSources, named_keys_of};
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
+const SHARES_AT_ONCE: usize = 16;
 
 /// Reads the local keys. Vault is not contacted.
 pub fn load(config: &NodeConfig, domain: DomainId) -> Result<MasterSources, ProviderError> {
@@ -77,6 +79,7 @@ pub fn for_keyring(config: &NodeConfig, keyring: &KeyringContents) -> Result<Vec
         {
             keys.push(runtime.block_on(service.decrypt(&entry.sealed))?);
         }
+        keys.extend(runtime.block_on(shares(&*service, keyring)));
         Ok(keys)
     };
     // The caller may be inside a runtime, which cannot be blocked on.
@@ -84,6 +87,21 @@ pub fn for_keyring(config: &NodeConfig, keyring: &KeyringContents) -> Result<Vec
     decrypted
         .unwrap_or_else(|_| Err("the request panicked".to_owned()))
         .map_err(vault_error)
+}
+
+/// The shares of named keys that Vault decrypts. The others stay locked, which affects only their own objects.
+async fn shares(service: &dyn KeyService, keyring: &KeyringContents) -> Vec<MasterKey> {
+    let mut named = named_keys_of(keyring).unwrap_or_default();
+    named.retain(|(_, record)| !record.share.is_empty());
+    let requests = named.into_iter().map(|(_, record)| async move {
+        let transit = service.with_key(&record.transit_key).ok()?;
+        transit.decrypt(&record.share).await.ok()
+    });
+    let shares: Vec<_> = stream::iter(requests)
+        .buffer_unordered(SHARES_AT_ONCE)
+        .collect()
+        .await;
+    shares.into_iter().flatten().collect()
 }
 
 fn vault_error(reason: String) -> ProviderError {

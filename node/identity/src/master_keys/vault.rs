@@ -4,6 +4,7 @@ mod lifetime;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
@@ -20,6 +21,7 @@ use node_config::{TokenSource, VaultConfig};
 use node_crypto::keys::MasterKey;
 use node_server::lifecycle::{AssembleError, chain};
 use node_storage::keys::KeyService;
+use raft_types::named_key::KeyName;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -207,6 +209,25 @@ impl KeyService for Vault {
             let key = bytes.and_then(|bytes| MasterKey::new(bytes.as_slice().try_into().ok()?).ok());
             key.ok_or_else(|| self.unexpected("plaintext"))
         })
+    }
+
+    fn with_key(&self, name: &str) -> Result<Arc<dyn KeyService>, String> {
+        // The name becomes part of a URL.
+        KeyName::new(name).map_err(|error| format!("invalid name of a Transit key: {}", error.rule))?;
+        if name.eq_ignore_ascii_case(&self.config.key_name) {
+            return Err(format!(
+                "Transit key {name} is for the master key; create another one in Vault"
+            ));
+        }
+        Ok(Arc::new(Self {
+            name: format!("vault:{}/{name}", self.config.mount_path),
+            config: VaultConfig {
+                key_name: name.to_owned(),
+                ..self.config.clone()
+            },
+            lifetime: Default::default(),
+            client: self.client.clone(),
+        }))
     }
 
     fn credential_problem(&self) -> Option<String> {

@@ -15,7 +15,7 @@ use raft_types::{BucketId, BucketName, PrincipalName};
 use super::backup::Backup;
 use super::draft::Draft;
 use super::history::note_bucket;
-use super::{Choices, LoadMaster, RebuildError};
+use super::{Choices, LoadMaster, RebuildError, named_keys};
 
 /// Adds the keyring's buckets and keys that the backup lacks.
 pub(super) fn adopt_keyring(
@@ -42,6 +42,7 @@ pub(super) fn adopt_keyring(
                 with_same_key.contains(&entry.bucket) || (is_same_incarnation && has_history);
             adopt_bucket(draft, entry, may_be_renamed, choices)?;
         }
+        named_keys::adopt(draft, keyring)?;
         adopt_keys(draft, keyring)?;
     }
     Ok(())
@@ -64,7 +65,16 @@ pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyrin
     let master = master(&contents)?;
     let keyring = Keyring::unlock(&contents, master.as_slice());
     let keyring = keyring.map_err(|error| RebuildError::Keys(chain(&error)))?;
-    let locked = keyring.states().find(|(_, state)| *state != KeyState::Ready);
+    for why in named_keys::unavailable(&contents, &keyring) {
+        let detail =
+            format!("{why}, and rebuild again before accepting, or its writes after the backup are lost");
+        named_keys::note(draft, FindingKind::Unreadable, detail)?;
+    }
+    let locked = keyring.states().find(|(_, state)| match state {
+        KeyState::Ready => false,
+        KeyState::Locked(parent) => !parent.is_named(),
+        KeyState::Damaged => true,
+    });
     locked.map_or(Ok(keyring), |(key, _)| Err(RebuildError::Locked(key)))
 }
 

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use node_backend::{Backend, BackendKey, ByteRange, Class, GetOptions, ReadBody};
 use node_crypto::Crc64Nvme;
 use node_crypto::footer::{Footer, FooterError, MAX_FOOTER_LEN, Trailer};
-use node_crypto::frame::{Opener, Verifier, VerifyError};
+use node_crypto::frame::{Opener, Protection, Verifier, VerifyError};
 use node_crypto::keys::{self, Keyring};
 use node_crypto::shard::{SHARD_TRAILER_LEN, ShardError, ShardTrailer};
 use prost::Message;
+use raft_types::KeyVersion;
+use raft_types::named_key::base_of;
 
 use super::RebuildError;
 use super::source::retried;
@@ -45,6 +47,8 @@ pub(super) enum Flaw {
     Footer(#[from] FooterError),
     #[error(transparent)]
     Key(#[from] keys::Error),
+    #[error("its named key is destroyed or unavailable")]
+    NamedKey,
     #[error(transparent)]
     Body(#[from] VerifyError),
     #[error(transparent)]
@@ -81,6 +85,12 @@ pub(super) async fn inspect(
 /// Opens the footer at the end of `tail`.
 pub(super) fn open_footer(tail: &[u8], keyring: &Keyring) -> Result<(Footer, Opener), Flaw> {
     let trailer = Trailer::parse(tail)?;
+    if let Protection::Encrypted(descriptor) = trailer.protection()
+        && base_of(KeyVersion(descriptor.key.version.0)).is_some()
+        && keyring.state(descriptor.key) != Some(keys::KeyState::Ready)
+    {
+        return Err(Flaw::NamedKey);
+    }
     let opener = keyring.opener(
         trailer.header().blob,
         trailer.header().chunk,
@@ -111,10 +121,10 @@ async fn read(
         parsed => Some(parsed?),
     };
     let end = tail.len() - shard.map_or(0, |_| SHARD_TRAILER_LEN);
+    learned.shard_trailer = tail[end..].to_vec();
     let (footer, opener) = open_footer(&tail[..end], keyring)?;
     let start = end.saturating_sub(footer.trailer().footer_len() as usize);
     learned.footer = tail[start..end].to_vec();
-    learned.shard_trailer = tail[end..].to_vec();
     let mut body = if length == size {
         ReadBody::from_bytes(tail)
     } else {

@@ -20,7 +20,7 @@ struct KeyringReplica<'a> {
 
 /// Reads the newest keyring, and returns whether it is complete. If a delta or its full keyring is corrupt or missing
 /// on all backends, returns the other one.
-pub(super) async fn newest_keyring(
+pub(crate) async fn newest_keyring(
     sources: &[Source],
     of_incarnation: Option<u32>,
     master: LoadMaster<'_>,

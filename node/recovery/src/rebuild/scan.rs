@@ -17,7 +17,7 @@ use raft_types::current::Feature;
 use raft_types::records::{FindingKind, FindingRecord};
 use raft_types::{BucketId, BucketName};
 
-use super::backup::{AttemptInBackup, Backup};
+use super::backup::{AttemptInBackup, Backup, listed_replica};
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;
 use super::inspect::{Flaw, Inspected, inspect, open_footer};
@@ -182,8 +182,11 @@ impl Scan<'_> {
             .ok()
             .map(|(footer, _)| footer);
         if let Some(flaw) = flaw {
-            if matches!(flaw, Flaw::Key(_)) && self.rebuild.remains.keyring.is_none() {
+            if matches!(flaw, Flaw::Key(_) | Flaw::NamedKey) && self.rebuild.remains.keyring.is_none() {
                 return Err(RebuildError::NoKeyring(seen.place()));
+            }
+            if matches!(flaw, Flaw::NamedKey) {
+                return self.add_without_key(draft, seen, inspected);
             }
             draft.note(
                 FindingKind::Unreadable,
@@ -218,6 +221,51 @@ impl Scan<'_> {
             return self.catalog.add_undecoded(&seen.listed);
         }
         self.add_usable(draft, seen, inspected, &footer)
+    }
+
+    /// Without its named key, a file counts only for a blob of the backup, and is matched by length as in a restore.
+    fn add_without_key(
+        &self,
+        draft: &mut Draft,
+        seen: &Sighting<'_>,
+        inspected: &Inspected,
+    ) -> Result<(), RebuildError> {
+        let listed = &seen.listed;
+        let row = queries::blob(&self.backup.view, listed.key.blob)?;
+        let Some(content) = row.and_then(|row| row.content) else {
+            return draft.note(
+                FindingKind::Skipped,
+                seen.finding(None, &Flaw::NamedKey.to_string()),
+            );
+        };
+        let replica = NewReplica {
+            provider_version: inspected.version.clone(),
+            ..listed_replica(listed.address())
+        };
+        let mut blob = NewBlob {
+            blob: listed.key.blob,
+            size: content.size,
+            stored: content.stored,
+            crc: content.crc,
+            frame: content.frame,
+            replicas: Vec::new(),
+        };
+        match ShardTrailer::parse(&inspected.shard_trailer) {
+            Ok(trailer)
+                if trailer.blob_crc() == blob.crc.0 && trailer.layout().shard_len() == listed.size =>
+            {
+                let shard = shard_of(&trailer);
+                self.catalog.add_shard(&blob, &NewShard { replica, shard })
+            }
+            Err(_) if listed.size == blob.stored => {
+                blob.replicas.push(replica);
+                self.catalog.add_replica(listed, &blob)
+            }
+            _ => draft.note(
+                FindingKind::Unreadable,
+                seen.finding(None, "it does not match its blob"),
+            ),
+        }
     }
 
     fn add_usable(

@@ -55,7 +55,7 @@ pub(super) fn prepare(draft: &mut Draft, catalog: &Catalog, earlier: &View) -> R
             Some(now) if now.created == record.created => {}
             Some(_) => return Err(RebuildError::LeftHistory(record.name.to_string())),
         }
-        for (key, row) in queries::bucket_keys(earlier, Some(id))? {
+        for (key, row) in raft_machine::named_keys::key_rows(earlier, Some(id))? {
             if queries::key_version(&view, id, key.version)?.is_none() {
                 put_back(draft, Undelete::Key(key, row))?;
             }

@@ -23,7 +23,7 @@ use super::{Report, later_history};
 use crate::rebuild::backup::blobs_of;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::source::retried;
-use crate::rebuild::{RebuildError, keys_of};
+use crate::rebuild::{RebuildError, keys_of, named_keys};
 
 type Cause = &'static str;
 
@@ -326,12 +326,18 @@ fn locked_keys(
     });
     let keyring =
         Keyring::unlock(&contents, masters.as_slice()).map_err(|error| RebuildError::Keys(chain(&error)))?;
+    for warning in named_keys::unavailable(&contents, &keyring) {
+        (report.warn)(warning);
+    }
     let ready: BTreeSet<_> = keyring
         .states()
         .filter(|(_, state)| *state == KeyState::Ready)
         .map(|(key, _)| key)
         .collect();
-    let locked = contents.keys.iter().filter(|entry| !ready.contains(&entry.key));
+    let locked = contents
+        .keys
+        .iter()
+        .filter(|entry| !entry.master.is_named() && !ready.contains(&entry.key));
     Ok(locked
         .map(|entry| (entry.bucket.0, entry.key.version.0))
         .collect())

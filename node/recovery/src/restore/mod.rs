@@ -13,6 +13,7 @@ mod tests;
 pub use losses::{Loss, Totals, list_absent};
 use node_cluster::settings::{agreement, storage_policy};
 use node_config::Config;
+use node_crypto::keys::KeyringContents;
 use node_server::lifecycle::chain;
 use raft::{NewLife, Store, View};
 use raft_machine::queries;
@@ -25,7 +26,8 @@ use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::classes::{add_later_classes, repeat_transitions};
 use crate::rebuild::draft::Draft;
-use crate::rebuild::history;
+use crate::rebuild::keyrings::newest_keyring;
+use crate::rebuild::{Source, history, named_keys};
 
 /// Receives findings as they are made.
 pub struct Report<'a> {
@@ -67,6 +69,7 @@ impl Staged {
         for (bucket, message) in history::shorten(&mut draft, &backup)? {
             (report.warn)(format!("bucket {bucket}: {message}"));
         }
+        Box::pin(update_named_keys(config, &sources, &mut draft, report)).await?;
         let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report).await?;
         Ok(Self {
             draft,
@@ -94,6 +97,33 @@ impl Staged {
     pub fn commit(self) -> Result<NewLife, RebuildError> {
         self.draft.commit()
     }
+}
+
+/// The keyring on the backends may know of changes that no backup has.
+async fn update_named_keys(
+    config: &Config,
+    sources: &[Source],
+    draft: &mut Draft,
+    report: &Report<'_>,
+) -> Result<(), RebuildError> {
+    if raft_machine::named_keys::revision(&draft.view())? == 0 {
+        return Ok(());
+    }
+    let master = |keyring: &KeyringContents| node_identity::master_keys::for_keyring(&config.node, keyring);
+    let unknown = |why: &str| {
+        vec![format!(
+            "named keys that were disabled or destroyed after the backup may be enabled again: {why}"
+        )]
+    };
+    let warnings = match newest_keyring(sources, None, &master).await {
+        Ok((Some(keyring), true)) => named_keys::carry(draft, named_keys::of_keyring(&keyring)?)?,
+        Ok(_) => unknown("no complete keyring was found"),
+        Err(error) => unknown(&chain(&error)),
+    };
+    for warning in warnings {
+        (report.warn)(warning);
+    }
+    Ok(())
 }
 
 fn update_classes(

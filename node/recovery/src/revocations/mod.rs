@@ -18,8 +18,8 @@ use raft_machine::{Fault, queries};
 use raft_types::{IncarnationCounter, MillisUtc};
 
 use crate::destination::replaced_folders;
-use crate::rebuild::RebuildError;
 use crate::rebuild::draft::Draft;
+use crate::rebuild::{RebuildError, named_keys};
 
 /// The states that may know of later revocations.
 #[derive(Default)]
@@ -132,6 +132,8 @@ impl LaterStates {
         let mut is_complete = self.is_complete(position)?;
         for state in states {
             let later = state.state.view();
+            let keys = raft_machine::named_keys::all(&later)?;
+            report.warnings.extend(named_keys::carry(draft, keys)?);
             let Some(fork) = Fork::between(&draft.view(), &later)? else {
                 continue;
             };

@@ -29,6 +29,7 @@ mod keep_lock_clock;
 mod keep_session;
 mod lifecycle;
 mod local_status;
+mod named_keys;
 mod notify;
 mod per_backend;
 mod progress;
@@ -66,6 +67,7 @@ pub use control::JobId;
 pub use history::due_history_changes;
 pub use lifecycle::{DueTransition, Expired, ExpiredItem, ExpiryScan};
 pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
+pub use named_keys::KEY_DESTRUCTION;
 pub use progress::Progress;
 pub use recovery_hold::{AfterRecovery, HELD_AFTER_RECOVERY, holds_drain, holds_sweep, holds_transfer};
 pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};
@@ -207,6 +209,8 @@ enum JobError {
     /// The keyring was not written.
     #[error(transparent)]
     Keys(#[from] KeysError),
+    #[error(transparent)]
+    NamedKey(#[from] crate::keys::named::NamedKeyError),
     /// Usage was not reported.
     #[error(transparent)]
     Usage(#[from] crate::usage::ReportError),
@@ -326,6 +330,7 @@ impl Jobs {
         jobs.spawn(keep_session::KeepSession(lost));
         jobs.spawn(notify::Notify::default());
         jobs.spawn(deliver::Deliver::default());
+        jobs.spawn(named_keys::RenewShares::default());
         jobs.spawn(prove_keys::ProveKeys::default());
         jobs.spawn(skip_unreachable::SkipUnreachable::default());
         jobs.spawn(suspect::MarkSuspects {
@@ -350,6 +355,7 @@ impl Jobs {
         jobs.add(|_| history::History::default());
         jobs.add(|_| trim_feeds::TrimFeeds);
         jobs.add(|_| keep_epochs::KeepEpochs);
+        jobs.add(|_| named_keys::DestroyKeys::default());
         jobs.add(|_| keep_keyring::KeepKeyring);
         jobs.add(|_| lifecycle::Lifecycle::default());
         jobs.add(|with| repair::Rebalance::new(&with.shared, &with.claims, &with.stopped));

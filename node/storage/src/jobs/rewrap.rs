@@ -82,7 +82,7 @@ impl Job for Rewrap {
                 .map_or(CHECK_INTERVAL, |age| age.min(CHECK_INTERVAL))
         {
             self.checked = Instant::now();
-            let stale = check_buckets(shared).await?;
+            let stale = check_buckets(shared).await? + check_named_keys(shared).await;
             has_stale = stale > 0 && stale != self.count_failing(shared).await?;
         }
         let Some(mut progress) = Progress::due(
@@ -96,6 +96,7 @@ impl Job for Rewrap {
         let mut saved = None::<Instant>;
         if !std::mem::replace(&mut progress.running, true) {
             tracing::info!("rewrapping of data keys started");
+            check_named_keys(shared).await;
         }
         while !*stopped.borrow() && shared.may_run(JobId::Rewrap) {
             if saved.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
@@ -151,6 +152,16 @@ impl Job for Rewrap {
         }
         progress.save(shared, JobId::Rewrap).await
     }
+}
+
+/// Returns how many data keys are under an earlier version of a named key. A failure does not stop other rewraps.
+async fn check_named_keys(shared: &Shared) -> u64 {
+    Box::pin(shared.keys.prepare_rewrap())
+        .await
+        .unwrap_or_else(|error| {
+            JobError::from(error).report(JobId::Rewrap.name());
+            0
+        })
 }
 
 /// Rotates the keys that have reached `rotate_every`. Returns how many data keys are under an earlier version.

@@ -6,10 +6,12 @@ use node_crypto::keys::{
     BucketEntry, KeyEntry, KeyringContents, MasterEntry, Versioning as CryptoVersioning,
 };
 use node_crypto::{BucketId, ClusterId, DomainId, KeyRef, KeyVersion, MasterVersion};
-use raft_machine::{Fault, ReadTables, history, queries};
+use raft_machine::{Fault, ReadTables, history, named_keys, queries};
 use raft_types::keys::{KeyVersionKey, Table};
+use raft_types::named_key::{KeyName, SECRETS};
 use raft_types::records::{BucketRecord, Identity, KeyRecord, Versioning};
 
+use super::named_entries;
 use super::stored::{StoredKeyError, WrappedBucketKey};
 
 /// Buckets that are read at a time.
@@ -40,9 +42,15 @@ pub enum ContentsError {
 
 /// All keys of a view, and the revision of the tables that they were read at.
 pub fn read(tables: &impl ReadTables, identity: &Identity) -> Result<KeyringContents, ContentsError> {
-    assemble(tables, identity, queries::bucket_keys(tables, None)?, |ids| {
-        buckets(tables, ids)
-    })
+    let named = named_keys::all(tables)?.into_iter();
+    let named = named.map(|(name, record)| (record.base, named_entries::entry(&name, &record)));
+    assemble(
+        tables,
+        identity,
+        named_keys::key_rows(tables, None)?,
+        named.collect(),
+        |ids| buckets(tables, ids),
+    )
 }
 
 /// Like [`read`], for some buckets only.
@@ -55,13 +63,13 @@ pub(super) fn read_buckets(
     let mut records = Vec::new();
     let mut deleted = Vec::new();
     for id in wanted {
-        rows.extend(queries::bucket_keys(tables, Some(id))?);
+        rows.extend(named_keys::key_rows(tables, Some(id))?);
         match queries::bucket(tables, id)? {
             Some(record) => records.push((id, record)),
             None => deleted.extend(history::record(tables, id)?.deleted.map(|row| (id, row.record))),
         }
     }
-    assemble(tables, identity, rows, |ids| {
+    assemble(tables, identity, rows, BTreeMap::new(), |ids| {
         Ok(records
             .iter()
             .map(|(id, record)| bucket_entry(*id, record, ids))
@@ -88,20 +96,54 @@ pub(super) fn check_same_master(known: &MasterEntry, other: &MasterEntry) -> Res
     Ok(())
 }
 
+/// Adds the secrets and the named keys that `rows` need, and leaves out the rows of destroyed keys.
+fn with_parents(
+    tables: &impl ReadTables,
+    rows: Vec<(KeyVersionKey, KeyRecord)>,
+    named: &mut BTreeMap<u32, MasterEntry>,
+) -> Result<BTreeMap<KeyVersionKey, KeyRecord>, Fault> {
+    let mut all = BTreeMap::new();
+    for (place, row) in rows {
+        let version = place.version;
+        if !named_keys::wraps(&place) {
+            all.insert(place, row);
+        } else if let Some(secret) = queries::key_version(tables, SECRETS, version)?
+            && let Ok(name) = KeyName::new(row.master.as_str())
+            && let Some(record) = named_keys::get(tables, &name)?
+        {
+            named
+                .entry(record.base)
+                .or_insert_with(|| named_entries::entry(&name, &record));
+            all.insert(
+                KeyVersionKey {
+                    bucket: SECRETS,
+                    version,
+                },
+                secret,
+            );
+            all.insert(place, row);
+        }
+    }
+    Ok(all)
+}
+
 fn assemble(
     tables: &impl ReadTables,
     identity: &Identity,
     rows: Vec<(KeyVersionKey, KeyRecord)>,
+    mut named: BTreeMap<u32, MasterEntry>,
     entries: impl FnOnce(&KeyRefs) -> Result<Vec<BucketEntry>, Fault>,
 ) -> Result<KeyringContents, ContentsError> {
     let mut masters: BTreeMap<u32, MasterEntry> = BTreeMap::new();
     let mut keys = Vec::new();
     let mut ids = BTreeMap::new();
-    for (place, row) in rows {
+    for (place, row) in with_parents(tables, rows, &mut named)? {
         let stored = decode(&place, &row)?;
         let master = stored.master.version;
-        let known = masters.entry(master.0).or_insert_with(|| stored.master.clone());
-        check_same_master(known, &stored.master)?;
+        if !master.is_named() {
+            let known = masters.entry(master.0).or_insert_with(|| stored.master.clone());
+            check_same_master(known, &stored.master)?;
+        }
         ids.insert((place.bucket, place.version.0), stored.key);
         keys.push(KeyEntry {
             key: stored.key,
@@ -116,7 +158,7 @@ fn assemble(
         incarnation: u64::from(identity.incarnation.counter.0),
         revision: queries::revision(tables, Table::Keys)?,
         active_master: masters.keys().next_back().map(|version| MasterVersion(*version)),
-        masters: masters.into_values().collect(),
+        masters: masters.into_values().chain(named.into_values()).collect(),
         buckets: entries(&ids)?,
         keys,
     })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node_crypto::keys::KeyringContents;
 use raft::View;
-use raft_machine::queries;
+use raft_machine::{named_keys, queries};
 use raft_types::current::Feature;
 use raft_types::records::Identity;
 use tokio::time::timeout;
@@ -61,14 +61,14 @@ impl BucketKeys {
 }
 
 /// The buckets that changed after revision `since`. `None` if they are too many or unknown, or if the full keyring has
-/// deleted or rewrapped keys, which must leave the backends.
+/// deleted or rewrapped keys, which must leave the backends, or outdated named keys.
 pub(super) fn read(
     view: &View,
     identity: &Identity,
     since: u64,
 ) -> Result<Option<KeyringContents>, ContentsError> {
     let masters = queries::master_keys(view)?;
-    if masters.iter().any(|master| master.replaced_index > since) {
+    if masters.iter().any(|master| master.replaced_index > since) || named_keys::revision(view)? > since {
         return Ok(None);
     }
     view.buckets_upserted_after(since)

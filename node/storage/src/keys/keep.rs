@@ -238,8 +238,9 @@ impl BucketKeys {
         &self,
         mut contents: KeyringContents,
     ) -> Result<(KeyringContents, MasterKey), KeysError> {
-        let (entry, key) = self.masters.active(contents.masters.last())?;
-        if contents.masters.is_empty() {
+        let newest = contents.masters.iter().rfind(|entry| !entry.version.is_named());
+        let (entry, key) = self.masters.active(newest)?;
+        if contents.active_master.is_none() {
             // A keyring without bucket keys is authenticated too.
             contents.active_master = Some(entry.version);
             contents.masters.push(entry);

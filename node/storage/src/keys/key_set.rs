@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use node_crypto::keys::MasterKey;
 use raft::View;
-use raft_machine::queries;
+use raft_machine::named_keys;
 use raft_types::BucketId;
 use raft_types::records::BlobContent;
 
@@ -24,6 +25,8 @@ pub struct KeySet {
     pages: BTreeMap<u64, Arc<Page>>,
     empty: Arc<KeyTable>,
     locked: usize,
+    /// The shares that the tables were unlocked with, by the base of their named key.
+    pub(super) shares: Arc<BTreeMap<u32, MasterKey>>,
 }
 
 impl KeySet {
@@ -33,8 +36,9 @@ impl KeySet {
             pages: BTreeMap::new(),
             empty: Arc::new(KeyTable::unlock(&nothing, &[])?),
             locked: 0,
+            shares: Arc::new(masters.shares.held()),
         };
-        let keys = queries::bucket_keys(view, None).map_err(ContentsError::from)?;
+        let keys = named_keys::key_rows(view, None).map_err(ContentsError::from)?;
         let buckets: BTreeSet<_> = keys.into_iter().map(|(place, _)| place.bucket).collect();
         set.reloaded(view, masters, &buckets)
     }
@@ -65,7 +69,12 @@ impl KeySet {
             let page = Arc::make_mut(set.pages.entry(number / TABLES_PER_PAGE).or_default());
             set.locked -= page.remove(&number).map_or(0, |old| old.locked());
             if !contents.keys.is_empty() {
-                let table = KeyTable::unlock(&contents, &held)?;
+                let shares = contents
+                    .masters
+                    .iter()
+                    .filter_map(|entry| self.shares.get(&entry.version.0));
+                let parents: Vec<_> = held.iter().chain(shares).cloned().collect();
+                let table = KeyTable::unlock(&contents, &parents)?;
                 set.locked += table.locked();
                 page.insert(number, Arc::new(table));
             }
@@ -84,6 +93,12 @@ impl KeySet {
     /// See [`KeyTable::knows`].
     pub(crate) fn knows(&self, content: &BlobContent) -> bool {
         self.of(content.bucket).knows(content)
+    }
+
+    /// The number of key versions. The secret of a named key counts once in each table that needs it.
+    pub(super) fn count(&self) -> u64 {
+        let tables = self.pages.values().flat_map(|page| page.values());
+        tables.map(|table| table.count() as u64).sum()
     }
 
     pub(super) fn locked(&self) -> usize {

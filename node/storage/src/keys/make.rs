@@ -9,9 +9,10 @@ use node_crypto::keys::{ContentsError as InvalidContents, Keyring, KeyringConten
 use node_crypto::{DomainId, Encryption, EncryptionDisabled, KeyId, KeyRef, MasterVersion, NoEntropy};
 use raft::{ExecuteError, StatePosition};
 use raft_machine::queries;
-use raft_types::commands::{ActivateKey, ProveKey};
+use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
+use raft_types::named_key::SECRETS;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
 use raft_types::{BucketId, KeyVersion, SessionId};
 
@@ -74,7 +75,7 @@ pub enum KeysError {
     LevelTooLow,
     /// The keyring is at its limit for rotations.
     #[error(
-        "the cluster has {0} bucket key versions, the limit for rotation; delete buckets that are no longer needed"
+        "the cluster has {0} bucket key versions, the limit for rotation and named keys; delete buckets that are no longer needed"
     )]
     TooManyKeys(u64),
     /// A key cannot be unwrapped.
@@ -257,8 +258,11 @@ impl BucketKeys {
         let view = self.metadata.local();
         let set = match view.buckets_changed_since(*loaded) {
             Some(changed) if changed.is_empty() => return Ok(self.current()),
-            Some(changed) => self.current().reloaded(&view, &self.masters, &changed)?,
-            None => KeySet::load(&view, &self.masters)?,
+            // Any table may depend on the secret of a named key.
+            Some(changed) if !changed.contains(&SECRETS) => {
+                self.current().reloaded(&view, &self.masters, &changed)?
+            }
+            _ => KeySet::load(&view, &self.masters)?,
         };
         self.set.store(Arc::new(set));
         *loaded = Some(view.position());
@@ -416,7 +420,12 @@ impl BucketKeys {
         Ok(proved)
     }
 
-    async fn put(&self, bucket: BucketId, version: node_crypto::KeyVersion) -> Result<KeyVersion, KeysError> {
+    /// Generates a key under the active master key.
+    pub(super) fn generate(
+        &self,
+        bucket: BucketId,
+        version: node_crypto::KeyVersion,
+    ) -> Result<PutBucketKey, KeysError> {
         let domain = self.masters.domain;
         let newest = self.masters.in_use()?.pop().map(|(entry, _)| entry);
         let (entry, master) = self.masters.active(newest.as_ref())?;
@@ -430,8 +439,12 @@ impl BucketKeys {
             wrapped,
             master: entry,
         };
-        let version = KeyVersion(version.0);
-        let command = stored.command(bucket);
+        Ok(stored.command(bucket))
+    }
+
+    async fn put(&self, bucket: BucketId, version: node_crypto::KeyVersion) -> Result<KeyVersion, KeysError> {
+        let command = self.generate(bucket, version)?;
+        let version = command.version;
         match self
             .expect_done("PutBucketKey", Command::PutBucketKey(command))
             .await

@@ -19,6 +19,7 @@ use raft_types::records::{Identity, KeyRecord, MasterKeyRecord};
 use super::contents::ContentsError;
 use super::index::KeyIndex;
 use super::make::{KeysError, Master};
+use super::shares::Shares;
 use crate::metadata::Metadata;
 
 /// A service that encrypts master keys, such as Vault Transit. Never called on a request's path. Errors are messages
@@ -36,6 +37,9 @@ pub trait KeyService: Send + Sync {
 
     /// Renews the credentials, and returns whether the service's key was rotated after it encrypted `sealed`.
     fn maintain<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<bool, String>>;
+
+    /// The same service with another of its keys. Fails for an invalid name, and for the key of `self`.
+    fn with_key(&self, name: &str) -> Result<Arc<dyn KeyService>, String>;
 
     /// A warning if the last [`maintain`](Self::maintain) found that the credentials will expire.
     fn credential_problem(&self) -> Option<String> {
@@ -69,6 +73,7 @@ pub struct MasterKeys {
     /// The keys that a service has decrypted, with its name.
     fetched: Mutex<Vec<(String, MasterKey)>>,
     index: Mutex<KeyIndex>,
+    pub(super) shares: Shares,
 }
 
 impl MasterKeys {
@@ -84,6 +89,7 @@ impl MasterKeys {
             sources: ArcSwap::from_pointee(sources),
             fetched: Mutex::default(),
             index: Mutex::default(),
+            shares: Shares::default(),
         }
     }
 

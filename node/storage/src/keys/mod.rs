@@ -14,9 +14,12 @@ mod keyring_name;
 mod keyring_object;
 mod make;
 mod masters;
+pub mod named;
+mod named_entries;
 mod rotation;
 #[cfg(test)]
 mod scale_tests;
+mod shares;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -30,6 +33,7 @@ pub use keyring_object::{folder as keyring_folder, incarnation_of as keyring_inc
 pub(crate) use make::Proved;
 pub use make::{BucketKeys, KeysError, Master, Sealing};
 pub use masters::{KeyService, KnownMaster, MasterKeys, MasterSources};
+pub use named_entries::named_keys_of;
 pub(crate) use rotation::count_rewrapped;
 pub use rotation::{BucketKeyState, Rotation};
 pub use stored::WrappedBucketKey;

@@ -18,7 +18,7 @@ use super::stored::WrappedBucketKey;
 use crate::node_report::About;
 
 /// Old versions stay in the keyring, which must keep room for the first keys of new buckets.
-const MAX_BUCKET_KEYS: u64 = 250_000;
+pub(super) const MAX_BUCKET_KEYS: u64 = 250_000;
 
 /// The next step of a master key rotation.
 #[derive(Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ impl BucketKeys {
                 for old in contents
                     .keys
                     .iter()
-                    .filter(|old| old.master != master.version)
+                    .filter(|old| old.master != master.version && !old.master.is_named())
                     .take(REWRAPPED_KEYS)
                 {
                     let table = set.of(BucketId(old.bucket.0));

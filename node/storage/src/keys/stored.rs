@@ -48,11 +48,18 @@ pub struct WrappedBucketKey {
 impl WrappedBucketKey {
     /// What enters it as a key of `bucket`.
     pub fn command(&self, bucket: BucketId) -> PutBucketKey {
+        let MasterEntry {
+            provider, version, ..
+        } = &self.master;
         PutBucketKey {
             bucket,
             version: raft_types::KeyVersion(self.key.version.0),
             wrapped: self.encode().into(),
-            master: format!("{}-{}", self.master.provider, self.master.version.0),
+            master: if version.is_named() {
+                provider.clone()
+            } else {
+                format!("{provider}-{}", version.0)
+            },
         }
     }
 
@@ -63,7 +70,12 @@ impl WrappedBucketKey {
             master: self.master.version.0,
             check: self.master.check.0.0.to_vec(),
             provider: self.master.provider.clone(),
-            sealed: self.master.sealed.clone(),
+            // A named key's share must not outlive its record.
+            sealed: if self.master.version.is_named() {
+                Vec::new()
+            } else {
+                self.master.sealed.clone()
+            },
         }
         .encode_to_vec()
     }

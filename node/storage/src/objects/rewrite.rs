@@ -7,6 +7,7 @@ use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, history, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
 use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::named_key::base_of;
 use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece, StorageClass};
 use raft_types::{BlobId, BucketId, ETag, ObjectKey, PartNumber, UploadId};
 
@@ -106,7 +107,7 @@ impl StoredBody {
             .collect())
     }
 
-    /// `None` if its blobs are gone. They are all encrypted or all unencrypted.
+    /// `None` if its blobs are gone, or under a named key and so never converted. They all have the same form.
     pub(crate) fn is_encrypted(&self, tables: &impl ReadTables) -> Result<Option<bool>, Fault> {
         let first = self
             .record
@@ -114,9 +115,10 @@ impl StoredBody {
             .first()
             .map(|piece| queries::blob(tables, piece.blob))
             .transpose()?;
-        Ok(first
-            .flatten()
-            .and_then(|row| Some(row.content?.frame.sealing.is_some())))
+        Ok(first.flatten().and_then(|row| match row.content?.frame.sealing {
+            Some(sealing) if base_of(sealing.key_version).is_some() => None,
+            sealing => Some(sealing.is_some()),
+        }))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use node_crypto::keys::{ContentsError as InvalidContents, KeyState, Keyring, KeyringContents, MasterKey};
-use node_crypto::{KeyId, KeyRef};
+use node_crypto::{Encryption, KeyId, KeyRef};
 use raft_types::records::BlobContent;
 use raft_types::{BucketId, KeyVersion};
 
@@ -40,12 +40,12 @@ impl KeyTable {
         let keyring = Arc::new(Keyring::unlock(contents, masters)?);
         let locked = keyring
             .states()
-            .filter(|(_, state)| matches!(state, KeyState::Locked(_)))
+            .filter(|(_, state)| matches!(state, KeyState::Locked(master) if !master.is_named()))
             .count();
         Ok(Self { keyring, ids, locked })
     }
 
-    /// Keys whose master key is not configured here.
+    /// Keys whose master key is not configured here. Unavailable named keys do not count.
     pub(crate) fn locked(&self) -> usize {
         self.locked
     }
@@ -65,14 +65,26 @@ impl KeyTable {
 
     /// Whether a key version was unwrapped.
     pub(crate) fn can_use(&self, bucket: BucketId, version: KeyVersion) -> bool {
-        let Some(id) = self.ids.get(&(bucket, version)) else {
-            return false;
-        };
-        let key = KeyRef {
-            id: *id,
+        self.key_ref(bucket, version)
+            .and_then(|key| self.keyring.state(key))
+            == Some(KeyState::Ready)
+    }
+
+    pub(crate) fn key_ref(&self, bucket: BucketId, version: KeyVersion) -> Option<KeyRef> {
+        Some(KeyRef {
+            id: self.key_id(bucket, version)?,
             version: node_crypto::KeyVersion(version.0),
-        };
-        self.keyring.state(key) == Some(KeyState::Ready)
+        })
+    }
+
+    /// Seals new blobs with this key version, if it was unwrapped.
+    pub(crate) fn encryption(&self, bucket: BucketId, version: KeyVersion) -> Option<Encryption> {
+        let keyring = self.keyring.with_only(self.key_ref(bucket, version)?)?;
+        Some(Encryption::Enabled(Arc::new(keyring)))
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.ids.len()
     }
 
     /// Opens blobs.

@@ -12,6 +12,7 @@ use node_crypto::shard::BLOCK_LEN;
 use node_crypto::{KeyId, KeyRef};
 use raft_types::commands::DataKey;
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
+use raft_types::named_key::{MAX_VERSIONS, base_of};
 use raft_types::records::{BlobContent, Replica, Suite};
 
 /// A range of a blob to read.
@@ -150,10 +151,10 @@ impl PieceOpener<'_> {
 
     /// The blob's data key under the active key of its bucket; `None` unless an earlier version wraps it.
     pub(crate) fn rewrap(&self, blob: BlobId, content: &BlobContent) -> Result<Option<DataKey>, OpenError> {
-        let (Some(active), Some(sealing)) = (
-            self.keyring.active(node_crypto::BucketId(content.bucket.0)),
-            &content.frame.sealing,
-        ) else {
+        let Some(sealing) = &content.frame.sealing else {
+            return Ok(None);
+        };
+        let Some(active) = self.rewrap_target(content.bucket, sealing.key_version) else {
             return Ok(None);
         };
         if sealing.key_version.0 < active.version.0
@@ -174,6 +175,20 @@ impl PieceOpener<'_> {
             }));
         }
         Ok(None)
+    }
+
+    /// A data key never enters or leaves a named key. One under an unavailable named key stays as it is.
+    fn rewrap_target(&self, bucket: BucketId, from: KeyVersion) -> Option<KeyRef> {
+        let Some(base) = base_of(from) else {
+            return self.keyring.active(node_crypto::BucketId(bucket.0));
+        };
+        let newest = (from.0..=base + MAX_VERSIONS).rev().find_map(|version| {
+            Some(KeyRef {
+                id: self.ids.key_id(bucket, KeyVersion(version))?,
+                version: node_crypto::KeyVersion(version),
+            })
+        });
+        newest.filter(|key| self.keyring.state(*key) == Some(keys::KeyState::Ready))
     }
 
     fn protection(&self, blob: BlobId, content: &BlobContent) -> Result<Protection, OpenError> {

@@ -7,6 +7,7 @@ use node_common::chain;
 use node_common::names::{INTEGRITY_CHECKS, INTEGRITY_ERRORS};
 use node_crypto::compression::FRAME_LEN;
 use raft_types::BlobId;
+use raft_types::named_key::base_of;
 use raft_types::records::{BlobContent, Replica, Shard};
 
 use super::checked::CheckedBody;
@@ -58,6 +59,16 @@ impl BlobReader {
         replica: &Replica,
         depth: Depth,
     ) -> Verification {
+        // A sample of a whole replica needs the key, but its checksum does not.
+        let lacks_named_key = content.frame.sealing.as_ref().is_some_and(|sealing| {
+            let version = sealing.key_version;
+            base_of(version).is_some() && !keys.keys_for(content).can_use(content.bucket, version)
+        });
+        let depth = if lacks_named_key && replica.shard.is_none() {
+            Depth::Full
+        } else {
+            depth
+        };
         let read = match (depth, &replica.shard) {
             (Depth::Full, _) => housekeeping(Box::pin(self.read_all(blob, content, replica))).await,
             (Depth::Sample, Some(shard)) => {

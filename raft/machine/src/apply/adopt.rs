@@ -10,6 +10,7 @@ use raft_types::keys::{
     BackendKey, BackendNameKey, BucketKey, BucketNameKey, CountersKey, IncarnationKey, KeyVersionKey,
     SettingsKey, Table,
 };
+use raft_types::named_key::base_of;
 use raft_types::records::{
     BackendNameRecord, BackendRecord, BackendState, BucketNameRecord, BucketRecord, CountersRecord,
     IncarnationRecord, KeyRecord, KeyState, Versioning,
@@ -229,7 +230,7 @@ fn adopt_key<T: ReadTables>(
     };
     context.put(&KeyVersionKey { bucket: id, version }, &record);
     context.changed(Table::Keys);
-    if bucket.key_version < Some(version) {
+    if bucket.key_version < Some(version) && base_of(version).is_none() {
         bucket.key_version = Some(version);
         context.put(&BucketKey { bucket: id }, &bucket);
         context.changed(Table::Buckets);

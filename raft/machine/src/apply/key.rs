@@ -11,7 +11,7 @@ use super::context::Context;
 use super::numbered::required;
 use super::stop::Stop;
 use crate::port::ReadTables;
-use crate::queries;
+use crate::{named_keys, queries};
 
 /// Enters the next version of a bucket key.
 pub(super) fn put<T: ReadTables>(
@@ -91,6 +91,13 @@ pub(super) fn activate<T: ReadTables>(
     let keyring = context.get(&KeyringKey)?;
     if keyring.is_none_or(|keyring| keyring.revision < record.put_index) {
         return Err(Rejection::KeyringBehind.into());
+    }
+    // A node that cannot unwrap a named key must not block the others.
+    if named_keys::wraps(&key) {
+        record.state = KeyState::Active;
+        context.put(&key, &record);
+        context.changed(Table::Keys);
+        return Ok(Outcome::Done);
     }
     for (session, row) in queries::sessions(&*context.tx)? {
         let asked = row.seal.is_none() && !command.silent.contains(&session);

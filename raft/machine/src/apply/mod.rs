@@ -35,6 +35,7 @@ mod key;
 mod life;
 mod lock;
 mod member;
+mod named_key;
 mod numbered;
 mod rebuild;
 mod recovery;

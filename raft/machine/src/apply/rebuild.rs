@@ -88,6 +88,7 @@ pub(super) fn check_allowed<T: ReadTables>(
             | Command::CommitPart(_)
             | Command::ReplaceBlobs(_)
             | Command::ClearBucketKey(_)
+            | Command::ChangeNamedKey(_)
             | Command::ChangeTransfer(_)
             | Command::ChangeHistory(_)
             | Command::ChangeReplication(_)

@@ -7,6 +7,7 @@ use raft_types::commands::{
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::ChangeHistory;
 use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table};
+use raft_types::named_key::{KeyName, NamedKeyRecord};
 use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId};
 
@@ -63,6 +64,9 @@ pub enum RecoveryStep {
     Revoke(Box<super::Revocation>),
     /// Like the command, but `Expire` may shorten any window.
     History(Box<ChangeHistory>),
+    /// Stores the record of a named key.
+    #[doc(hidden)]
+    NamedKey(KeyName, Box<NamedKeyRecord>),
 }
 
 /// Applies one step.
@@ -149,6 +153,7 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             Ok(Outcome::Done)
         }
         RecoveryStep::History(command) => super::history::change(context, *command),
+        RecoveryStep::NamedKey(name, record) => Ok(super::named_key::store(context, name, *record)),
         RecoveryStep::SetClass(command) => class::set_class(context, &command),
         RecoveryStep::Release(command) => release::release(context, &command),
         RecoveryStep::ControlJob(command) => job::control(context, command),

@@ -4,6 +4,7 @@ use raft_types::commands::{PutMasterKey, RewrapBucketKeys, RewrapDataKeys};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BlobKey, KeyVersionKey, MasterKeysKey, Table};
 use raft_types::limits::{MASTER_KEYS, REWRAPPED_KEYS};
+use raft_types::named_key::base_of;
 use raft_types::records::{KeyState, MasterKeyRecord};
 
 use super::context::Context;
@@ -98,7 +99,7 @@ pub(super) fn rewrap_data_keys<T: ReadTables>(
                 .frame
                 .sealing
                 .as_mut()
-                .filter(|old| old.key_version < version)
+                .filter(|old| old.key_version < version && base_of(old.key_version) == base_of(version))
             && let Some(row) = context.get(&KeyVersionKey {
                 bucket: content.bucket,
                 version,

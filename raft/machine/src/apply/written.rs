@@ -166,7 +166,9 @@ fn check_frame<T: ReadTables>(
                 version: sealing.key_version,
             })?;
             match key {
-                Some(key) if key.state == KeyState::Active => Ok(()),
+                Some(key) if key.state == KeyState::Active => {
+                    super::named_key::check_secret(context, sealing.key_version)
+                }
                 _ => Err(Rejection::NoSuchKeyVersion.into()),
             }
         }

@@ -8,6 +8,7 @@ mod blobs;
 mod classes;
 mod feed;
 mod history;
+mod named_keys;
 mod names;
 mod objects;
 mod replication;
@@ -175,6 +176,8 @@ pub fn violations(tables: &impl ReadTables) -> Result<Vec<Violation>, Fault> {
     violations.extend(found.map(|detail| Violation { id: "I23", detail }));
     let found = replication::tables_agree(tables, &world)?.into_iter();
     violations.extend(found.map(|detail| Violation { id: "I24", detail }));
+    let found = named_keys::keys_match_rows(tables, &world)?.into_iter();
+    violations.extend(found.map(|detail| Violation { id: "I25", detail }));
     Ok(violations)
 }
 

@@ -6,6 +6,7 @@ use raft_types::keys::{
     BucketKey, CompletionDueKey, CompletionKey, CurrentKey, ManifestKey, NullVersionKey, PartKey,
 };
 use raft_types::limits::PARTS_PER_OFFSET;
+use raft_types::named_key::SECRETS;
 use raft_types::records::{Content, ReleaseSubject, VersionEntry, Versioning};
 use raft_types::{BucketId, ObjectKey, PartNumber, UploadId, VersionId};
 
@@ -238,7 +239,8 @@ pub(super) fn i13_buckets_of_rows(world: &World) -> Vec<String> {
     for key in world.uploads.keys().filter(|key| !released.contains(&key.bucket)) {
         check(key.bucket, format!("upload {}", key.upload));
     }
-    for key in world.keys.keys().filter(|key| !released.contains(&key.bucket)) {
+    let of_buckets = world.keys.keys().filter(|key| key.bucket != SECRETS);
+    for key in of_buckets.filter(|key| !released.contains(&key.bucket)) {
         check(key.bucket, format!("key version {}", key.version));
     }
     found

@@ -3,6 +3,7 @@
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
 use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{KeyVersionKey, Table};
+use raft_types::named_key::{SECRETS, base_of};
 use raft_types::records::{KeyRecord, KeyState, KeyringRecord};
 use raft_types::{BucketId, KeyVersion};
 
@@ -80,6 +81,12 @@ impl Model {
         {
             return Err(Rejection::KeyringBehind.into());
         }
+        if base_of(version).is_some() {
+            self.keys
+                .entry((id, version))
+                .and_modify(|key| key.state = KeyState::Active);
+            return Ok(Outcome::Done);
+        }
         if let Some(missing) = self
             .open_sessions()
             .find(|session| !key.proved.contains(session) && !silent.contains(session))
@@ -128,11 +135,12 @@ impl Model {
         self.keys.get(&(bucket, version)).cloned()
     }
 
-    /// All bucket keys, or those of one bucket.
+    /// All keys under the master key, or those of one bucket.
     pub fn bucket_keys(&self, bucket: Option<BucketId>) -> Vec<(KeyVersionKey, KeyRecord)> {
         let wanted = self
             .keys
             .iter()
+            .filter(|((of, version), _)| *of == SECRETS || base_of(*version).is_none())
             .filter(|((of, _), _)| bucket.is_none_or(|bucket| *of == bucket));
         wanted
             .map(|((bucket, version), key)| {

@@ -39,6 +39,7 @@ mod life;
 mod listing;
 mod lock;
 mod member;
+mod named_key;
 mod object;
 mod original;
 mod person;
@@ -65,6 +66,7 @@ use std::collections::BTreeMap;
 use raft_types::commands::Settle;
 use raft_types::current::{Command, Envelope, Feature, Numbered, Outcome, Proposal, Rejection};
 use raft_types::keys::Table;
+use raft_types::named_key::{KeyName, NamedKeyRecord};
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord,
     DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity,
@@ -110,6 +112,7 @@ pub struct Model {
     keys: BTreeMap<(BucketId, KeyVersion), KeyRecord>,
     keyring: Option<KeyringRecord>,
     master_keys: Vec<MasterKeyRecord>,
+    named_keys: BTreeMap<KeyName, NamedKeyRecord>,
     documents: BTreeMap<(BucketId, DocumentKind), String>,
     lock_clock: Option<MillisUtc>,
     /// Without their tallies, which [`Model::transfer`] computes.
@@ -216,6 +219,7 @@ impl Model {
             keys: BTreeMap::new(),
             keyring: None,
             master_keys: Vec::new(),
+            named_keys: BTreeMap::new(),
             documents: BTreeMap::new(),
             lock_clock: None,
             transfers: BTreeMap::new(),
@@ -340,6 +344,7 @@ impl Model {
             Ok(outcome) => {
                 self.bury_lost();
                 self.queue_relabels(&before);
+                self.note_new_locks(&before);
                 self.forget_sessions();
                 self.note_changes(&before);
                 return Ok(outcome);
@@ -514,6 +519,7 @@ impl Model {
             Command::AdvanceEvents(command) => self.advance_events(command),
             Command::ReplaceBlobs(command) => self.replace_blobs(command),
             Command::ChangeTransfer(command) => self.change_transfer(command),
+            Command::ChangeNamedKey(command) => self.change_named_key(&command.name, &command.change),
             Command::PutMasterKey(command) => self.put_master_key(command),
             Command::RewrapBucketKeys(command) => self.rewrap_bucket_keys(command),
             Command::RewrapDataKeys(command) => self.rewrap_data_keys(command),

@@ -2,6 +2,7 @@
 
 use raft_types::commands::{Adopt, AdoptBackend, AdoptBucket, BeginRebuild, NewReplica, PutBucketKey};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
+use raft_types::named_key::base_of;
 use raft_types::records::{
     BackendRecord, BackendState, BucketRecord, FindingKind, FindingRecord, Identity, IncarnationRecord,
     KeyRecord, KeyState, RebuildRecord, VersionEntry, Versioning,
@@ -15,6 +16,7 @@ const WAITING: &[&str] = &[
     "AbandonReplicas",
     "AbortUpload",
     "ChangeHistory",
+    "ChangeNamedKey",
     "ChangeObject",
     "ChangeTransfer",
     "ClearBucketKey",
@@ -265,7 +267,9 @@ impl Model {
             .buckets
             .get_mut(&command.bucket)
             .ok_or(Rejection::NoSuchBucket)?;
-        bucket.key_version = bucket.key_version.max(Some(command.version));
+        if base_of(command.version).is_none() {
+            bucket.key_version = bucket.key_version.max(Some(command.version));
+        }
         let record = KeyRecord {
             wrapped: command.wrapped.clone(),
             master: command.master.clone(),

@@ -3,6 +3,7 @@
 use raft_types::commands::{PutMasterKey, RewrapBucketKeys, RewrapDataKeys};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
+use raft_types::named_key::base_of;
 use raft_types::records::{KeyState, MasterKeyRecord};
 use raft_types::{BucketId, limits};
 
@@ -86,6 +87,7 @@ impl Model {
             let key = self.keys.get(&(content.bucket, new.key_version));
             if let Some(sealing) = &mut content.frame.sealing
                 && sealing.key_version < new.key_version
+                && base_of(sealing.key_version) == base_of(new.key_version)
                 && key.is_some_and(|key| key.state == KeyState::Active)
             {
                 sealing.key_version = new.key_version;
@@ -102,14 +104,17 @@ impl Model {
             .blobs
             .values()
             .filter_map(|blob| blob.content.as_ref())
-            .any(|content| content.bucket == id && content.frame.sealing.is_some());
+            .filter(|content| content.bucket == id)
+            .filter_map(|content| content.frame.sealing.as_ref())
+            .any(|sealing| base_of(sealing.key_version).is_none());
         let newest = self.bucket_keys(Some(id)).last().map(|(key, _)| key.version);
         let bucket = self.bucket_mut(id)?;
         if bucket.key_version.is_some() {
             bucket.key_version = None;
         } else if !is_needed {
             bucket.deleted_key_version = bucket.deleted_key_version.max(newest);
-            self.keys.retain(|(of, _), _| *of != id);
+            self.keys
+                .retain(|(of, version), _| *of != id || base_of(*version).is_some());
         }
         self.touch(Table::Keys);
         self.touch(Table::Buckets);

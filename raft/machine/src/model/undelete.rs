@@ -167,7 +167,7 @@ impl Model {
         }
         let old_name = std::mem::replace(&mut record.name, name.clone());
         record.transfers = 0;
-        if record.key_version.is_some() {
+        if record.key_version.is_some() || !self.named_versions(bucket).is_empty() {
             self.touch(Table::Keys);
         }
         self.buckets.insert(bucket, record);

@@ -93,7 +93,9 @@ impl Model {
             (Suite::Clear, None) => Ok(()),
             (Suite::Aes256Gcm, Some(sealing)) if !sealing.wrapped.is_empty() => {
                 match self.keys.get(&(id, sealing.key_version)) {
-                    Some(key) if key.state == KeyState::Active => Ok(()),
+                    Some(key) if key.state == KeyState::Active && !self.is_destroyed(sealing.key_version) => {
+                        Ok(())
+                    }
                     _ => Err(Rejection::NoSuchKeyVersion.into()),
                 }
             }

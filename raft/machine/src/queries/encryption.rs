@@ -1,6 +1,7 @@
 //! Bucket keys.
 
 use raft_types::keys::{KeyRange, KeyVersionKey, KeyringKey, MasterKeysKey, Table, WrapKey};
+use raft_types::named_key::{SECRETS, base_of};
 use raft_types::records::{KeyRecord, KeyringRecord, MasterKeyRecord};
 use raft_types::{BucketId, KeyVersion};
 
@@ -17,16 +18,14 @@ pub fn key_version(
     rows::get(tables, &KeyVersionKey { bucket, version })
 }
 
-/// All bucket keys in the order of bucket and version, or those of one bucket.
+/// All keys that the master key wraps, in the order of bucket and version, or those of one bucket.
 pub fn bucket_keys(
     tables: &impl ReadTables,
     bucket: Option<BucketId>,
 ) -> Result<Vec<(KeyVersionKey, KeyRecord)>, Fault> {
-    let range = match bucket {
-        Some(bucket) => KeyRange::under(Table::Keys, &bucket),
-        None => KeyRange::of_table(Table::Keys),
-    };
-    rows::page(tables, &range, None, usize::MAX)
+    let mut keys = key_rows(tables, bucket)?;
+    keys.retain(|(key, _)| !is_under_named_key(key));
+    Ok(keys)
 }
 
 /// Where the keyring was last written; `None` before that.
@@ -56,4 +55,23 @@ pub fn unused_keys(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<
         }
     }
     Ok(Some(keys))
+}
+
+/// Whether a named key wraps this row, instead of the master key. The row's `master` is then the key's name.
+#[doc(hidden)]
+pub fn is_under_named_key(key: &KeyVersionKey) -> bool {
+    key.bucket != SECRETS && base_of(key.version).is_some()
+}
+
+/// Like [`bucket_keys`], including the rows under named keys.
+#[doc(hidden)]
+pub fn key_rows(
+    tables: &impl ReadTables,
+    bucket: Option<BucketId>,
+) -> Result<Vec<(KeyVersionKey, KeyRecord)>, Fault> {
+    let range = match bucket {
+        Some(bucket) => KeyRange::under(Table::Keys, &bucket),
+        None => KeyRange::of_table(Table::Keys),
+    };
+    rows::page(tables, &range, None, usize::MAX)
 }

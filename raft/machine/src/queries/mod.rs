@@ -46,7 +46,9 @@ pub use content::{PieceSpan, resolve};
 pub use declarations::{conflicts_with_declaration, declaration};
 pub use digest::{StateDigest, state_digest};
 pub use edits::{if_unchanged, replaced_revision, revision_of};
-pub use encryption::{bucket_keys, key_version, keyring, master_keys, unused_keys, wrapped_blobs};
+pub use encryption::{
+    bucket_keys, is_under_named_key, key_rows, key_version, keyring, master_keys, unused_keys, wrapped_blobs,
+};
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
 pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects, list_objects_at};

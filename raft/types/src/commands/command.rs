@@ -1,5 +1,6 @@
 //! The commands that a session can send.
 
+use super::named_key::ChangeNamedKey;
 use super::replication::{ChangeReplication, ReplicationChange};
 use super::*;
 use super::{IfUnchanged, PutPerson};
@@ -207,6 +208,8 @@ extensible! {
         244 => ChangeReplication(Box<ChangeReplication>),
         /// Assigns or frees the host name of a website.
         250 => AssignHost(Box<AssignHost>),
+        /// Creates, changes or destroys a named key.
+        247 => ChangeNamedKey(Box<ChangeNamedKey>),
     }
 }
 

@@ -19,6 +19,8 @@ mod incarnation;
 mod job;
 mod key;
 mod member;
+#[doc(hidden)]
+pub mod named_key;
 mod object;
 mod rebuild;
 pub(crate) mod replication;

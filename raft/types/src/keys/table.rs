@@ -131,6 +131,8 @@ extensible! {
         0x83 => Received,
         /// The last report that each standby has received.
         0x84 => SiteReports,
+        /// Named keys for SSE-KMS.
+        0x88 => NamedKeys,
     }
 }
 
@@ -189,6 +191,7 @@ impl Table {
             Table::RemovedVersions => "removed_versions",
             Table::Removals => "removals",
             Table::TimeMarks => "time_marks",
+            Table::NamedKeys => "named_keys",
             Table::Snapshots => "snapshots",
             Table::Documents => "documents",
             Table::WebsiteHosts => "website_hosts",

@@ -73,6 +73,13 @@ impl Write {
         })
     }
 
+    /// Uses the default key of SSE-KMS.
+    fn with_kms(mut self) -> Self {
+        self.headers.retain(|header| !CUSTOMER_KEY.contains(header));
+        self.headers.push(super::named_keys::KMS);
+        self
+    }
+
     fn path(&self) -> String {
         format!("/{}/{}", self.bucket, self.key)
     }
@@ -134,6 +141,27 @@ fn put_body(world: &mut World, write: Write, body: &[u8]) -> Option<()> {
 /// Uploads two parts, and completes the upload with the second.
 pub(super) fn upload_in_parts(world: &mut World) -> Option<()> {
     let write = Write::new(world)?;
+    upload(world, write)
+}
+
+pub(super) fn put_with_kms(world: &mut World) -> Option<()> {
+    let write = Write::new(world)?.with_kms();
+    let body = world.new_body();
+    put_body(world, write, &body)
+}
+
+pub(super) fn copy_with_kms(world: &mut World) -> Option<()> {
+    let (source, body) = any_source(world)?;
+    let write = Write::new(world)?.with_kms();
+    copy_from(world, write, &source, body)
+}
+
+pub(super) fn upload_with_kms(world: &mut World) -> Option<()> {
+    let write = Write::new(world)?.with_kms();
+    upload(world, write)
+}
+
+fn upload(world: &mut World, write: Write) -> Option<()> {
     let created = world.change(&format!("POST {}?uploads", write.path()), &write.headers, b"")?;
     let target = format!(
         "{}?uploadId={}",

@@ -8,9 +8,10 @@ use fastrand::Rng;
 
 use super::classes::CLASSES;
 use super::coverage::Event;
+use super::named_keys::NAMED;
 use super::past::PAST;
 use super::world::World;
-use super::{ACTIONS, CLASS_ACTIONS, PAST_ACTIONS};
+use super::{ACTIONS, CLASS_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS};
 
 const LENGTH: usize = 50;
 const SHRINK_TIME: Duration = Duration::from_secs(20);
@@ -37,8 +38,9 @@ struct Failure {
 
 fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     let further = if seed & CLASSES > 0 { CLASS_ACTIONS } else { &[] };
+    let named = if seed & NAMED > 0 { NAMED_ACTIONS } else { &[] };
     let past = if seed & PAST > 0 { PAST_ACTIONS } else { &[] };
-    ACTIONS.iter().chain(further).chain(past)
+    ACTIONS.iter().chain(further).chain(past).chain(named)
 }
 
 impl History {

@@ -23,6 +23,7 @@ mod holds;
 mod idle_jobs;
 mod live_transfers;
 mod model;
+mod named_keys;
 mod node;
 mod observe;
 mod operators;
@@ -129,6 +130,15 @@ const CLASS_ACTIONS: &[Action] = actions! {
     1 salvages::salvage_from_blocks,
 };
 
+/// Further actions for seeds with the bit [`named_keys::NAMED`].
+const NAMED_ACTIONS: &[Action] = actions! {
+    20 clients::put_with_kms,
+    5 clients::upload_with_kms,
+    4 clients::copy_with_kms,
+    4 named_keys::rotate_default_key,
+    2 named_keys::shred,
+};
+
 /// Further actions for seeds with the bit [`PAST`].
 const PAST_ACTIONS: &[Action] = actions! {
     14 past_actions::snapshot,
@@ -175,7 +185,7 @@ fn new_seeds() {
     let wanted = number("HOLDFAST_NODES");
     assert!(matches!(wanted, None | Some(1 | 3)), "NODES must be 1 or 3");
     let seeds = (first..).filter(|seed| wanted.is_none_or(|wanted| nodes(seed) == wanted));
-    for (count, seed) in (1..).zip(seeds.flat_map(|seed| [seed, seed ^ PAST])) {
+    for (count, seed) in (1..).zip(seeds.flat_map(|seed| [seed, seed ^ PAST ^ named_keys::NAMED])) {
         History::generate(seed).check();
         println!("seed {seed} passed; {count} histories so far");
         if Instant::now() >= end {

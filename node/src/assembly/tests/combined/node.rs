@@ -247,6 +247,12 @@ impl Node {
         }
     }
 
+    pub(super) fn with_keys<T>(&self, call: impl AsyncFnOnce(&node_storage::keys::BucketKeys) -> T) -> T {
+        let own = self.own();
+        own.catch_up();
+        own.runtime.block_on(call(&own.running.keys))
+    }
+
     pub(super) fn back_up(&self) {
         for member in &self.members {
             let shipper = member

@@ -162,7 +162,8 @@ pub(super) fn deleted_bucket<T: ReadTables>(
     context.put(&BucketNameKey { name }, &BucketNameRecord { bucket });
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
-    if record.key_version.is_some() {
+    let keys = crate::named_keys::key_rows(&*context.tx, Some(bucket))?;
+    if record.key_version.is_some() || keys.iter().any(|(key, _)| crate::named_keys::wraps(key)) {
         // A rebuild takes the bucket's name from the keyring.
         context.changed(Table::Keys);
     }

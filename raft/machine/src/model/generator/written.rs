@@ -136,7 +136,9 @@ impl History {
     /// Sealed by a key of the bucket where it has one, mostly.
     pub(super) fn some_frame(&self, bucket: BucketId, dice: &mut Dice) -> Frame {
         let active = self.model.bucket(bucket).and_then(|record| record.key_version);
+        let named = self.model.named_versions(bucket);
         let version = match dice.below(40) {
+            roll @ 0..30 if !named.is_empty() => Some(named[roll % named.len()]),
             38 => None,
             39 => Some(KeyVersion(1 + dice.below(3) as u32)),
             _ => active,

@@ -332,6 +332,11 @@ fn buckets(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
         limit
     );
     same!(
+        crate::named_keys::all(tables),
+        Vec::from_iter(model.named_keys.clone()),
+        "named keys"
+    );
+    same!(
         queries::bucket_keys(tables, None),
         model.bucket_keys(None),
         "bucket keys"

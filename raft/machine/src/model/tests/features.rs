@@ -12,7 +12,7 @@ use raft_types::current::{Command, DeleteResult, Outcome, Proposal};
 use super::coverage::variant;
 use super::{check, config};
 use crate::model::generator::dice::{Dice, WORDS};
-use crate::model::generator::features::{FeatureStep, feature_steps};
+use crate::model::generator::features::{FeatureStep, feature_steps, named_key_steps};
 use crate::model::generator::history::History;
 
 /// Longer than any generated retention.
@@ -157,6 +157,7 @@ fn command_names(command: &Command) -> Vec<String> {
     let name = command.name();
     let form = match command {
         Command::ChangeHistory(command) => variant(&command.change),
+        Command::ChangeNamedKey(command) => variant(&command.change),
         Command::ChangeObject(command) => variant(&command.change),
         Command::ChangeTransfer(command) => variant(&command.change),
         Command::IfUnchanged(command) => variant(&command.edit),
@@ -235,4 +236,32 @@ fn histories_reach_every_case() {
 fn commands_need_their_feature_level() {
     let cases = GATED.iter().map(|&command| (command, "Malformed"));
     assert_reached(|| History::new(check), &feature_steps(120), cases.collect());
+}
+
+proptest! {
+    #![proptest_config(config(6))]
+
+    #[test]
+    fn named_keys_match_the_model(steps in named_key_steps(100), cut in any::<[u64; WORDS]>()) {
+        let mut history = History::at_the_newest_level();
+        history.run_features(steps);
+        history.replay(&mut Dice::new(cut));
+    }
+}
+
+#[test]
+fn named_key_histories_reach_every_case() {
+    let cases = [
+        ("ChangeNamedKey AddBucketKey", "Done"),
+        ("ChangeNamedKey Cancel", "Done"),
+        ("ChangeNamedKey Create", "Changed"),
+        ("ChangeNamedKey Destroy", "Changed"),
+        ("ChangeNamedKey Destroy", "Done"),
+        ("ChangeNamedKey Enable", "Changed"),
+        ("ChangeNamedKey Rotate", "Done"),
+        ("ChangeNamedKey Schedule", "Malformed"),
+    ];
+    assert_reached(History::at_the_newest_level, &named_key_steps(100), cases.into());
+    let gated = [("ChangeNamedKey Create", "Malformed")];
+    assert_reached(|| History::new(check), &named_key_steps(10), gated.into());
 }

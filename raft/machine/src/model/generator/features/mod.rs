@@ -7,6 +7,7 @@ mod declarations;
 mod edits;
 mod history;
 mod keys;
+mod named_keys;
 mod shards;
 mod transfers;
 mod versions;
@@ -19,6 +20,7 @@ use super::action::Action;
 use super::dice::{Dice, WORDS};
 use super::history::History;
 pub(crate) use history::history_steps;
+pub(crate) use named_keys::named_key_steps;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FeatureAction {
@@ -37,6 +39,7 @@ pub(crate) enum FeatureAction {
     RotateMaster,
     RewrapDataKeys,
     ClearKey,
+    NamedKey,
     Declare,
     RevokeRole,
     ClassedUpload,
@@ -149,6 +152,7 @@ impl History {
             FeatureAction::TakeOver => self.some_take_over(session, dice),
             FeatureAction::RotateMaster => Some(self.some_master_rotation(dice)),
             FeatureAction::RewrapDataKeys => Some(self.some_data_keys(dice)),
+            FeatureAction::NamedKey => return self.change_some_named_key(place, dice, asking),
             FeatureAction::ClearKey => Some(self.some_key_clearing(dice)),
             FeatureAction::Declare => Some(self.some_declarations(dice)),
             FeatureAction::RevokeRole => Some(declarations::some_revocation(dice)),

@@ -1,0 +1,166 @@
+//! Brings the named keys of a recovered state up to date with a later keyring or state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use node_crypto::keys::{KeyState, Keyring, KeyringContents};
+use node_storage::keys::{WrappedBucketKey, named_keys_of};
+use raft_machine::apply::{RecoveryStep, Undelete};
+use raft_machine::{history, named_keys, queries};
+use raft_types::current::Feature;
+use raft_types::keys::KeyVersionKey;
+use raft_types::named_key::NamedKeyState::{Destroyed, Disabled, Enabled, Scheduled};
+use raft_types::named_key::{KeyName, NamedKeyRecord, SECRETS};
+use raft_types::records::{self, FindingKind, FindingRecord, KeyRecord};
+
+use super::RebuildError;
+use super::draft::Draft;
+
+pub(crate) fn of_keyring(keyring: &KeyringContents) -> Result<Vec<(KeyName, NamedKeyRecord)>, RebuildError> {
+    named_keys_of(keyring)
+        .ok_or_else(|| RebuildError::Keys("the keyring has a named key of a later release".to_owned()))
+}
+
+/// Repeats later restrictions and cancellations, and describes them. A recovery destroys nothing, so a key that was
+/// destroyed since becomes due for the held destruction job.
+pub(crate) fn carry(
+    draft: &mut Draft,
+    later: Vec<(KeyName, NamedKeyRecord)>,
+) -> Result<Vec<String>, RebuildError> {
+    let mut messages = Vec::new();
+    for (name, later) in later {
+        let ours = named_keys::get(&draft.view(), &name)?;
+        let is_outdated = |ours: &NamedKeyRecord| {
+            ours.base == later.base && ours.changed < later.changed && ours.state != Destroyed
+        };
+        let Some(mut key) = ours.filter(is_outdated) else {
+            continue;
+        };
+        let grants = key.users.len() + key.buckets.len();
+        key.users.retain(|user| later.users.contains(user));
+        key.buckets.retain(|bucket| later.buckets.contains(bucket));
+        if key.users.len() + key.buckets.len() < grants {
+            messages.push(format!(
+                "named key {name} loses the grants that were revoked later"
+            ));
+        }
+        key.state = match (key.state, later.state) {
+            (Enabled, Enabled) => Enabled,
+            (_, Enabled | Disabled) => Disabled,
+            (_, Scheduled | Destroyed) => Scheduled,
+        };
+        if key.state != Enabled {
+            messages.push(format!(
+                "named key {name} was last {}, and is now {}",
+                later.state.name(),
+                key.state.name()
+            ));
+        }
+        // Vault may have dropped the version of the Transit key that the earlier ciphertext needs.
+        if later.state != Destroyed {
+            key.share = later.share;
+        }
+        key.destruction = later.destruction;
+        key.changed = later.changed;
+        store(draft, name, key)?;
+    }
+    Ok(messages)
+}
+
+/// Adds the keys and versions that only the keyring has. Its buckets must be adopted first.
+pub(super) fn adopt(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), RebuildError> {
+    let later = of_keyring(keyring)?;
+    for message in carry(draft, later.clone())? {
+        note(draft, FindingKind::Restored, message)?;
+    }
+    let secrets = keyring.keys.iter().filter(|entry| entry.bucket.0 == SECRETS.0);
+    let secrets: BTreeMap<_, _> = secrets.map(|entry| (entry.key.version.0, entry)).collect();
+    for (name, later) in later {
+        draft.enable(Feature::NamedKeys)?;
+        let view = draft.view();
+        let conflict = || {
+            RebuildError::Keys(format!(
+                "named key {name} differs between the backup and the keyring; use a later backup, or none"
+            ))
+        };
+        let mut key = named_keys::get(&view, &name)?.unwrap_or_else(|| later.clone());
+        if key.base != later.base || (key.state == Destroyed && later.state != Destroyed) {
+            return Err(conflict());
+        }
+        for version in later.secrets() {
+            let entry = secrets.get(&version.0).ok_or_else(conflict)?;
+            if let Some(row) = queries::key_version(&view, SECRETS, version)? {
+                if !WrappedBucketKey::decode(&row.wrapped, version.0)
+                    .is_ok_and(|known| known.key == entry.key)
+                {
+                    return Err(conflict());
+                }
+                continue;
+            }
+            let master = keyring
+                .masters
+                .iter()
+                .find(|master| master.version == entry.master);
+            let secret = WrappedBucketKey {
+                key: entry.key,
+                wrapped: entry.wrapped,
+                master: master.ok_or_else(conflict)?.clone(),
+            };
+            let put = secret.command(SECRETS);
+            let row = KeyRecord {
+                wrapped: put.wrapped,
+                master: put.master,
+                state: records::KeyState::Active,
+                proved: Vec::new(),
+                put_index: view.applied_index(),
+                put: queries::clock(&view)?,
+            };
+            let row = Undelete::Key(
+                KeyVersionKey {
+                    bucket: SECRETS,
+                    version,
+                },
+                row,
+            );
+            draft.apply(RecoveryStep::Undelete(Box::new(row)), "a named key")?;
+            key.versions = later.versions;
+            key.rotated = later.rotated;
+        }
+        // The id of a bucket that the rebuild does not know can be assigned again.
+        for bucket in std::mem::take(&mut key.buckets) {
+            key.buckets
+                .extend(history::live_or_deleted_bucket(&view, bucket)?.map(|_| bucket));
+        }
+        store(draft, name, key)?;
+    }
+    Ok(())
+}
+
+/// A message for each named key whose bucket keys are locked.
+pub(crate) fn unavailable(contents: &KeyringContents, keyring: &Keyring) -> Vec<String> {
+    let locked = keyring.states().filter_map(|(_, state)| match state {
+        KeyState::Locked(parent) if parent.is_named() => Some(parent),
+        _ => None,
+    });
+    let locked: BTreeSet<_> = locked.collect();
+    let entries = contents
+        .masters
+        .iter()
+        .filter(|entry| locked.contains(&entry.version));
+    entries
+        .map(|entry| format!("named key {} cannot be unwrapped; check the master key, encryption.vault and its Transit key", entry.provider))
+        .collect()
+}
+
+pub(super) fn note(draft: &mut Draft, kind: FindingKind, detail: String) -> Result<(), RebuildError> {
+    draft.note(
+        kind,
+        FindingRecord {
+            detail,
+            ..FindingRecord::default()
+        },
+    )
+}
+
+fn store(draft: &mut Draft, name: KeyName, key: NamedKeyRecord) -> Result<(), RebuildError> {
+    draft.apply(RecoveryStep::NamedKey(name, Box::new(key)), "a named key")
+}

@@ -1,0 +1,118 @@
+//! Tests of key ids, grants and keys in Vault. The combined test covers objects, jobs and recoveries.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use node_crypto::keys::{KeyState, Keyring, MasterKey};
+use raft_types::BucketId;
+use raft_types::named_key::{Grantee, KeyName, MIN_WAIT};
+
+use super::{NamedKeyError, authorize, parse_key_id};
+use crate::keys::{KeyService, MasterSources};
+use crate::testing::{World, bytes};
+
+const BUCKET: BucketId = BucketId(1);
+
+#[derive(Clone, Default)]
+struct FakeVault {
+    is_down: Arc<AtomicBool>,
+}
+
+impl KeyService for FakeVault {
+    fn name(&self) -> &str {
+        "fake"
+    }
+
+    fn interval(&self) -> Duration {
+        MIN_WAIT
+    }
+
+    fn encrypt<'a>(&'a self, key: &'a MasterKey) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move { Ok(key.expose().to_vec()) })
+    }
+
+    fn decrypt<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<MasterKey, String>> {
+        Box::pin(async move {
+            if self.is_down.load(Ordering::Relaxed) {
+                return Err("down".to_owned());
+            }
+            Ok(MasterKey::new(sealed.try_into().unwrap()).unwrap())
+        })
+    }
+
+    fn maintain<'a>(&'a self, _: &'a [u8]) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    fn with_key(&self, _: &str) -> Result<Arc<dyn KeyService>, String> {
+        Ok(Arc::new(self.clone()))
+    }
+}
+
+#[test]
+fn key_ids_resolve_to_names() {
+    for id in ["k", "alias/k", "arn:aws:kms:k", "arn:aws:kms:eu-west-1:123:key/k"] {
+        assert_eq!(parse_key_id(Some(id)).unwrap().as_str(), "k");
+    }
+    for id in [None, Some(""), Some("alias/aws/s3")] {
+        assert_eq!(parse_key_id(id).unwrap().as_str(), "default");
+    }
+    for id in ["..", "alias/", "a/b", "arn:aws:s3:::k", "k".repeat(65).as_str()] {
+        assert!(parse_key_id(Some(id)).is_err(), "{id}");
+    }
+}
+
+#[tokio::test]
+async fn only_grantees_use_a_key_or_learn_its_state() {
+    let world = World::new().await;
+    let name = KeyName::new("k").unwrap();
+    let check = |user| authorize(&world.metadata.local(), &name, user, BUCKET);
+    let ann = Grantee::User("ann".parse().unwrap());
+    world.keys.create_named(&name, None).await.unwrap();
+    world.keys.grant_named(&name, ann.clone(), true).await.unwrap();
+    check(Some("ann")).unwrap();
+    world.keys.schedule_destruction(&name, MIN_WAIT).await.unwrap();
+    assert!(!world.keys.destroy_named(&name).await.unwrap());
+    assert!(matches!(check(Some("ann")), Err(NamedKeyError::State(..))));
+    world.keys.grant_named(&name, ann, false).await.unwrap();
+    for user in [None, Some("ann"), Some("bob")] {
+        assert!(matches!(check(user), Err(NamedKeyError::NotGranted(_))));
+    }
+}
+
+#[tokio::test]
+async fn a_vault_outage_fails_only_its_key_after_an_hour() {
+    let world = World::new().await;
+    let keys = &world.keys;
+    let vault = FakeVault::default();
+    let mut sources = MasterSources::clone(&keys.masters.sources.load_full());
+    sources.service = Some(Arc::new(vault.clone()));
+    keys.reconfigure(sources).unwrap();
+    let name = KeyName::new("k").unwrap();
+    keys.create_named(&name, Some("transit")).await.unwrap();
+
+    vault.is_down.store(true, Ordering::Relaxed);
+    let after = |minutes| Instant::now() + Duration::from_mins(minutes);
+    assert_eq!(keys.renew_shares(after(10)).await.unwrap(), ["k: down"]);
+    keys.named_encryption(BUCKET, &name).await.unwrap();
+    let with_master = Keyring::unlock(&keys.read_contents().unwrap(), &keys.masters.held()).unwrap();
+    assert!(
+        with_master
+            .states()
+            .any(|(_, state)| matches!(state, KeyState::Locked(_)))
+    );
+
+    keys.renew_shares(after(61)).await.unwrap();
+    assert!(matches!(
+        keys.named_encryption(BUCKET, &name).await,
+        Err(NamedKeyError::Unavailable(_))
+    ));
+    assert_eq!(keys.locked(), 0);
+    world.put("other", &bytes(1, 100)).await.unwrap();
+
+    vault.is_down.store(false, Ordering::Relaxed);
+    assert!(keys.renew_shares(after(62)).await.unwrap().is_empty());
+    keys.named_encryption(BUCKET, &name).await.unwrap();
+}
