@@ -3,11 +3,13 @@
 use bytes::Bytes;
 
 use crate::codec::record;
-use crate::current::{DocumentKind, Feature, Row, Table};
 use crate::digest::Digest;
+use crate::feature_level::feature::Feature;
 use crate::ids::{BucketId, VersionId};
-use crate::keys::row::row;
+use crate::keys::row::{Row, row};
+use crate::keys::table::Table;
 use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::records::document_kind::DocumentKind;
 
 /// The kinds in `documents`, each with the feature that it needs.
 pub const KINDS: &[(DocumentKind, Feature)] = &[

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use crate::codec::{choice, numbered, record};
-use crate::current::{Command, Row, Table};
 use crate::etag::ETag;
 use crate::ids::{BucketId, VersionId};
-use crate::keys::row::row;
+use crate::keys::row::{Row, row};
+use crate::keys::table::Table;
 use crate::keys::{KeyError, KeyPart, KeyReader};
 use crate::names::ObjectKey;
 use crate::records::VersionName;
@@ -192,13 +192,6 @@ choice! {
     }
 }
 
-impl FeedChange {
-    /// The command that makes this change.
-    pub fn command(self, bucket: BucketId) -> Command {
-        Command::ChangeFeed(Box::new(ChangeFeed { bucket, change: self }))
-    }
-}
-
 record! {
     /// The new position of a target.
     pub struct AdvanceTarget {
@@ -217,6 +210,7 @@ record! {
 mod tests {
     use super::*;
     use crate::Record;
+    use crate::current::Command;
 
     #[test]
     fn command_encoding_is_stable() {

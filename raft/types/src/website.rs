@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use crate::codec::record;
-use crate::current::{Row, Table};
 use crate::ids::BucketId;
-use crate::keys::row::row;
+use crate::keys::row::{Row, row};
+use crate::keys::table::Table;
 use crate::keys::{KeyError, KeyPart, KeyReader};
 
 row! {

@@ -73,6 +73,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
                 format!("bucket {}: {}", create.name, documents(&configure)),
             ),
         },
+        Command::PutDocument(put) => ("access", format!("bucket {}: {:?}", bucket(put.bucket), put.kind)),
         Command::SetBucketOwner(set) => (
             "access",
             format!("bucket {}: owner {}", bucket(set.bucket), set.owner),
@@ -95,6 +96,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         | Command::CordonBackend(_)
         | Command::AssignHost(_)
         | Command::PutMasterKey(_)
+        | Command::ChangeNamedKey(_)
         | Command::RaiseFeatureLevel(_)
         | Command::EndQuarantine(_)
         | Command::ChangeTransfer(_) => ("admin", name.to_owned()),

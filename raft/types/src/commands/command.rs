@@ -7,7 +7,7 @@ use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
 use crate::codec::extensible;
 use crate::document::PutDocument;
-use crate::feed::ChangeFeed;
+use crate::feed::{ChangeFeed, FeedChange};
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
 use crate::website::AssignHost;
@@ -247,5 +247,12 @@ impl Command {
             Command::GiveUpAttempts(give_up) => give_up.attempts.clone(),
             _ => Vec::new(),
         }
+    }
+}
+
+impl FeedChange {
+    /// The command that makes this change.
+    pub fn command(self, bucket: BucketId) -> Command {
+        Command::ChangeFeed(Box::new(ChangeFeed { bucket, change: self }))
     }
 }

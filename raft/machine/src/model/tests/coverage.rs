@@ -134,14 +134,9 @@ const UNREACHED: &[Table] = &[
     Table::Principals,
     Table::Logouts,
     Table::FormerNames,
-    Table::WebsiteHosts,
     Table::Relabels,
-    Table::Documents,
     Table::BucketDocuments,
     Table::Events,
-    Table::Feeds,
-    Table::FeedEvents,
-    Table::FormerRules,
 ];
 
 /// The name of a variant: what stands before its fields.
