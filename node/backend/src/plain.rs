@@ -7,6 +7,7 @@ mod details;
 mod directory;
 mod location;
 mod scan;
+mod versions;
 mod walk;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,8 @@ pub use directory::Directory;
 pub use location::Location;
 pub use scan::{History, MAX_VERSIONS, ScanPage, ScanQuery, Skipped, Version};
 pub(crate) use scan::{NOT_UTF8, RESERVED, own_data};
+#[doc(hidden)]
+pub use versions::{Attribute, NewVersion, Part, VersionedStore};
 
 use crate::download::{ByteRange, ReadBody};
 use crate::port::Reply;
@@ -148,6 +151,12 @@ pub trait PlainStore: Debug + Send + Sync {
     /// Sends no request.
     fn sibling<'a>(&'a self, _bucket: &'a str) -> Reply<'a, Option<Arc<dyn PlainStore>>> {
         Box::pin(async { Ok(None) })
+    }
+
+    /// Its writes of versions; `None` if the store is not at a provider.
+    #[doc(hidden)]
+    fn versioned(&self) -> Option<&dyn VersionedStore> {
+        None
     }
 
     /// A configuration document as the provider returns it; `None` if it is not set or not supported.

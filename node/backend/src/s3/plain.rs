@@ -9,6 +9,7 @@ mod listing;
 mod read;
 mod request;
 mod tree_order;
+mod versions;
 mod write;
 
 use std::error::Error as StdError;
@@ -24,8 +25,8 @@ use crate::download::{ByteRange, ReadBody};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::key::BackendKey;
 use crate::plain::{
-    BucketDocument, Details, Head, History, ListQuery, Location, Opened, Page, PlainStore, RESERVED,
-    ScanPage, ScanQuery, own_folder,
+    BucketDocument, Details, Head, History, ListQuery, Location, NewVersion, Opened, Page, PlainStore,
+    RESERVED, ScanPage, ScanQuery, VersionedStore, own_folder,
 };
 use crate::port::Reply;
 
@@ -149,7 +150,17 @@ impl PlainStore for S3Backend {
     }
 
     fn put<'a>(&'a self, key: &'a str, head: &'a Head, body: ReadBody) -> Reply<'a, ()> {
-        Box::pin(self.write_object(key, head, body))
+        Box::pin(async move {
+            let version = NewVersion {
+                details: head.clone().into(),
+                ..NewVersion::default()
+            };
+            self.put_version(key, &version, body).await.map(drop)
+        })
+    }
+
+    fn versioned(&self) -> Option<&dyn VersionedStore> {
+        Some(self)
     }
 
     fn delete<'a>(&'a self, key: &'a str, tag: &'a str) -> Reply<'a, ()> {

@@ -243,8 +243,8 @@ fn batch(targets: &[&Target]) -> Result<Delete, BuildError> {
         .build()
 }
 
-/// A batch delete requires a checksum. Older providers do not support the SDK's CRC32, but all support `Content-MD5`.
-fn use_content_md5(request: &mut HttpRequest) {
+/// For requests that require a checksum. Older providers do not support the SDK's CRC32, but all support `Content-MD5`.
+pub(super) fn use_content_md5(request: &mut HttpRequest) {
     let md5 = Md5::digest(request.body().bytes().unwrap_or_default());
     let headers = request.headers_mut();
     headers.remove("x-amz-checksum-crc32");

@@ -14,7 +14,7 @@ use crate::s3::S3Backend;
 use crate::s3::connector::MAX_DOCUMENT;
 use crate::s3::direct::ESCAPED;
 
-const ESCAPED_IN_QUERY: &AsciiSet = &ESCAPED.add(b'/');
+pub(super) const ESCAPED_IN_QUERY: &AsciiSet = &ESCAPED.add(b'/');
 
 /// Query parameters or headers. Those without a value are omitted.
 pub(super) type Pairs<'a> = &'a [(&'static str, Option<&'a str>)];

@@ -1,37 +1,59 @@
 //! Writes objects, in parts if they are large.
 
 use std::collections::HashMap;
+use std::error::Error as StdError;
+use std::time::Duration;
 
 use aws_sdk_s3::config::http::HttpRequest;
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use aws_sdk_s3::primitives::{ByteStream, SdkBody};
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::{Bytes, BytesMut};
 use md5::{Digest, Md5};
+use percent_encoding::utf8_percent_encode;
 use raft_types::limits::PARTS;
 use raft_types::{reserved, rfc2047};
+use tokio::time::{sleep, timeout};
 
+use super::request::ESCAPED_IN_QUERY;
+use crate::body::{Body, BodyWriter};
 use crate::download::ReadBody;
 use crate::error::{Operation, Result};
-use crate::plain::Head;
+use crate::plain::{Head, NewVersion, Part, Retention};
 use crate::s3::S3Backend;
+use crate::s3::upload::{Hasher, Upload};
 
 /// The part size of aws-cli, so that its objects keep their ETags. One part is buffered at a time.
 const PART_SIZE: u64 = 8 << 20;
+/// Bytes per second below which a buffered part times out.
+const SLOWEST_RATE: u64 = 8 << 10;
+/// Allowed for the buffers of a streamed part to drain, in addition to the timeout.
+const DRAIN_TIME: Duration = Duration::from_secs(120);
 
 /// Completes a PutObject or CreateMultipartUpload with an object's metadata.
 macro_rules! with_metadata {
-    ($request:expr, $head:expr) => {{
-        let header = |name: &str| $head.headers.get(name).cloned();
+    ($request:expr, $version:expr) => {{
+        let details = &$version.details;
+        let header = |name: &str| details.head.headers.get(name).cloned();
+        let mut headers = $version.object_headers.clone();
+        headers.extend_from_slice(&$version.request_headers);
+        // The SDK takes only a date, but S3 stores any text, such as `0`.
+        headers.extend(header("expires").map(|value| ("expires", value)));
         $request
             .set_content_type(header("content-type"))
             .set_content_encoding(header("content-encoding"))
             .set_content_disposition(header("content-disposition"))
             .set_content_language(header("content-language"))
             .set_cache_control(header("cache-control"))
-            .set_website_redirect_location($head.metadata.get(reserved::WEBSITE_REDIRECT).cloned())
-            .set_metadata(Some(encoded_metadata($head)))
+            .set_website_redirect_location(details.head.metadata.get(reserved::WEBSITE_REDIRECT).cloned())
+            .set_metadata(Some(encoded_metadata(&details.head)))
+            .set_tagging(encoded_tags(&details.tags))
+            .set_object_lock_mode(details.retention.map(|retention| retention.mode().into()))
+            .set_object_lock_retain_until_date(details.retention.map(Retention::date))
+            .set_object_lock_legal_hold_status(details.legal_hold.then(|| "ON".into()))
             .customize()
-            .mutate_request(set_expires(header("expires")))
+            .mutate_request(set_headers(headers))
     }};
 }
 
@@ -43,76 +65,125 @@ fn encoded_metadata(head: &Head) -> HashMap<String, String> {
         .collect()
 }
 
-/// The SDK takes only a date, but S3 stores any text, such as `0`.
-fn set_expires(value: Option<String>) -> impl Fn(&mut HttpRequest) + Send + Sync + 'static {
+fn encoded_tags(tags: &[(String, String)]) -> Option<String> {
+    let encode = |text: &str| utf8_percent_encode(text, ESCAPED_IN_QUERY).to_string();
+    let pairs = tags
+        .iter()
+        .map(|(name, value)| format!("{}={}", encode(name), encode(value)));
+    pairs.reduce(|all, pair| format!("{all}&{pair}"))
+}
+
+fn set_headers(headers: Vec<(&'static str, String)>) -> impl Fn(&mut HttpRequest) + Send + Sync + 'static {
     move |request: &mut HttpRequest| {
-        if let Some(value) = &value {
+        for (name, value) in &headers {
             // Text that is no valid header value is not served to clients either.
-            let _ = request.headers_mut().try_insert("expires", value.clone());
+            let _ = request.headers_mut().try_insert(*name, value.clone());
         }
     }
 }
 
+/// The body of a single PUT, unless the version is uploaded in parts.
+fn single_put(version: &NewVersion) -> Option<Part> {
+    let size = version.details.head.size;
+    let was_whole = version
+        .details
+        .head
+        .etag
+        .as_ref()
+        .is_some_and(|etag| !etag.contains('-'));
+    match version.parts[..] {
+        [part] if was_whole => Some(part),
+        // A single PUT keeps the ETag of an object that was written in one piece, up to a size worth buffering.
+        [] if size < PART_SIZE || (was_whole && size <= 4 * PART_SIZE) => Some(Part { size, md5: None }),
+        _ => None,
+    }
+}
+
+fn parts_of(version: &NewVersion) -> Vec<Part> {
+    if !version.parts.is_empty() {
+        return version.parts.clone();
+    }
+    let total = version.details.head.size;
+    let size = PART_SIZE.max(total.div_ceil(PARTS as u64));
+    let sizes = (0..total.div_ceil(size)).map(|index| size.min(total - index * size));
+    sizes.map(|size| Part { size, md5: None }).collect()
+}
+
 impl S3Backend {
-    pub(super) async fn write_object(&self, key: &str, head: &Head, body: ReadBody) -> Result<()> {
+    /// Returns the id of the new version.
+    pub(super) async fn write_object(
+        &self,
+        key: &str,
+        version: &NewVersion,
+        body: ReadBody,
+    ) -> Result<Option<String>> {
         let bucket = &self.options.bucket;
         let key = self.safe(Operation::Put, key)?;
-        let mut parts = Parts {
+        let mut unsent = Unsent {
             body,
-            size: PART_SIZE.max(head.size.div_ceil(PARTS as u64)),
-            buffer: BytesMut::new(),
+            piece: Bytes::new(),
         };
-        // A single PUT keeps the ETag of an object that was written in one piece, up to a size worth buffering.
-        let was_whole = head.etag.as_ref().is_some_and(|etag| !etag.contains('-'));
-        if head.size < PART_SIZE || (was_whole && head.size <= 4 * PART_SIZE) {
-            parts.size = head.size;
-            let (bytes, md5) = parts.next().await?;
-            let request = self.client.put_object().bucket(bucket).key(key);
-            let request = with_metadata!(request.content_md5(md5).body(bytes.into()), head);
-            return self.charged(Operation::Put, request.send()).await.map(drop);
+        if let Some(part) = single_put(version) {
+            let send = |body: ByteStream, md5: String| {
+                let request = self.client.put_object().bucket(bucket).key(key);
+                let request = request.content_length(part.size.cast_signed());
+                with_metadata!(request.content_md5(md5).body(body), version).send()
+            };
+            return Ok(Box::pin(self.send_part(&mut unsent, part, send))
+                .await?
+                .version_id);
         }
         let request = with_metadata!(
             self.client.create_multipart_upload().bucket(bucket).key(key),
-            head
+            version
         );
         let upload = self
             .charged(Operation::Put, request.send())
             .await?
             .upload_id
             .unwrap_or_default();
-        let sent = self.put_parts(key, &upload, parts).await;
+        let sent = Box::pin(self.put_parts(key, &upload, version, unsent)).await;
         if sent.is_err() {
             let abort = self
                 .client
                 .abort_multipart_upload()
                 .bucket(bucket)
                 .key(key)
-                .upload_id(upload);
+                .upload_id(upload)
+                .customize()
+                .mutate_request(set_headers(version.request_headers.clone()));
             // The first error is the one to report.
             let _ = self.charged(Operation::Delete, abort.send()).await;
         }
         sent
     }
 
-    async fn put_parts(&self, key: &str, upload: &str, mut parts: Parts) -> Result<()> {
+    async fn put_parts(
+        &self,
+        key: &str,
+        upload: &str,
+        version: &NewVersion,
+        mut unsent: Unsent,
+    ) -> Result<Option<String>> {
         let bucket = &self.options.bucket;
+        let headers = || set_headers(version.request_headers.clone());
         let mut sent = Vec::new();
-        for number in (1..).take(parts.body.length().div_ceil(parts.size) as usize) {
-            let (bytes, md5) = parts.next().await?;
-            let request = self
-                .client
-                .upload_part()
-                .bucket(bucket)
-                .key(key)
-                .upload_id(upload)
-                .part_number(number);
-            let stored = self
-                .charged(Operation::Put, request.content_md5(md5).body(bytes.into()).send())
-                .await?;
+        for (number, part) in (1..).zip(parts_of(version)) {
+            let send = |body: ByteStream, md5: String| {
+                let request = self.client.upload_part().bucket(bucket).key(key);
+                let request = request.upload_id(upload).part_number(number).body(body);
+                let request = request.content_length(part.size.cast_signed()).content_md5(md5);
+                request.customize().mutate_request(headers()).send()
+            };
+            let stored = Box::pin(self.send_part(&mut unsent, part, send)).await?;
             sent.push(
                 CompletedPart::builder()
                     .part_number(number)
                     .set_e_tag(stored.e_tag)
+                    .set_checksum_crc32(stored.checksum_crc32)
+                    .set_checksum_crc32_c(stored.checksum_crc32_c)
+                    .set_checksum_sha1(stored.checksum_sha1)
+                    .set_checksum_sha256(stored.checksum_sha256)
                     .build(),
             );
         }
@@ -123,32 +194,83 @@ impl S3Backend {
             .bucket(bucket)
             .key(key)
             .upload_id(upload);
-        self.charged(Operation::Put, request.multipart_upload(sent).send())
-            .await
-            .map(drop)
+        let request = request
+            .multipart_upload(sent)
+            .customize()
+            .mutate_request(headers());
+        Ok(self.charged(Operation::Put, request.send()).await?.version_id)
+    }
+
+    /// Passes the next part to `send` with its `Content-MD5`, with which the provider verifies it.
+    async fn send_part<T, E, F>(
+        &self,
+        unsent: &mut Unsent,
+        part: Part,
+        send: impl FnOnce(ByteStream, String) -> F,
+    ) -> Result<T>
+    where
+        E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
+        F: Future<Output = Result<T, SdkError<E>>>,
+    {
+        let Some(md5) = part.md5.filter(|_| part.size > Part::LARGEST_BUFFERED) else {
+            let mut buffer = BytesMut::with_capacity(part.size as usize);
+            while let Some(piece) = unsent.next_piece(part.size - buffer.len() as u64).await? {
+                buffer.extend_from_slice(&piece);
+            }
+            let md5 = BASE64_STANDARD.encode(Md5::digest(&buffer));
+            let response = self.charged(Operation::Put, send(buffer.freeze().into(), md5));
+            let limit = self.timeout + Duration::from_secs(part.size / SLOWEST_RATE);
+            return self.within(limit, Box::pin(response)).await;
+        };
+        let (writer, body) = Body::channel(part.size);
+        let (_upload, pieces) = Upload::begin(body, Hasher::new(None, None));
+        let body = ByteStream::new(SdkBody::from_body_1_x(pieces));
+        tokio::select! {
+            response = self.answer(Operation::Put, send(body, BASE64_STANDARD.encode(md5))) => response,
+            fed = self.feed(unsent, part.size, writer) => {
+                fed?;
+                Err(self.garbled(Operation::Put, "the upload timed out"))
+            }
+        }
+    }
+
+    /// Writes `left` bytes, and returns when the provider takes none or its response is overdue.
+    async fn feed(&self, unsent: &mut Unsent, mut left: u64, mut writer: BodyWriter) -> Result<()> {
+        let limit = self.timeout + DRAIN_TIME;
+        while let Some(piece) = unsent.next_piece(left).await? {
+            left -= piece.len() as u64;
+            if timeout(limit, writer.write(piece)).await.is_err() {
+                return Ok(());
+            }
+        }
+        sleep(limit).await;
+        Ok(())
+    }
+
+    /// Gives a small write less time than [`charged`](Self::charged) does.
+    pub(super) async fn within<T>(
+        &self,
+        limit: Duration,
+        write: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let response = timeout(limit, write).await;
+        response.map_err(|elapsed| self.unanswered(Operation::Put, elapsed.into()))?
     }
 }
 
-/// Cuts a body into parts.
-struct Parts {
+/// The rest of a body that is being cut into parts.
+struct Unsent {
     body: ReadBody,
-    size: u64,
-    buffer: BytesMut,
+    piece: Bytes,
 }
 
-impl Parts {
-    /// The next part and its `Content-MD5`, with which the provider verifies it.
-    async fn next(&mut self) -> Result<(Bytes, String)> {
-        while (self.buffer.len() as u64) < self.size
-            && let Some(piece) = self.body.next().await
-        {
-            self.buffer.extend_from_slice(&piece?);
+impl Unsent {
+    /// One to `limit` bytes.
+    async fn next_piece(&mut self, limit: u64) -> Result<Option<Bytes>> {
+        if self.piece.is_empty() {
+            self.piece = self.body.next().await.transpose()?.unwrap_or_default();
         }
-        let part = self
-            .buffer
-            .split_to(self.buffer.len().min(self.size as usize))
-            .freeze();
-        let md5 = BASE64_STANDARD.encode(Md5::digest(&part));
-        Ok((part, md5))
+        let length = limit.min(self.piece.len() as u64) as usize;
+        Ok((length > 0).then(|| self.piece.split_to(length)))
     }
 }

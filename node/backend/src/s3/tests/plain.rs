@@ -314,3 +314,55 @@ fn spellings_of_an_endpoint_are_one_location() {
         canonical("http://localhost:9001")
     );
 }
+
+#[tokio::test]
+async fn version_keeps_its_parts_tags_and_lock() {
+    use md5::{Digest, Md5};
+
+    let rig = Rig::new().await;
+    // One part is streamed, and one is buffered.
+    let content = Bytes::from(vec![7; (5 << 20) + 3]);
+    let mut version = plain::NewVersion::default();
+    version
+        .parts
+        .extend(content.chunks(5 << 20).map(|part| plain::Part {
+            size: part.len() as u64,
+            md5: Some(Md5::digest(part).into()),
+        }));
+    version.details.tags = vec![("a b".to_owned(), "c&d".to_owned())];
+    version.details.legal_hold = true;
+    version.request_headers.push(("x-amz-extra", "1".to_owned()));
+    rig.header("x-amz-version-id", Some("v1"));
+    let store = rig.plain().versioned().unwrap();
+    let id = store
+        .put_version("k", &version, ReadBody::from_bytes(content))
+        .await;
+    assert_eq!(id.unwrap().as_deref(), Some("v1"));
+    let seen = rig.seen();
+    assert_eq!(seen[0].headers["x-amz-tagging"], "a%20b=c%26d");
+    assert_eq!(seen[0].headers["x-amz-object-lock-legal-hold"], "ON");
+    assert_eq!(seen[1].headers["content-length"], "5242880");
+    assert_eq!(seen[2].headers["content-length"], "3");
+    assert!(
+        seen.iter()
+            .all(|request| request.headers.contains_key("x-amz-extra"))
+    );
+}
+
+#[tokio::test]
+async fn attributes_name_their_version_and_markers_none() {
+    let rig = Rig::new().await;
+    rig.put_original().await;
+    let store = rig.plain().versioned().unwrap();
+    rig.on_query("tagging", Treatment::Answer(200, String::new()));
+    store
+        .put_attribute("k", "v1", plain::Attribute::Tags(Vec::new()))
+        .await
+        .unwrap();
+    let seen = rig.seen();
+    assert!(query_of(&seen[0]).contains("versionId=v1") && seen[0].headers.contains_key("content-md5"));
+
+    rig.create_markers();
+    assert_eq!(store.put_marker("k").await.unwrap().as_deref(), Some("marker"));
+    assert_eq!(rig.deleted_versions(), [""]);
+}
