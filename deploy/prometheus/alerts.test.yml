@@ -272,6 +272,20 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="HoldfastBackupLate"}', value: 1}]}
       - {expr: *firing, eval_time: 20m, exp_samples: []}
 
+  - name: replication lags, is blocked, has a failed version, and recovers
+    interval: 1m
+    input_series:
+      - *up
+      - *quorum
+      - {series: 'holdfast_bucket_replication_lag_seconds{job="holdfast",instance="a",bucket="b"}', values: 301x5 0x15}
+      - {series: 'holdfast_bucket_replication_blocked{job="holdfast",instance="a",bucket="b"}', values: 0x5 1x5 0x9}
+      - {series: 'holdfast_bucket_replication_failed{job="holdfast",instance="a",bucket="b"}', values: 0x3 2x12 0x4}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="HoldfastBucketReplicationLate",bucket="b"}', value: 1}]}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="HoldfastBucketReplicationFailed",bucket="b"}', value: 1}]}
+      - {expr: *firing, eval_time: 18m, exp_samples: []}
+
   - name: legacy names, with metrics.labels on node b only
     interval: 1m
     input_series:

@@ -196,6 +196,24 @@ groups:
           summary: Bucket events were dropped before their delivery
           runbook: docs/reference/alerts.md#holdfasteventsdropped
 
+      - alert: HoldfastBucketReplicationLate
+        expr: |
+          max by (job, bucket) (holdfast_bucket_replication_lag_seconds{job="holdfast"}) > 300
+          or max by (job, bucket) (holdfast_bucket_replication_blocked{job="holdfast"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Replication of bucket {{ $labels.bucket }} is blocked or more than 5 minutes behind
+          runbook: docs/reference/alerts.md#holdfastbucketreplicationlate
+
+      - alert: HoldfastBucketReplicationFailed
+        expr: max by (job, bucket) (holdfast_bucket_replication_failed{job="holdfast"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Versions of bucket {{ $labels.bucket }} cannot be replicated
+          runbook: docs/reference/alerts.md#holdfastbucketreplicationfailed
+
       - alert: HoldfastHistoryShortened
         expr: max by (job) (holdfast_history_shortened_buckets{job="holdfast"}) > 0
         for: 1m

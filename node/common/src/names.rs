@@ -131,6 +131,12 @@ pub const RATE_LIMIT_REJECTIONS: &str = "s3o_rate_limit_rejections_total";
 pub const TENANT_REJECTIONS: &str = "holdfast_tenant_rejections_total";
 pub const ADMISSION_REJECTIONS: &str = "s3o_admission_rejections_total";
 pub const LOAD_SHED: &str = "s3o_load_shed_total";
+pub const BUCKET_REPLICATION_PENDING: &str = "holdfast_bucket_replication_pending";
+pub const BUCKET_REPLICATION_FAILED: &str = "holdfast_bucket_replication_failed";
+pub const BUCKET_REPLICATION_LAG: &str = "holdfast_bucket_replication_lag_seconds";
+pub const BUCKET_REPLICATION_BLOCKED: &str = "holdfast_bucket_replication_blocked";
+pub const BUCKET_REPLICATION_SENT: &str = "holdfast_bucket_replication_sent_total";
+pub const BUCKET_REPLICATION_BYTES: &str = "holdfast_bucket_replication_sent_bytes_total";
 pub const REBALANCE_MOVED: &str = "s3o_rebalance_objects_moved_total";
 pub const REBALANCE_BYTES: &str = "s3o_rebalance_bytes_moved_total";
 pub const REBALANCE_RUNS: &str = "s3o_rebalance_runs_total";
@@ -611,6 +617,36 @@ pub const CATALOGUE: &[Metric] = &[
         LOAD_SHED,
         &[],
         "Requests rejected at random above the load shedding threshold.",
+    ),
+    gauge(
+        BUCKET_REPLICATION_PENDING,
+        &["bucket"],
+        "Versions that replication has yet to send, including failed ones. Reported by the leader.",
+    ),
+    gauge(
+        BUCKET_REPLICATION_FAILED,
+        &["bucket"],
+        "Versions that replication has failed to send. Reported by the leader.",
+    ),
+    gauge(
+        BUCKET_REPLICATION_LAG,
+        &["bucket"],
+        "Age of the oldest pending version that has not failed. Reported by the leader.",
+    ),
+    gauge(
+        BUCKET_REPLICATION_BLOCKED,
+        &["bucket"],
+        "1 while replication is paused, held or backing off. Reported by the leader.",
+    ),
+    counter(
+        BUCKET_REPLICATION_SENT,
+        &["bucket"],
+        "Versions, delete markers and changes of tags or locks that were replicated.",
+    ),
+    counter(
+        BUCKET_REPLICATION_BYTES,
+        &["bucket"],
+        "Bytes of the versions that were replicated.",
     ),
     counter(
         REBALANCE_MOVED,

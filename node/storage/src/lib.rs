@@ -15,6 +15,7 @@ pub mod node_report;
 pub mod objects;
 pub mod pace;
 pub mod replicas;
+pub mod replication;
 pub mod rows;
 pub mod targets;
 mod telemetry;

@@ -79,6 +79,7 @@ impl Count<'_> {
             Some(JobId::Rebalance) => self.rebalance()?,
             Some(JobId::Lifecycle) => self.lifecycle()?,
             Some(JobId::History) => self.history()?,
+            Some(JobId::ReplicateBuckets) => self.replication()?,
             Some(JobId::Transfer) => self.transfers()?,
             Some(job @ (JobId::EncryptExisting | JobId::DecryptExisting)) => self.conversion(job)?,
             None if name == KEY_DESTRUCTION => self.destructions()?,
@@ -284,6 +285,19 @@ impl Count<'_> {
                 if let HistoryChange::DeleteSnapshot(_) = change {
                     self.add(&format!("delete expired snapshots of bucket {name}"), 1, 0);
                 }
+            }
+        }
+        Ok(())
+    }
+
+    fn replication(&mut self) -> Result<(), Fault> {
+        for (id, site) in raft_machine::replication::sites(self.view)? {
+            if let Some(bucket) = queries::bucket(self.view, id)?.filter(|_| site.has_rule) {
+                let action = format!(
+                    "compare bucket {} with its destination, and send what that lacks",
+                    bucket.name
+                );
+                self.add(&action, site.pending, 0);
             }
         }
         Ok(())

@@ -30,6 +30,7 @@ fn purpose(job: &str) -> &'static str {
         "rebalance" => "Moves replicas between backends",
         "scrub" => "Verifies stored replicas",
         "lifecycle" => "Deletes what lifecycle rules expire",
+        "replicate-buckets" => "Sends versions to other sites",
         "history" => "Expires history and takes scheduled snapshots",
         "notify" => "Delivers event notifications",
         "rewrap" => "Moves data keys to new bucket keys",

@@ -46,10 +46,12 @@ pub enum JobId {
     Notify,
     /// Expires history, and creates and deletes snapshots.
     History,
+    /// Sends versions to the destinations of replication rules.
+    ReplicateBuckets,
 }
 
 impl JobId {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Collect,
         Self::Release,
         Self::Sweep,
@@ -65,6 +67,7 @@ impl JobId {
         Self::Lifecycle,
         Self::Notify,
         Self::History,
+        Self::ReplicateBuckets,
     ];
 
     /// For operators and metrics, and the key of its row.
@@ -85,6 +88,7 @@ impl JobId {
             Self::Lifecycle => "lifecycle",
             Self::Notify => "notify",
             Self::History => "history",
+            Self::ReplicateBuckets => "replicate-buckets",
         }
     }
 

@@ -38,6 +38,7 @@ mod recheck_disks;
 mod recovery_hold;
 mod relabel;
 mod repair;
+mod replicate_buckets;
 mod report;
 mod report_usage;
 mod rewrap;
@@ -361,6 +362,7 @@ impl Jobs {
         jobs.add(|with| repair::Rebalance::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|with| repair::Repair::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|with| repair::Walk::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|_| replicate_buckets::ReplicateBuckets::default());
         jobs.add(|_| report_usage::ReportUsage {
             clients_flushed: Instant::now(),
             reached: Default::default(),

@@ -1,20 +1,29 @@
-//! Writes one object to a store under its plain key.
+//! Writes one object or version to a store under its plain key, for exports and bucket replication.
 
 use std::sync::Arc;
 
-use api_s3::port::ByteRange;
+use api_s3::port::{ByteRange, ChecksumType, Error};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::StreamExt;
-use node_backend::plain::Head;
+use node_backend::plain::{self, Details, Head, NewVersion, Part, VersionedStore};
 use node_backend::{BackendKey, Class, ReadBody};
+use raft::{Clock, SystemClock};
 use raft_machine::queries;
-use raft_types::{ObjectKey, reserved};
+use raft_types::records::{ObjectRecord, Retention, RetentionMode};
+use raft_types::{BackendName, BucketId, ObjectKey, reserved};
 
-use super::copy_source::copy_source;
+use super::copy_source::{ReadFailure, copy_source};
+use super::errors::state_fault;
 use super::external::Source;
-use super::rewrite::{RewriteError, USER};
+use super::gateway::Gateway;
+use super::rewrite::{RewriteError, StoredBody, USER};
 use super::translate;
+use crate::metadata::RequestView;
 use crate::pace::Throttle;
 
+pub(crate) const CUSTOMER_KEY: &str = "it is encrypted with a key that only its client has (SSE-C)";
+/// S3's limit for a PUT or a part.
+const LARGEST_PART: u64 = 5 << 30;
 /// The user metadata that holds an object's ETag at a provider that computes another one.
 const ETAG_METADATA: &str = "holdfast-etag";
 /// A larger object is uploaded in parts, which changes its ETag.
@@ -23,7 +32,7 @@ const LARGEST_SINGLE_PUT: u64 = 32 << 20;
 const METADATA_BYTES: usize = 2048;
 
 /// Whether the store's object has the content and metadata of `head`. A store may add a default content type.
-fn is_current(there: &Head, head: &Head) -> bool {
+pub(crate) fn is_current(there: &Head, head: &Head) -> bool {
     let mut metadata = there.metadata.clone();
     let noted = metadata.remove(ETAG_METADATA);
     there.size == head.size
@@ -40,7 +49,7 @@ fn is_current(there: &Head, head: &Head) -> bool {
 }
 
 /// Adds the ETag to the user metadata if it fits.
-fn note_etag(head: &mut Head) {
+pub(crate) fn note_etag(head: &mut Head) {
     let etag = head.etag.clone().unwrap_or_default();
     let used: usize = head
         .metadata
@@ -50,6 +59,128 @@ fn note_etag(head: &mut Head) {
         .sum();
     if used + ETAG_METADATA.len() + etag.len() <= METADATA_BYTES {
         head.metadata.insert(ETAG_METADATA.to_owned(), etag);
+    }
+}
+
+pub(crate) fn is_in_force(retention: &plain::Retention) -> bool {
+    retention.until_ms > SystemClock.now().0
+}
+
+/// `None` also if it has ended, because stores refuse a date in the past.
+pub(crate) fn retention_of(retention: Option<Retention>) -> Option<plain::Retention> {
+    let retention = retention.map(|retention| plain::Retention {
+        is_compliance: retention.mode == RetentionMode::Compliance,
+        until_ms: retention.until.0,
+    });
+    retention.filter(is_in_force)
+}
+
+pub(crate) fn details_of(object: &ObjectRecord) -> Result<Details, RewriteError> {
+    let attributes = object.attributes().cloned().unwrap_or_default();
+    if attributes.customer_key.is_some() {
+        return Err(RewriteError::Impossible(CUSTOMER_KEY));
+    }
+    let mut metadata = translate::port_metadata(None, &object.metadata).user;
+    // An object that was migrated back from an export has a note of its own.
+    metadata.retain(|(name, _)| reserved::is_portable(name) && name != ETAG_METADATA);
+    let mut details = Details::from(Head {
+        size: object.size,
+        tag: String::new(),
+        etag: Some(object.etag.to_string()),
+        modified_ms: object.modified.0,
+        headers: super::footer::http_headers(object.headers.clone().unwrap_or_default()).collect(),
+        metadata: metadata.into_iter().collect(),
+    });
+    details.tags = attributes
+        .tags
+        .into_iter()
+        .map(|tag| (tag.name, tag.value))
+        .collect();
+    details.retention = retention_of(attributes.retention);
+    details.legal_hold = attributes.legal_hold;
+    Ok(details)
+}
+
+/// The parts that reproduce the ETag; none if a transfer has lost them.
+pub(crate) async fn parts_of(view: &RequestView, object: &ObjectRecord) -> Result<Vec<Part>, Error> {
+    let bodies = view.decide(object.clone(), |view, object| {
+        StoredBody::all_of(view.tables(), object).map_err(state_fault)
+    });
+    let (_, bodies) = bodies.await?;
+    let parts = bodies.iter().map(|StoredBody { record, .. }| {
+        let part = Part {
+            size: record.size,
+            md5: Some(record.etag.md5),
+        };
+        (record.etag.parts.is_none() && record.size <= LARGEST_PART).then_some(part)
+    });
+    Ok(parts.collect::<Option<Vec<_>>>().unwrap_or_default())
+}
+
+/// Lets another Holdfast keep the object's checksum. It computes those of parts by itself.
+pub(crate) fn add_checksum(version: &mut NewVersion, object: &ObjectRecord) {
+    let stored = translate::object_checksum(&object.checksums, None);
+    let Some(stored) = stored.filter(|_| !version.parts.is_empty()) else {
+        return;
+    };
+    let algorithm = stored.checksum.algorithm();
+    let headers = &mut version.object_headers;
+    if object.etag.parts.is_none() {
+        if version.parts.len() == 1 {
+            headers.push((
+                algorithm.header(),
+                BASE64_STANDARD.encode(stored.checksum.bytes()),
+            ));
+        }
+    } else if matches!(
+        (stored.kind, algorithm.name()),
+        (_, "CRC32" | "CRC32C")
+            | (ChecksumType::FullObject, "CRC64NVME")
+            | (ChecksumType::Composite, "SHA1" | "SHA256")
+    ) {
+        headers.push(("x-amz-checksum-algorithm", algorithm.name().to_owned()));
+        headers.push(("x-amz-checksum-type", stored.kind.name().to_owned()));
+    }
+}
+
+/// A failed read reaches the store only as a short body.
+fn cause(error: node_backend::Error, failure: &ReadFailure<Error>) -> RewriteError {
+    failure
+        .take()
+        .map_or(RewriteError::Store(error), RewriteError::Failed)
+}
+
+impl Gateway {
+    /// Returns the version's id at the store.
+    pub(crate) async fn export_version(
+        &self,
+        view: RequestView,
+        source: (BucketId, &ObjectKey, ObjectRecord),
+        store: &dyn VersionedStore,
+        version: &NewVersion,
+        throttle: Throttle,
+    ) -> Result<Option<String>, RewriteError> {
+        let key = source.1.as_str();
+        let (body, failure) = self
+            .export_body(view, source, store.store_name(), throttle)
+            .await?;
+        let written = store.put_version(key, version, body).await;
+        written.map_err(|error| cause(error, &failure))
+    }
+
+    async fn export_body(
+        &self,
+        view: RequestView,
+        source: (BucketId, &ObjectKey, ObjectRecord),
+        store: &Arc<BackendName>,
+        throttle: Throttle,
+    ) -> Result<(ReadBody, ReadFailure<Error>), Error> {
+        let length = source.2.size;
+        let handle = self.handle_of(view, &USER.into(), source)?;
+        let whole = Box::pin(handle.open(ByteRange { offset: 0, length })).await?;
+        let (pieces, failure) = copy_source(whole, Some(throttle));
+        let body = ReadBody::from_stream(length, Box::pin(pieces.map(Ok)), store, &BackendKey::anonymous());
+        Ok((body, failure))
     }
 }
 
@@ -66,30 +197,8 @@ impl Source {
         let Some(object) = queries::current(view.tables(), self.bucket, key)? else {
             return Ok(None);
         };
-        if object
-            .attributes()
-            .is_some_and(|attributes| attributes.customer_key.is_some())
-        {
-            return Err(RewriteError::Impossible(
-                "it is encrypted with a key that only its client has (SSE-C)",
-            ));
-        }
-        let shown = translate::port_metadata(object.headers.clone(), &object.metadata);
-        let mut head = Head {
-            size: object.size,
-            tag: String::new(),
-            etag: Some(object.etag.to_string()),
-            modified_ms: object.modified.0,
-            headers: super::footer::http_headers(object.headers.clone().unwrap_or_default()).collect(),
-            metadata: shown
-                .user
-                .into_iter()
-                .filter(|(name, _)| reserved::is_portable(name))
-                .collect(),
-        };
+        let mut head = details_of(&object)?.head;
         let target = self.spec.store_key(key.as_str());
-        // An object that was migrated back from an export has a note of its own.
-        head.metadata.remove(ETAG_METADATA);
         let hides_etags = match store.head(&target).await {
             Ok(there) if is_current(&there, &head) => return Ok(None),
             Ok(there) => there.etag.is_none(),
@@ -102,27 +211,11 @@ impl Source {
         {
             note_etag(&mut head);
         }
-        let handle = self
-            .gateway
-            .handle_of(view, &USER.into(), (self.bucket, key, object))?;
-        let whole = ByteRange {
-            offset: 0,
-            length: head.size,
-        };
-        let (pieces, failure) = copy_source(handle.open(whole).await?, Some(throttle));
         let name = Arc::new(self.spec.store.clone());
-        let body = ReadBody::from_stream(
-            head.size,
-            Box::pin(pieces.map(Ok)),
-            &name,
-            &BackendKey::anonymous(),
-        );
+        let source = (self.bucket, key, object);
+        let (body, failure) = self.gateway.export_body(view, source, &name, throttle).await?;
         let written = store.put(&target, &head, body).await;
-        written.map_err(|error| {
-            failure
-                .take()
-                .map_or(RewriteError::Store(error), RewriteError::Failed)
-        })?;
+        written.map_err(|error| cause(error, &failure))?;
         Ok(Some(head.size))
     }
 }

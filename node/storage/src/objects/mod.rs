@@ -32,7 +32,7 @@ mod decision;
 mod delete;
 mod errors;
 mod explain;
-mod export;
+pub(crate) mod export;
 mod external;
 mod feed;
 mod footer;
@@ -79,6 +79,7 @@ pub use access::{AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucke
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use body::ObjectBody;
 pub use bucket_limits::MAX_BUCKETS;
+pub(crate) use errors::state_fault;
 pub use explain::{Explanation, SimulatedRequest};
 pub(crate) use external::Source;
 pub use external::Stores;

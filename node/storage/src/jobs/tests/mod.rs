@@ -8,6 +8,7 @@ mod lifecycle;
 mod looping;
 mod notify;
 mod repairing;
+mod replicating;
 mod rewrapping;
 mod running_job;
 mod scanned_rows;

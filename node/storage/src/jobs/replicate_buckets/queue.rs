@@ -1,0 +1,178 @@
+//! The head of a bucket's pending rows, in memory. Each key offers one version at a time, oldest first.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use raft::View;
+use raft_machine::replication;
+use raft_types::replication::{PendingRecord, SiteRecord};
+use raft_types::{BucketId, ObjectKey, VersionId};
+
+use crate::replication::{Error, is_final};
+
+/// Rows in memory. So an earlier worker can have sent at most the first that many without recording it.
+const WINDOW: usize = 512;
+const PAGE: usize = 128;
+/// Small, so that retries leave most lanes to new versions.
+const RETRY_PAGE: usize = 8;
+const RETRY_EVERY: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub(super) struct Task {
+    pub(super) key: ObjectKey,
+    pub(super) version: VersionId,
+    /// The failure in its row.
+    pub(super) failure: Option<String>,
+    pub(super) tries: u32,
+    /// Whether an earlier try may have stored it.
+    pub(super) is_in_doubt: bool,
+    /// The remote id of its predecessor, if that has just been added to the destination.
+    pub(super) follows: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    /// A task stays until its result is recorded.
+    keys: HashMap<ObjectKey, BTreeMap<VersionId, Task>>,
+    /// Keys that have no task under way.
+    ready: VecDeque<ObjectKey>,
+    fresh: usize,
+    failed: usize,
+    cursor: Option<VersionId>,
+    retry_cursor: Option<VersionId>,
+    /// When the last pass over the failed rows ended.
+    pub(super) retried: Option<Instant>,
+    /// Whether a retry of this pass has succeeded, so that others may now.
+    is_recovering: bool,
+    /// How many more rows an earlier worker may have sent.
+    in_doubt: u64,
+}
+
+impl Queue {
+    pub(super) fn new(site: &SiteRecord) -> Self {
+        Self {
+            in_doubt: site.pending.min(WINDOW as u64),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Reads further rows, if `site` counts any. Returns whether it has read.
+    pub(super) async fn load(
+        &mut self,
+        view: &View,
+        bucket: BucketId,
+        site: &SiteRecord,
+    ) -> Result<bool, Error> {
+        let has_fresh = site.pending > site.failed + self.fresh as u64 && self.fresh + PAGE <= WINDOW;
+        if has_fresh {
+            let rows = read(view, bucket, self.cursor).await?;
+            // Starts over if the rows are behind the cursor, where a change to an old version puts them.
+            self.cursor = rows.last().map(|(version, _)| *version);
+            for (version, row) in rows {
+                if row.failure.is_none() {
+                    self.add(version, row);
+                }
+            }
+        }
+        if site.failed == 0 {
+            self.retry_cursor = None;
+            self.retried = Some(Instant::now());
+        }
+        let is_retry_due = self.failed == 0 && self.retried.is_none_or(|last| last.elapsed() >= RETRY_EVERY);
+        if is_retry_due {
+            let rows = read(view, bucket, self.retry_cursor.take()).await?;
+            if rows.is_empty() && !std::mem::take(&mut self.is_recovering) {
+                self.retried = Some(Instant::now());
+            }
+            for (version, row) in rows {
+                self.retry_cursor = Some(version);
+                if row.failure.as_deref().is_some_and(|failure| !is_final(failure)) {
+                    self.add(version, row);
+                }
+                if self.failed == RETRY_PAGE {
+                    break;
+                }
+            }
+        }
+        Ok(has_fresh || is_retry_due)
+    }
+
+    fn add(&mut self, version: VersionId, PendingRecord { key, failure, .. }: PendingRecord) {
+        let tasks = self.keys.entry(key.clone()).or_default();
+        if tasks.contains_key(&version) {
+            return;
+        }
+        if tasks.is_empty() {
+            self.ready.push_back(key.clone());
+        }
+        let is_in_doubt = failure.is_some() || self.in_doubt > 0;
+        if failure.is_some() {
+            self.failed += 1;
+        } else {
+            self.fresh += 1;
+            self.in_doubt = self.in_doubt.saturating_sub(1);
+        }
+        tasks.insert(
+            version,
+            Task {
+                key,
+                version,
+                failure,
+                tries: 0,
+                is_in_doubt,
+                follows: None,
+            },
+        );
+    }
+
+    /// The task's key offers no other until it is passed to `repeat` or `finish`.
+    pub(super) fn take(&mut self) -> Option<Task> {
+        let key = self.ready.pop_front()?;
+        self.keys.get(&key)?.values().next().cloned()
+    }
+
+    pub(super) fn has_successor(&self, task: &Task) -> bool {
+        self.keys.get(&task.key).is_some_and(|tasks| tasks.len() > 1)
+    }
+
+    pub(super) fn repeat(&mut self, mut task: Task) {
+        task.is_in_doubt = true;
+        self.ready.push_back(task.key.clone());
+        self.keys
+            .entry(task.key.clone())
+            .or_default()
+            .insert(task.version, task);
+    }
+
+    /// `added` is the remote id, if the task has added a version to the destination.
+    pub(super) fn finish(&mut self, task: Task, added: Option<String>) {
+        if task.failure.is_some() {
+            self.failed -= 1;
+            self.is_recovering |= added.is_some();
+        } else {
+            self.fresh -= 1;
+        }
+        let tasks = self.keys.entry(task.key.clone()).or_default();
+        tasks.remove(&task.version);
+        if let Some(next) = tasks.values_mut().next() {
+            // Failed rows between the two may not be loaded yet.
+            next.follows = added.filter(|_| next.version > task.version && task.failure.is_none());
+            self.ready.push_front(task.key);
+        } else {
+            self.keys.remove(&task.key);
+        }
+    }
+}
+
+async fn read(
+    view: &View,
+    bucket: BucketId,
+    after: Option<VersionId>,
+) -> Result<Vec<(VersionId, PendingRecord)>, Error> {
+    let view = view.clone();
+    Ok(tokio::task::spawn_blocking(move || replication::pending(&view, bucket, after, PAGE)).await??)
+}

@@ -1,0 +1,224 @@
+//! A versioned bucket in memory. With a role, it notes a peer's requests and lists nothing.
+
+use std::collections::BTreeMap;
+use std::future::{pending, ready};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use node_backend::plain::{
+    Attribute, BucketDocument, Details, Head, History, ListQuery, NewVersion, Page, PlainStore, ScanPage,
+    ScanQuery, Version, VersionedStore,
+};
+use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
+use parking_lot::Mutex;
+use raft_types::records::VersionName;
+use raft_types::replication::{Gaps, PeerRequest, PeerResponse, PeerSite, Role, VersionPage};
+use raft_types::{BackendName, Record};
+
+#[derive(Debug)]
+pub(super) struct Destination {
+    name: Arc<BackendName>,
+    pub(super) state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// Oldest first. A version's id is its index.
+    pub(super) keys: BTreeMap<String, Vec<(Version, NewVersion)>>,
+    pub(super) role: Option<Role>,
+    pub(super) peer_requests: Vec<PeerRequest>,
+    /// Listings and HEADs.
+    pub(super) reads: usize,
+    pub(super) is_suspended: bool,
+    pub(super) replicates_to: Option<String>,
+    pub(super) lists_backwards: bool,
+    pub(super) loses_responses: bool,
+    pub(super) refused_size: Option<u64>,
+    pub(super) hanging_size: Option<u64>,
+}
+
+impl Destination {
+    pub(super) fn new() -> Arc<Self> {
+        let name = Arc::new(BackendName::new("site").unwrap());
+        Arc::new(Self {
+            name,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Oldest first, with 0 for a delete marker.
+    pub(super) fn sizes(&self, key: &str) -> Vec<u64> {
+        let versions = self.state.lock().keys.get(key).cloned().unwrap_or_default();
+        versions.iter().map(|(listed, _)| listed.size).collect()
+    }
+
+    pub(super) fn version(&self, key: &str, index: usize) -> NewVersion {
+        self.state.lock().keys[key][index].1.clone()
+    }
+
+    fn error(&self, kind: ErrorKind) -> Error {
+        Error::new(kind, Operation::Put, &self.name)
+    }
+
+    fn add(&self, key: &str, version: NewVersion) -> Result<Option<String>, Error> {
+        let mut state = self.state.lock();
+        let head = &version.details.head;
+        if state.refused_size == Some(head.size) {
+            return Err(self.error(ErrorKind::Denied));
+        }
+        let versions = state.keys.entry(key.to_owned()).or_default();
+        let id = versions.len().to_string();
+        let mut listed = Version::default();
+        listed.id = Some(id.clone());
+        listed.is_delete_marker = head.etag.is_none();
+        listed.size = head.size;
+        listed.tag.clone_from(&head.etag);
+        listed.modified_ms = crate::jobs::now().0;
+        versions.push((listed, version));
+        if state.loses_responses {
+            return Err(self.error(ErrorKind::Unavailable));
+        }
+        Ok(Some(id))
+    }
+}
+
+impl PlainStore for Destination {
+    fn list<'a>(&'a self, _: &'a ListQuery) -> Reply<'a, Page> {
+        unreachable!()
+    }
+
+    fn head<'a>(&'a self, _: &'a str) -> Reply<'a, Head> {
+        unreachable!()
+    }
+
+    fn get<'a>(&'a self, _: &'a str, _: &'a str, _: ByteRange) -> Reply<'a, ReadBody> {
+        unreachable!()
+    }
+
+    fn put<'a>(&'a self, _: &'a str, _: &'a Head, _: ReadBody) -> Reply<'a, ()> {
+        unreachable!()
+    }
+
+    fn delete<'a>(&'a self, _: &'a str, _: &'a str) -> Reply<'a, ()> {
+        unreachable!("replication never deletes")
+    }
+
+    /// One key on each page.
+    fn scan_versions<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage<History>> {
+        let mut state = self.state.lock();
+        state.reads += 1;
+        let mut keys = Vec::from_iter(
+            state
+                .keys
+                .keys()
+                .filter(|key| key.starts_with(&query.prefix))
+                .cloned(),
+        );
+        if state.lists_backwards {
+            keys.reverse();
+        }
+        let index = keys
+            .iter()
+            .position(|key| *key == query.cursor)
+            .map_or(0, |last| last + 1);
+        let history = keys.get(index).map(|key| {
+            let versions = state.keys[key].iter().map(|(listed, _)| listed.clone());
+            History::new(key.clone(), versions.collect())
+        });
+        let next = keys.get(index).filter(|_| index + 1 < keys.len()).cloned();
+        Box::pin(ready(Ok(ScanPage::new(Vec::from_iter(history), next))))
+    }
+
+    fn describe<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> Reply<'a, Details> {
+        self.state.lock().reads += 1;
+        Box::pin(ready(Ok(self
+            .version(key, version.unwrap().parse().unwrap())
+            .details)))
+    }
+
+    fn document(&self, document: BucketDocument) -> Reply<'_, Option<Bytes>> {
+        let state = self.state.lock();
+        let text = match document {
+            BucketDocument::Versioning if state.is_suspended => Some("<Status>Suspended</Status>".to_owned()),
+            BucketDocument::Versioning => Some("<Status>Enabled</Status>".to_owned()),
+            _ => state
+                .replicates_to
+                .as_ref()
+                .map(|name| format!("<Bucket>arn:aws:s3:::{name}</Bucket>")),
+        };
+        Box::pin(ready(Ok(text.map(Bytes::from))))
+    }
+
+    fn versioned(&self) -> Option<&dyn VersionedStore> {
+        Some(self)
+    }
+}
+
+impl VersionedStore for Destination {
+    fn store_name(&self) -> &Arc<BackendName> {
+        &self.name
+    }
+
+    fn put_version<'a>(
+        &'a self,
+        key: &'a str,
+        version: &'a NewVersion,
+        body: ReadBody,
+    ) -> Reply<'a, Option<String>> {
+        if self.state.lock().hanging_size == Some(body.length()) {
+            return Box::pin(pending());
+        }
+        Box::pin(async move {
+            let content = body.collect().await?;
+            assert_eq!(content, crate::testing::bytes(1, content.len()));
+            self.add(key, version.clone())
+        })
+    }
+
+    fn put_marker<'a>(&'a self, key: &'a str) -> Reply<'a, Option<String>> {
+        Box::pin(ready(self.add(key, NewVersion::default())))
+    }
+
+    fn put_attribute<'a>(&'a self, key: &'a str, version: &'a str, attribute: Attribute) -> Reply<'a, ()> {
+        let mut state = self.state.lock();
+        let index: usize = version.parse().unwrap();
+        let details = &mut state.keys.get_mut(key).unwrap()[index].1.details;
+        match attribute {
+            Attribute::Tags(tags) => details.tags = tags,
+            Attribute::Retention { retention, .. } => details.retention = retention,
+            Attribute::LegalHold(is_on) => details.legal_hold = is_on,
+        }
+        Box::pin(ready(Ok(())))
+    }
+
+    fn call_peer(&self, request: Bytes) -> Reply<'_, Bytes> {
+        let mut state = self.state.lock();
+        if state.role.is_none() {
+            return Box::pin(ready(Err(self.error(ErrorKind::Denied))));
+        }
+        let request = PeerRequest::decode(request).unwrap();
+        let response = match request {
+            PeerRequest::Describe => PeerResponse::Site(PeerSite {
+                role: state.role,
+                instance: "other".to_owned(),
+                is_granted: true,
+                has_lock: false,
+                pending: 0,
+                is_comparing: false,
+            }),
+            PeerRequest::List(_) => PeerResponse::Versions(VersionPage {
+                versions: Vec::new(),
+                next: None,
+            }),
+            PeerRequest::Report(_) => PeerResponse::Gaps(Gaps {
+                users: Vec::new(),
+                documents: Vec::new(),
+            }),
+            PeerRequest::Marker(_) | PeerRequest::Attributes(_) => {
+                state.peer_requests.push(request);
+                PeerResponse::Stored(VersionName::Null)
+            }
+        };
+        Box::pin(ready(Ok(response.encode())))
+    }
+}

@@ -1,0 +1,385 @@
+//! The `replicate-buckets` job. Versions are told apart by their sizes.
+
+mod destination;
+
+use std::io::Read;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_s3::documents::replication::ReplicationRules;
+use api_s3::port::Versioning;
+use raft_machine::{RecoveryHold, queries, replication};
+use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
+use raft_types::current::{Command, DocumentKind, Outcome};
+use raft_types::document::PutDocument;
+use raft_types::records::{CustomerKeyCheck, MetadataPair, ObjectAttributes, ObjectRecord};
+use raft_types::replication::{PeerRequest, REPLICA_HEADER, ReplicationChange, Role};
+use raft_types::{BucketId, ObjectKey};
+use tokio::sync::watch;
+
+use super::running_job::RunningJob;
+use crate::jobs::replicate_buckets::ReplicateBuckets;
+use crate::jobs::runner;
+use crate::objects::export;
+use crate::replication::{Link, Verification, is_final};
+use crate::testing::{Options, TestBody, World, bytes, until};
+use destination::Destination;
+
+struct Source {
+    world: World,
+    bucket: BucketId,
+    name: String,
+    there: Arc<Destination>,
+}
+
+impl Source {
+    async fn without_rule() -> Self {
+        let world = Box::pin(World::new()).await;
+        world.set_versioning(Versioning::Enabled).await;
+        let (bucket, record) = queries::buckets_after(&world.metadata.local(), None, 1)
+            .unwrap()
+            .remove(0);
+        let there = Destination::new();
+        world.add_s3_target("site", Arc::<Destination>::clone(&there));
+        Self {
+            world,
+            bucket,
+            name: record.name.to_string(),
+            there,
+        }
+    }
+
+    async fn new() -> Self {
+        let source = Self::without_rule().await;
+        source.add_rule().await;
+        source
+    }
+
+    async fn execute(&self, command: Command) {
+        let outcome = self.world.metadata.execute(command).await.unwrap();
+        assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    }
+
+    async fn add_rule(&self) {
+        self.put_rules(ReplicationRules::whole_bucket("site", &self.name).to_xml())
+            .await;
+    }
+
+    async fn put_rules(&self, text: String) {
+        let put = PutDocument {
+            bucket: self.bucket,
+            kind: DocumentKind::Replication,
+            text,
+            seen: None,
+        };
+        self.execute(Command::PutDocument(Box::new(put))).await;
+    }
+
+    /// Size 0 adds a delete marker.
+    async fn write(&self, key: &str, sizes: &[usize]) {
+        for &size in sizes {
+            if size == 0 {
+                Box::pin(self.world.delete(key)).await.unwrap();
+            } else {
+                Box::pin(self.world.put(key, &bytes(1, size))).await.unwrap();
+            }
+        }
+    }
+
+    fn current(&self, key: &str) -> ObjectRecord {
+        let key: ObjectKey = key.parse().unwrap();
+        queries::current(&self.world.metadata.local(), self.bucket, &key)
+            .unwrap()
+            .unwrap()
+    }
+
+    async fn tag(&self, key: &str, value: &str) {
+        let tags = vec![MetadataPair {
+            name: "tag".to_owned(),
+            value: value.to_owned(),
+        }];
+        let change = ChangeObject {
+            bucket: self.bucket,
+            key: key.parse().unwrap(),
+            version: self.current(key).version,
+            change: ObjectChange::Tags(TagSet { tags }),
+            bypasses_governance: false,
+        };
+        self.execute(Command::ChangeObject(Box::new(change))).await;
+    }
+
+    /// Runs the job like a new leader, until it is idle or backs off.
+    async fn step(&self) {
+        let (_stop, stopped) = watch::channel(false);
+        Box::pin(runner::run_once(
+            ReplicateBuckets::default(),
+            self.world.jobs.shared.clone(),
+            stopped,
+        ))
+        .await;
+    }
+
+    async fn repair(&self) {
+        self.execute(Command::replication(self.bucket, ReplicationChange::Recompare))
+            .await;
+        self.step().await;
+    }
+
+    fn start(&self) -> RunningJob {
+        RunningJob::start(&self.world, ReplicateBuckets::default())
+    }
+
+    /// The pending versions, and the failed ones among them.
+    fn backlog(&self) -> (u64, u64) {
+        let site = replication::site(&self.world.metadata.local(), self.bucket)
+            .unwrap()
+            .unwrap();
+        (site.pending, site.failed)
+    }
+
+    async fn until_backlog(&self, expected: (u64, u64)) {
+        until("the backlog", || async {
+            let found = self.backlog();
+            if found == expected {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
+        })
+        .await;
+    }
+
+    async fn verify(&self) -> Verification {
+        let link = Link::open(&self.world.gateway, self.bucket).await.unwrap();
+        Box::pin(link.verify(None, Duration::MAX)).await.unwrap()
+    }
+
+    async fn assert_blocked(&self, reason: &str) {
+        let before = self.backlog();
+        self.step().await;
+        assert_eq!(self.backlog(), before);
+        let link = Link::open(&self.world.gateway, self.bucket).await;
+        let error = link.and_then(|link| link.accepts_versions()).unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn existing_and_new_versions_arrive_in_order() {
+    let source = Source::without_rule().await;
+    source.write("a", &[1, 2, 0]).await;
+    source.add_rule().await;
+    source.write("a", &[3, 3, 0, 0, 4]).await;
+    let upload = source.world.create_upload("b", None).await;
+    let part = source
+        .world
+        .part("b", &upload, 1, TestBody::of(&bytes(1, 9)))
+        .await
+        .unwrap();
+    source.world.complete("b", &upload, &[(1, &part)]).await.unwrap();
+    source.step().await;
+    assert_eq!(source.there.sizes("a"), [1, 2, 0, 3, 3, 0, 0, 4]);
+    assert_eq!(source.there.version("b", 0).parts[0].size, 9);
+    assert_eq!(source.verify().await.matched, 9);
+    source.world.finish().await;
+}
+
+#[tokio::test]
+async fn new_version_needs_no_read_and_passes_a_hanging_key() {
+    let source = Source::new().await;
+    source.write("a", &[1]).await;
+    source.there.state.lock().hanging_size = Some(7);
+    let job = source.start();
+    source.until_backlog((0, 0)).await;
+    let reads = source.there.state.lock().reads;
+    source.write("hangs", &[7, 8]).await;
+    source.write("b", &[2, 3]).await;
+    source.until_backlog((2, 0)).await;
+    assert_eq!(source.there.sizes("b"), [2, 3]);
+    assert_eq!(source.there.state.lock().reads, reads);
+
+    // This row is behind the queue's cursor.
+    source.tag("a", "late").await;
+    source.until_backlog((2, 0)).await;
+    assert_eq!(source.there.version("a", 0).details.tags[0].1, "late");
+    job.stop().await;
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn lost_responses_leave_no_duplicates() {
+    let source = Source::new().await;
+    source.there.state.lock().loses_responses = true;
+    source.write("a", &[1, 1, 0, 2]).await;
+    source.step().await;
+    let job = source.start();
+    source.until_backlog((0, 0)).await;
+    job.stop().await;
+    assert_eq!(source.there.sizes("a"), [1, 1, 0, 2]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn refused_version_holds_up_only_its_key() {
+    let source = Source::new().await;
+    source.there.state.lock().refused_size = Some(1);
+    source.write("a", &[1, 2]).await;
+    source.write("b", &[3]).await;
+    let job = source.start();
+    source.until_backlog((2, 2)).await;
+    job.stop().await;
+    assert_eq!(source.there.sizes("b"), [3]);
+    assert!(source.verify().await.differences[0].what.contains("refused"));
+
+    source.there.state.lock().refused_size = None;
+    source.step().await;
+    assert_eq!(source.there.sizes("a"), [1, 2]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn customer_key_is_a_final_failure() {
+    let source = Source::new().await;
+    source.write("a", &[1]).await;
+    let mut object = source.current("a");
+    let customer_key = Some(CustomerKeyCheck {
+        salt: [0; 16],
+        check: [0; 16],
+    });
+    object.set_attributes(ObjectAttributes {
+        customer_key,
+        ..ObjectAttributes::default()
+    });
+    let error = crate::replication::Error::from(export::details_of(&object).unwrap_err());
+    assert!(is_final(&error.to_string()));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn filter_selects_versions() {
+    let source = Source::without_rule().await;
+    source.write("in", &[1]).await;
+    source.write("out", &[1]).await;
+    let rules = format!(
+        "<ReplicationConfiguration><Role>site</Role><Rule><Prefix>in</Prefix><Status>Enabled</Status>\
+         <Destination><Bucket>arn:aws:s3:::{}</Bucket></Destination></Rule></ReplicationConfiguration>",
+        source.name
+    );
+    source.put_rules(rules).await;
+    source.write("out", &[2]).await;
+    source.step().await;
+    let found = source.verify().await;
+    assert_eq!((found.matched, found.unselected), (1, 2));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn unfit_destination_gets_nothing() {
+    let source = Source::new().await;
+    source.write("a", &[1, 0]).await;
+    source.there.state.lock().replicates_to = Some(source.name.clone());
+    source.assert_blocked("replicates to a bucket").await;
+    source.there.state.lock().is_suspended = true;
+    source.assert_blocked("keeps no versions").await;
+    source.there.state.lock().role = Some(Role::Primary);
+    source.assert_blocked("both sides accept writes").await;
+    source.world.change_policy(|policy| policy.targets.clear());
+    source.assert_blocked("no target grants").await;
+    assert!(source.there.sizes("a").is_empty());
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn comparison_repairs_in_any_listing_order() {
+    let source = Source::new().await;
+    for key in ["a", "b", "c"] {
+        source.write(key, &[1, 2]).await;
+    }
+    source.tag("c", "kept").await;
+    source.step().await;
+    {
+        let mut there = source.there.state.lock();
+        there.lists_backwards = true;
+        there.keys.get_mut("b").unwrap().pop();
+        there.keys.get_mut("c").unwrap()[1].1.details.tags.clear();
+    }
+    assert_eq!(source.verify().await.different, 2);
+    source.repair().await;
+    let found = source.verify().await;
+    assert_eq!((found.matched, found.only_there), (6, 0));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn restored_source_hides_nothing_newer() {
+    let mut source = Source::new().await;
+    source.write("sent", &[1]).await;
+    source.tag("sent", "old").await;
+    source.write("expired", &[1]).await;
+    source.write("lost", &[1]).await;
+    let mut backup = Vec::new();
+    source
+        .world
+        .metadata
+        .copy_state()
+        .await
+        .unwrap()
+        .read_to_end(&mut backup)
+        .unwrap();
+    source.tag("sent", "new").await;
+    source.write("sent", &[2]).await;
+    source.write("expired", &[2]).await;
+    source.step().await;
+    source
+        .there
+        .state
+        .lock()
+        .keys
+        .get_mut("expired")
+        .unwrap()
+        .remove(0);
+    source.there.state.lock().keys.remove("lost");
+
+    let restored = Box::pin(
+        source
+            .world
+            .next_life(&mut backup.as_slice(), 0, Options::default()),
+    )
+    .await;
+    restored.add_s3_target("site", Arc::<Destination>::clone(&source.there));
+    std::mem::replace(&mut source.world, restored).shutdown().await;
+    source.step().await;
+    assert_eq!(source.backlog(), (3, 0));
+    source.execute(RecoveryHold::end()).await;
+    source.step().await;
+    // This clears the failure, so the sender has to find it again.
+    source.tag("expired", "any").await;
+    source.step().await;
+    assert_eq!(source.backlog(), (1, 1));
+    assert_eq!(source.there.sizes("sent"), [1, 2]);
+    assert_eq!(source.there.version("sent", 0).details.tags[0].1, "new");
+    assert_eq!(source.there.sizes("expired"), [2]);
+    assert_eq!(source.there.sizes("lost"), [1]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn standby_gets_origins_and_never_becomes_plain() {
+    let source = Source::new().await;
+    source.there.state.lock().role = Some(Role::Standby);
+    source.write("a", &[1]).await;
+    source.tag("a", "any").await;
+    source.write("a", &[0]).await;
+    source.step().await;
+    assert_eq!(source.there.version("a", 0).request_headers[0].0, REPLICA_HEADER);
+    let requests = source.there.state.lock().peer_requests.clone();
+    assert!(matches!(
+        requests[..],
+        [PeerRequest::Attributes(_), PeerRequest::Marker(_)]
+    ));
+
+    source.there.state.lock().role = None;
+    source.write("a", &[2]).await;
+    source.assert_blocked("does not respond as a standby").await;
+    source.world.shutdown().await;
+}

@@ -1,0 +1,92 @@
+//! The comparison that precedes sending. It queues what the destination lacks, and can be repeated.
+
+use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revisions};
+
+use super::listing::{Histories, Local, Remote, Walk};
+use super::plain::SUPERSEDED;
+use super::{Error, Link};
+
+impl Link {
+    pub(crate) async fn compare(&self) -> Result<(), Error> {
+        let mut walk = Walk::new(self, None);
+        let mut marks = Vec::new();
+        while let Some(key) = walk.next_key().await? {
+            self.add_marks(&key, &mut marks);
+            if marks.len() >= MAX_MARKS {
+                self.mark(&marks).await?;
+                marks.clear();
+            }
+        }
+        self.mark(&marks).await?;
+        self.commit(ReplicationChange::Compared(self.goal.clone())).await
+    }
+
+    fn add_marks(&self, key: &Histories, marks: &mut Vec<Mark>) {
+        let replicas = self.replicas(key);
+        let newest_there = replicas.iter().rposition(Option::is_some);
+        let unknown_top = key
+            .there
+            .last()
+            .filter(|top| replicas.iter().flatten().all(|replica| replica.id != top.id));
+        for (index, (local, replica)) in key.here.iter().zip(replicas).enumerate() {
+            let version = local.listed.version;
+            let steps = if let Some(replica) = replica {
+                Vec::from_iter(when_present(local, replica))
+            } else {
+                let is_late = Some(index) < newest_there
+                    || unknown_top
+                        .is_some_and(|top| self.is_superseded(version, local.listed.replica.modified, top));
+                self.when_absent(local, is_late && self.peer.is_none())
+            };
+            let seen = local.tracked.revisions;
+            marks.extend(steps.into_iter().map(|progress| Mark {
+                key: key.key.clone(),
+                version,
+                seen,
+                progress,
+            }));
+        }
+    }
+
+    /// `Missing` comes first because it alone clears an outdated remote id.
+    fn when_absent(&self, local: &Local, is_superseded: bool) -> Vec<Progress> {
+        let was_sent = local.tracked.remote.is_some();
+        let is_queued = local.pending.as_ref().is_some_and(|row| row.failure.is_none());
+        match (local.is_selected, is_superseded) {
+            (false, _) if was_sent || local.pending.is_some() => vec![Progress::Missing, Progress::Skipped],
+            (false, _) => Vec::new(),
+            // The destination has expired an old version, which cannot be put back.
+            (true, true) if was_sent && self.last_comparison().is_some() => Vec::new(),
+            (true, true) => vec![Progress::Missing, Progress::Failed(SUPERSEDED.to_owned())],
+            (true, false) if is_queued && !was_sent => Vec::new(),
+            (true, false) => vec![Progress::Missing],
+        }
+    }
+}
+
+fn when_present(local: &Local, replica: &Remote) -> Option<Progress> {
+    let is_outdated = match &replica.listed {
+        // A replica that was matched by content takes our origin, or it could outrank later versions.
+        Some(listed) => {
+            local.tracked.revisions.is_ahead_of(listed.replica.revisions)
+                || listed.replica.origin > local.tracked.origin
+        }
+        None => local.has_had_attributes(),
+    };
+    if is_outdated && local.is_selected {
+        return Some(Progress::Outdated(replica.id.clone()));
+    }
+    let is_recorded = local.pending.is_none() && local.tracked.remote.as_ref() == Some(&replica.id);
+    (!is_recorded).then(|| Progress::Sent(replica.id.clone()))
+}
+
+impl Local {
+    /// Whether a plain destination's listing is not enough to compare it.
+    pub(super) fn has_had_attributes(&self) -> bool {
+        let listed = &self.listed;
+        listed.tags.is_some()
+            || listed.retention.is_some()
+            || listed.legal_hold
+            || self.tracked.revisions != Revisions::default()
+    }
+}

@@ -1,0 +1,279 @@
+//! Walks both sides key by key.
+
+use std::collections::VecDeque;
+
+use node_backend::plain::{MAX_VERSIONS, ScanQuery, Version};
+use raft::View;
+use raft_machine::queries::{self, Lookup};
+use raft_machine::{Fault, replication};
+use raft_types::records::VersionName;
+use raft_types::replication::{
+    ListPosition, ListVersions, ListedVersion, PeerRequest, PeerResponse, PendingRecord, TrackedRecord,
+};
+use raft_types::{MillisUtc, ObjectKey};
+
+use super::{Error, Link, Scope};
+use crate::objects::retried;
+
+/// An ETag and a size; `None` for a delete marker.
+pub(super) type Content = Option<(String, u64)>;
+
+pub(super) fn content_of(listed: &ListedVersion) -> Content {
+    listed.replica.etag.map(|etag| (etag.to_string(), listed.size))
+}
+
+/// A version in this cluster.
+pub(super) struct Local {
+    pub(super) listed: ListedVersion,
+    pub(super) tracked: TrackedRecord,
+    pub(super) pending: Option<PendingRecord>,
+    pub(super) is_selected: bool,
+}
+
+/// A version at the destination.
+pub(super) struct Remote {
+    pub(super) id: String,
+    pub(super) content: Content,
+    pub(super) modified: MillisUtc,
+    /// Only from a peer.
+    pub(super) listed: Option<ListedVersion>,
+}
+
+impl From<Version> for Remote {
+    fn from(version: Version) -> Self {
+        Self {
+            id: version.id.unwrap_or_else(|| VersionName::Null.to_string()),
+            content: (!version.is_delete_marker).then_some((version.tag.unwrap_or_default(), version.size)),
+            modified: MillisUtc(version.modified_ms),
+            listed: None,
+        }
+    }
+}
+
+impl From<ListedVersion> for Remote {
+    fn from(listed: ListedVersion) -> Self {
+        Self {
+            id: VersionName::of(listed.version, listed.is_null).to_string(),
+            content: content_of(&listed),
+            modified: listed.replica.modified,
+            listed: Some(listed),
+        }
+    }
+}
+
+/// The versions of one key on each side, oldest first.
+pub(super) struct Histories {
+    pub(super) key: ObjectKey,
+    pub(super) here: Vec<Local>,
+    pub(super) there: Vec<Remote>,
+}
+
+/// The unread versions of a listing: by key, and each key's newest first.
+struct Side<T> {
+    page: VecDeque<T>,
+    after: Option<ListPosition>,
+    has_more: bool,
+}
+
+impl<T> Side<T> {
+    fn new(after: Option<ObjectKey>) -> Self {
+        let after = after.map(|key| ListPosition { key, version: None });
+        Self {
+            page: VecDeque::new(),
+            after,
+            has_more: true,
+        }
+    }
+
+    fn needs_page(&self) -> bool {
+        self.page.is_empty() && self.has_more
+    }
+
+    fn fill(&mut self, page: Vec<T>, next: Option<ListPosition>) {
+        self.page = page.into();
+        self.has_more = next.is_some();
+        self.after = next;
+    }
+}
+
+pub(super) struct Walk<'a> {
+    link: &'a Link,
+    /// Older than every remote page, so a version that it shows as sent must be listed.
+    pub(super) view: View,
+    here: Side<Local>,
+    there: Side<(String, Remote)>,
+    /// Whether a plain destination has listed all keys in order so far. Some stores have another order.
+    is_sorted: bool,
+    last_listed: String,
+    /// Versions of keys that this side lacks.
+    pub(super) only_there: u64,
+}
+
+impl<'a> Walk<'a> {
+    pub(super) fn new(link: &'a Link, after: Option<ObjectKey>) -> Self {
+        Self {
+            link,
+            view: link.gateway.parts.metadata.local(),
+            is_sorted: after.is_none(),
+            here: Side::new(after.clone()),
+            there: Side::new(after),
+            last_listed: String::new(),
+            only_there: 0,
+        }
+    }
+
+    /// The next key of this side.
+    pub(super) async fn next_key(&mut self) -> Result<Option<Histories>, Error> {
+        self.read_here().await?;
+        let Some(key) = self.here.page.front().map(|first| first.listed.key.clone()) else {
+            return Ok(None);
+        };
+        let mut here = Vec::new();
+        while let Some(local) = self.here.page.pop_front_if(|next| next.listed.key == key) {
+            push_limited(&mut here, local, &key)?;
+            self.read_here().await?;
+        }
+        here.reverse();
+        let mut there = self.take_there(Some(&key)).await?;
+        if there.is_empty() && self.link.peer.is_none() && (self.there.has_more || !self.is_sorted) {
+            there = self.link.history(key.as_str()).await?;
+        }
+        Ok(Some(Histories { key, here, there }))
+    }
+
+    /// Reads the destination up to `key`, or to its end, and returns that key's versions.
+    pub(super) async fn take_there(&mut self, key: Option<&ObjectKey>) -> Result<Vec<Remote>, Error> {
+        let mut versions = Vec::new();
+        loop {
+            while self.there.needs_page() {
+                self.read_there().await?;
+            }
+            let next = self
+                .there
+                .page
+                .pop_front_if(|next| key.is_none_or(|key| next.0.as_str() <= key.as_str()));
+            let Some((found, remote)) = next else { break };
+            if let Some(key) = key.filter(|key| key.as_str() == found) {
+                push_limited(&mut versions, remote, key)?;
+            } else if let Ok(found) = ObjectKey::new(found)
+                && (self.is_sorted
+                    || queries::lookup(&self.view, self.link.bucket, &found, None)? == Lookup::Nothing)
+            {
+                self.only_there += 1;
+            }
+        }
+        versions.reverse();
+        Ok(versions)
+    }
+
+    async fn read_here(&mut self) -> Result<(), Error> {
+        if self.here.needs_page() {
+            let link = self.link.clone();
+            let view = self.view.clone();
+            let after = self.here.after.clone();
+            let read = move || link.local_page(&view, after.as_ref());
+            let (page, next) = tokio::task::spawn_blocking(read).await??;
+            self.here.fill(page, next);
+        }
+        Ok(())
+    }
+
+    async fn read_there(&mut self) -> Result<(), Error> {
+        let link = self.link;
+        let after = self.there.after.clone();
+        let mut versions = Vec::new();
+        let next = if self.link.peer.is_some() {
+            let PeerResponse::Versions(page) =
+                self.link.call(PeerRequest::List(ListVersions { after })).await?
+            else {
+                return Err(Error::unexpected_response());
+            };
+            for listed in page.versions {
+                versions.push((listed.key.as_str().to_owned(), Remote::from(listed)));
+            }
+            page.next
+        } else {
+            let query = ScanQuery::new("", after.as_ref().map_or("", |after| after.key.as_str()), 1000);
+            let mut page = retried(|| link.store.scan_versions(&query)).await?;
+            page.entries.sort_by(|one, other| one.key.cmp(&other.key));
+            self.is_sorted &= page.skipped.is_empty();
+            for history in page.entries {
+                self.is_sorted &= self.last_listed < history.key;
+                for version in history.versions.into_iter().rev() {
+                    versions.push((history.key.clone(), Remote::from(version)));
+                }
+                self.last_listed = history.key;
+            }
+            let next = page
+                .next
+                .map(ObjectKey::new)
+                .transpose()
+                .map_err(|_| Error::unexpected_response())?;
+            next.map(|key| ListPosition { key, version: None })
+        };
+        if next.is_some() && next == self.there.after {
+            return Err(Error::unexpected_response());
+        }
+        self.there.fill(versions, next);
+        Ok(())
+    }
+}
+
+fn push_limited<T>(versions: &mut Vec<T>, version: T, key: &ObjectKey) -> Result<(), Error> {
+    if versions.len() == MAX_VERSIONS {
+        let text = format!(
+            "key {:?} has more than {MAX_VERSIONS} versions; delete some",
+            key.as_str()
+        );
+        return Err(Error::new(Scope::Version, text));
+    }
+    versions.push(version);
+    Ok(())
+}
+
+impl Link {
+    fn local_page(
+        &self,
+        view: &View,
+        after: Option<&ListPosition>,
+    ) -> Result<(Vec<Local>, Option<ListPosition>), Fault> {
+        let page = replication::list(view, self.bucket, after)?;
+        let mut versions = Vec::new();
+        for listed in page.versions {
+            let tracked = replication::tracked(view, self.bucket, listed.version, listed.replica.modified)?;
+            let pending = replication::pending_version(view, self.bucket, listed.version)?;
+            let entry = replication::entry(view, self.bucket, &listed.key, listed.version)?;
+            // A change of the rules does not turn their backlog into existing versions.
+            let is_existing = listed.version < self.since && pending.is_none();
+            // A standby does not return what its primary has permanently deleted.
+            let may_send = tracked.received.is_none()
+                || pending.is_some()
+                || !self.site.is_standby()
+                || self.site.was_promoted;
+            let is_selected = may_send
+                && entry.is_some_and(|entry| self.rule_for(&listed.key, &entry, is_existing).is_some());
+            versions.push(Local {
+                listed,
+                tracked,
+                pending,
+                is_selected,
+            });
+        }
+        Ok((versions, page.next))
+    }
+
+    /// The versions of one key at a plain destination, oldest first.
+    pub(super) async fn history(&self, key: &str) -> Result<Vec<Remote>, Error> {
+        let query = ScanQuery::new(key, "", 100);
+        let page = retried(|| self.store.scan_versions(&query)).await?;
+        if let Some(skipped) = page.skipped.iter().find(|skipped| skipped.key == key) {
+            let text = format!("cannot list key {key:?} at the destination: {}", skipped.reason);
+            return Err(Error::new(Scope::Version, text));
+        }
+        let histories = page.entries.into_iter().filter(|history| history.key == key);
+        Ok(histories
+            .flat_map(|history| history.versions)
+            .map(Remote::from)
+            .collect())
+    }
+}

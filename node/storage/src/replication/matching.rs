@@ -1,0 +1,67 @@
+//! Pairs the versions of one key with their replicas.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use super::Link;
+use super::listing::{Content, Histories, Local, Remote, content_of};
+
+impl Link {
+    /// The replica of each local version: by origin or recorded id, and else by content, because a rebuild loses both.
+    pub(super) fn replicas<'a>(&self, key: &'a Histories) -> Vec<Option<&'a Remote>> {
+        let mut by_origin = HashMap::new();
+        let mut by_id = HashMap::new();
+        for remote in &key.there {
+            match &remote.listed {
+                Some(listed) => by_origin.insert(listed.replica.origin, remote),
+                None => by_id.insert(remote.id.as_str(), remote),
+            };
+        }
+        let mut replicas = Vec::new();
+        for local in &key.here {
+            let id = local.tracked.remote.as_deref().unwrap_or_default();
+            // Another destination may use the same id. ETags need not survive.
+            let size = local.listed.replica.etag.map(|_| local.listed.size);
+            let recorded = by_id
+                .get(id)
+                .filter(|remote| remote.content.as_ref().map(|content| content.1) == size);
+            replicas.push(by_origin.get(&local.tracked.origin).or(recorded).copied());
+        }
+
+        let taken: HashSet<&str> = replicas
+            .iter()
+            .copied()
+            .flatten()
+            .map(|remote| remote.id.as_str())
+            .collect();
+        let mut free: HashMap<Content, VecDeque<&Remote>> = HashMap::new();
+        for remote in key
+            .there
+            .iter()
+            .filter(|remote| !taken.contains(remote.id.as_str()))
+        {
+            free.entry(remote.content.clone()).or_default().push_back(remote);
+        }
+        for (local, replica) in key.here.iter().zip(&mut replicas) {
+            if replica.is_none()
+                && let Some(earliest) = self.earliest_replica(local)
+                && let Some(equal) = free.get_mut(&content_of(&local.listed))
+                && let Some(index) = equal.iter().position(|remote| remote.modified.0 >= earliest)
+            {
+                *replica = equal.remove(index);
+            }
+        }
+        replicas
+    }
+
+    /// From which date equal content counts as a replica. The same bytes, written again, are a new version.
+    fn earliest_replica(&self, local: &Local) -> Option<u64> {
+        if local.pending.is_none() || local.tracked.remote.is_some() || local.tracked.received.is_some() {
+            return Some(0);
+        }
+        let version = local.listed.version;
+        let is_new = version > self.since && version.incarnation == self.goal.incarnation.counter;
+        // Some stores list whole seconds.
+        let precision = if self.peer.is_some() { 0 } else { 1000 };
+        (!is_new).then_some(local.listed.replica.modified.0.saturating_sub(precision))
+    }
+}

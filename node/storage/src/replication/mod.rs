@@ -1,0 +1,21 @@
+//! The sending side of bucket replication, which the `replicate-buckets` job and the admin calls share.
+//!
+//! A *peer* is another Holdfast's bucket with a role; it removes duplicates and orders versions by itself. Any other
+//! destination is *plain*, and the sender has to do both. Nothing here deletes a version at either.
+
+mod compare;
+mod error;
+mod link;
+mod listing;
+mod matching;
+mod plain;
+mod send;
+mod status;
+mod verify;
+
+pub use error::Error;
+pub(crate) use error::Scope;
+pub use link::Link;
+pub(crate) use send::{Slots, is_final};
+pub use status::{Status, status};
+pub use verify::{Difference, Verification};

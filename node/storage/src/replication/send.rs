@@ -1,0 +1,215 @@
+//! Sends one pending version.
+
+use api_s3::documents::replication::ReplicationRule;
+use node_backend::plain::{NewVersion, Part};
+use raft_machine::{Fault, replication};
+use raft_types::records::{ObjectAttributes, ObjectRecord, VersionEntry};
+use raft_types::replication::{
+    MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
+    TrackedRecord,
+};
+use raft_types::{ObjectKey, Record, VersionId, reserved};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::link::UNVERSIONED;
+use super::plain::SUPERSEDED;
+use super::{Error, Link, Scope};
+use crate::metadata::RequestView;
+use crate::objects::{export, state_fault};
+
+/// Whether a retry cannot change this failure. It does not hold up later versions of its key.
+pub(crate) fn is_final(failure: &str) -> bool {
+    [export::CUSTOMER_KEY, SUPERSEDED].contains(&failure)
+}
+
+/// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
+#[derive(Debug)]
+pub(crate) struct Slots {
+    small: Semaphore,
+    large: Semaphore,
+}
+
+impl Slots {
+    pub(crate) fn new(small: usize, large: usize) -> Self {
+        Self {
+            small: Semaphore::new(small),
+            large: Semaphore::new(large),
+        }
+    }
+
+    pub(crate) async fn take(&self, size: u64) -> Option<SemaphorePermit<'_>> {
+        let slots = if size > Part::LARGEST_BUFFERED {
+            &self.large
+        } else {
+            &self.small
+        };
+        slots.acquire().await.ok()
+    }
+}
+
+/// A pending version, with the view that keeps its bytes.
+pub(crate) struct Item {
+    pub(super) view: RequestView,
+    pub(super) key: ObjectKey,
+    pub(super) entry: VersionEntry,
+    pub(crate) tracked: TrackedRecord,
+    /// Whether an earlier try may have stored it.
+    pub(crate) is_in_doubt: bool,
+    /// The remote id of its predecessor, if that has just been added to the destination.
+    pub(crate) follows: Option<String>,
+}
+
+impl Item {
+    /// The bytes that the destination lacks.
+    pub(crate) fn size(&self) -> u64 {
+        match &self.entry {
+            VersionEntry::Object(object) if self.tracked.remote.is_none() => object.size,
+            _ => 0,
+        }
+    }
+
+    pub(super) fn is_revised(&self) -> bool {
+        self.tracked.revisions != Revisions::default()
+    }
+}
+
+impl Link {
+    /// `None` if the version is gone.
+    pub(crate) async fn read(&self, key: ObjectKey, version: VersionId) -> Result<Option<Item>, Error> {
+        // Only a leader sends, and a change that this view lacks keeps the version pending.
+        let view = self.gateway.parts.metadata.unconfirmed_view();
+        let bucket = self.bucket;
+        let found = view.decide(key, move |view, key| {
+            let read = || -> Result<_, Fault> {
+                let Some(entry) = replication::entry(view.tables(), bucket, key, version)? else {
+                    return Ok(None);
+                };
+                let tracked = replication::tracked(view.tables(), bucket, version, entry.modified())?;
+                Ok(Some((entry, tracked)))
+            };
+            read().map_err(state_fault)
+        });
+        let (key, found) = found.await?;
+        Ok(found.map(|(entry, tracked)| Item {
+            view,
+            key,
+            entry,
+            tracked,
+            is_in_doubt: false,
+            follows: None,
+        }))
+    }
+
+    pub(crate) async fn send(&self, item: &Item) -> Result<Progress, Error> {
+        let Some(rule) = self.rule_for(&item.key, &item.entry, false) else {
+            return Ok(Progress::Skipped);
+        };
+        let sent = if self.peer.is_some() {
+            Box::pin(self.send_to_peer(item, rule)).await.map(Progress::Sent)
+        } else {
+            Box::pin(self.send_to_plain(item, rule)).await
+        };
+        match sent {
+            Err(error) if error.scope == Scope::Gone && item.tracked.remote.is_some() => {
+                Ok(Progress::Skipped)
+            }
+            sent => sent,
+        }
+    }
+
+    async fn send_to_peer(&self, item: &Item, rule: &ReplicationRule) -> Result<String, Error> {
+        let remote = item.tracked.remote.as_deref();
+        // A received version is usually still at its origin.
+        if remote.is_some() || item.tracked.received.is_some() {
+            match self.store_at_peer(attributes(item, remote)).await {
+                Err(error) if error.scope == Scope::Gone && remote.is_none() => {}
+                updated => return updated,
+            }
+        }
+        let replica = replication::replica(&item.entry, &item.tracked);
+        let VersionEntry::Object(object) = &item.entry else {
+            let key = item.key.clone();
+            return self
+                .store_at_peer(PeerRequest::Marker(PeerMarker { key, replica }))
+                .await;
+        };
+        let mut version = new_version(item, object, rule).await?;
+        export::add_checksum(&mut version, object);
+        version
+            .request_headers
+            .push((REPLICA_HEADER, hex::encode(replica.encode())));
+        let id = self.upload(item, object, &version).await?;
+        // The peer ignores a repeated upload, even one with newer attributes.
+        if item.is_revised() {
+            self.store_at_peer(attributes(item, Some(&id))).await?;
+        }
+        Ok(id)
+    }
+
+    async fn store_at_peer(&self, request: PeerRequest) -> Result<String, Error> {
+        match self.call(request).await? {
+            PeerResponse::Stored(name) => Ok(name.to_string()),
+            _ => Err(Error::unexpected_response()),
+        }
+    }
+
+    /// Returns the remote id.
+    pub(super) async fn upload(
+        &self,
+        item: &Item,
+        object: &ObjectRecord,
+        version: &NewVersion,
+    ) -> Result<String, Error> {
+        let store = self.writer()?;
+        let upload = |throttle| {
+            let source = (self.bucket, &item.key, object.clone());
+            self.gateway
+                .export_version(item.view.clone(), source, store, version, throttle)
+        };
+        let id = Box::pin(self.gateway.parts.backends.pace().run(upload)).await?;
+        id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null"))
+            .ok_or_else(|| Error::bucket(UNVERSIONED))
+    }
+}
+
+fn attributes(item: &Item, remote: Option<&str>) -> PeerRequest {
+    let attributes = match &item.entry {
+        VersionEntry::Object(object) => object.attributes().cloned().unwrap_or_default(),
+        VersionEntry::DeleteMarker(_) => ObjectAttributes::default(),
+    };
+    PeerRequest::Attributes(ReplicaAttributes {
+        key: item.key.clone(),
+        origin: item.tracked.origin,
+        version: remote.and_then(|id| id.parse().ok()),
+        revisions: item.tracked.revisions,
+        tags: attributes.tags,
+        retention: attributes.retention,
+        legal_hold: attributes.legal_hold,
+    })
+}
+
+pub(super) async fn new_version(
+    item: &Item,
+    object: &ObjectRecord,
+    rule: &ReplicationRule,
+) -> Result<NewVersion, Error> {
+    let kms_key = reserved::get(&object.metadata, reserved::KMS_KEY);
+    let kms_context = reserved::get(&object.metadata, reserved::KMS_CONTEXT);
+    let replica_key = kms_key.map(|name| rule.replica_key().unwrap_or(name));
+    let headers = [
+        ("x-amz-storage-class", rule.storage_class()),
+        ("x-amz-server-side-encryption", kms_key.and(Some("aws:kms"))),
+        ("x-amz-server-side-encryption-aws-kms-key-id", replica_key),
+        ("x-amz-server-side-encryption-context", kms_context),
+    ];
+    let parts = export::parts_of(&item.view, object).await?;
+    let headers = headers
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?.to_owned())));
+    Ok(NewVersion {
+        details: export::details_of(object)?,
+        parts,
+        object_headers: headers.collect(),
+        request_headers: Vec::new(),
+    })
+}
