@@ -5,6 +5,7 @@
 mod attributes;
 mod buckets;
 mod expiry;
+mod notifications;
 
 use std::sync::Arc;
 

@@ -6,10 +6,11 @@ mod event;
 use std::collections::BTreeSet;
 
 use super::rule_text::{assign_ids, check_count, check_text};
-use super::{Invalid, invalid};
+use super::{Invalid, RuleEdit, invalid};
 use crate::code::ErrorCode;
 pub use event::EventName;
 
+pub(crate) const MAX_BYTES: u64 = 64 << 10;
 const MAX_EVENTS: usize = 32;
 /// What `mc event add` sends without `--event`. It is accepted although reads are never reported.
 const MC_DEFAULT_EVENTS: [&str; 3] = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectAccessed:*"];
@@ -49,6 +50,34 @@ impl NotificationRules {
         }
         assign_ids(rules.iter_mut().map(|rule| &mut rule.id))?;
         Ok(Self { rules })
+    }
+
+    /// Like [`Self::parse`], but an empty text has no rules.
+    pub fn stored(text: &str) -> Result<Self, Invalid> {
+        if text.is_empty() {
+            Ok(Self::default())
+        } else {
+            Self::parse(text)
+        }
+    }
+
+    /// A stored text after an edit, yet to be validated. A replaced rule keeps its id, its kind and its target.
+    pub fn edited(text: &str, edit: &RuleEdit<NotificationRule>) -> Result<String, Invalid> {
+        let mut document = Self::stored(text)?;
+        edit.apply(&mut document.rules, |new, rule| {
+            if rule.arn.is_empty() {
+                rule.arn.clone_from(&new.arn);
+            }
+            rule.events.clone_from(&new.events);
+            rule.prefix.clone_from(&new.prefix);
+            rule.suffix.clone_from(&new.suffix);
+        })?;
+        let edited = document.to_xml();
+        if edited.len() > text.len().max(MAX_BYTES as usize) {
+            let message = format!("The rules would exceed {MAX_BYTES} bytes. Shorten or remove some.");
+            return invalid(ErrorCode::InvalidArgument, message);
+        }
+        Ok(edited)
     }
 
     pub fn to_xml(&self) -> String {

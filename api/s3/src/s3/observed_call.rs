@@ -7,7 +7,7 @@ use http::{Method, Request, StatusCode};
 
 use super::error::S3Error;
 use super::observe::{RequestObserver, Watch};
-use crate::port::{BucketName, Caller, Error, ObjectKey, RequestInfo};
+use crate::port::{BucketName, Caller, Error, ObjectKey, RequestInfo, current};
 
 /// A call in progress. It is reported when dropped: as aborted, unless it has finished.
 #[doc(hidden)]
@@ -36,6 +36,11 @@ impl ObservedCall {
         record.access_key = Some(Arc::clone(caller.access_key()));
         record.user = Some(Arc::clone(caller.user()));
         Self(Box::new(watch))
+    }
+
+    /// Names an operation that is newer than release 0.3.0.
+    pub fn set_operation(&mut self, operation: current::Operation) {
+        self.0.set_operation(operation);
     }
 
     /// Counts content that was read for the client.

@@ -7,6 +7,7 @@ pub(crate) mod emptying;
 mod fields;
 pub(crate) mod general;
 pub(crate) mod lifecycle;
+pub(crate) mod notifications;
 pub(crate) mod ownership;
 pub(crate) mod policy;
 mod preview;
@@ -52,6 +53,8 @@ pub(crate) async fn run(
         "remove-cors-rule" => cors::remove(context, bucket).await,
         "lifecycle-rule" => lifecycle::save(context, bucket).await,
         "remove-lifecycle-rule" => lifecycle::remove(context, bucket).await,
+        "notification-rule" => notifications::save(context, bucket).await,
+        "remove-notification-rule" => notifications::remove(context, bucket).await,
         "preview-lifecycle" => Box::pin(preview::run(context, bucket)).await,
         "empty-bucket" => Box::pin(emptying::run(context, bucket)).await,
         "bucket-owner" => ownership::save_owner(context, bucket).await,

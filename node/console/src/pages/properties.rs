@@ -9,7 +9,7 @@ use raft_types::records::Declaration;
 
 use super::browse::Browser;
 use crate::bucket_settings::{
-    BucketView, access, cors, emptying, general, lifecycle, ownership, policy, website,
+    BucketView, access, cors, emptying, general, lifecycle, notifications, ownership, policy, website,
 };
 use crate::context::ConsoleContext;
 use crate::html::{Page, url};
@@ -48,8 +48,9 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         declaration,
     };
     let wide = render(&view, WIDE).await?;
+    let events = Box::pin(notifications::card(&view)).await?;
     let narrow = render(&view, NARROW).await?;
-    if wide.0.is_empty() && narrow.0.is_empty() {
+    if wide.0.is_empty() && events.0.is_empty() && narrow.0.is_empty() {
         return Err(Error::AccessDenied.into());
     }
     let content = html! {
@@ -58,6 +59,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             a.button href=(url("browse", &[("bucket", bucket.as_str())])) { "Browse objects" }
         }
         (wide)
+        (events)
         div.columns.even { (narrow) }
     };
     Ok(Page::new(format!("{bucket} properties"), content))

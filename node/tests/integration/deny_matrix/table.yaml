@@ -336,7 +336,7 @@ rows:
   - name: PutBucketNotificationConfiguration
     request: "PUT /$BUCKET?notification"
     needs: [PutBucketNotification, ListBucket, ListBucketVersions]
-    body: <NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>
+    body: &notification <NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>
     fixture: Empty
     # A rule covers many objects, so a Deny stops it whatever value it names for these keys.
     decided_earlier: &per-object [Prefix, Delimiter, MaxKeys, ExistingTag, CustomerAlgorithm]
@@ -498,6 +498,7 @@ rows:
   - {name: ui/properties, request: "GET /ui/properties?bucket=$BUCKET", needs: [GetBucketAcl], shows: ">ACL<"}
   - {name: ui/properties, request: "GET /ui/properties?bucket=$BUCKET", needs: [GetLifecycleConfiguration], shows: ">Lifecycle rules<"}
   - {name: ui/properties, request: "GET /ui/properties?bucket=$BUCKET", needs: [GetBucketCORS], shows: ">CORS<"}
+  - {name: ui/properties, request: "GET /ui/properties?bucket=$BUCKET", needs: [GetBucketNotification], shows: ">Notifications<"}
 
     # The console: the past
   - {name: ui/history, request: "GET /ui/history?bucket=$BUCKET", needs: [ReadHistory], fixture: Snapshot}
@@ -669,6 +670,16 @@ rows:
     needs: [GetBucketCORS, PutBucketCORS]
     watch: "/$BUCKET?cors"
     stored: *cors
+  - name: ui/notification-rule
+    request: "POST /ui/notification-rule?bucket=$BUCKET&destination=hook&s3:ObjectCreated:Put=on"
+    needs: [GetBucketNotification, PutBucketNotification, ListBucket, ListBucketVersions]
+    watch: "/$BUCKET?notification"
+    decided_earlier: *per-object
+  - name: ui/remove-notification-rule
+    request: "POST /ui/remove-notification-rule?bucket=$BUCKET&rule=0"
+    needs: [GetBucketNotification, PutBucketNotification]
+    watch: "/$BUCKET?notification"
+    stored: *notification
   - name: ui/lifecycle-rule
     request: "POST /ui/lifecycle-rule?bucket=$BUCKET&id=old&days=9&enabled=on"
     needs: [GetLifecycleConfiguration, PutLifecycleConfiguration]

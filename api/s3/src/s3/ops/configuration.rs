@@ -25,10 +25,10 @@ pub(super) fn size_limit(operation: Operation) -> u64 {
         Operation::PutBucketPolicy => documents::MAX_POLICY_BYTES,
         Operation::PutBucketLifecycleConfiguration => documents::MAX_LIFECYCLE_BYTES,
         Operation::PutBucketCors => documents::MAX_CORS_BYTES,
+        Operation::PutBucketNotificationConfiguration => documents::notification::MAX_BYTES,
         Operation::CreateBucket
         | Operation::PutBucketTagging
         | Operation::PutBucketAcl
-        | Operation::PutBucketNotificationConfiguration
         | Operation::PutBucketReplication
         | Operation::PutBucketWebsite
         | Operation::PutObjectAcl => 64 << 10,
