@@ -119,6 +119,7 @@ test: test-deps
 test-all: test-deps
 	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
 	@deploy/install-build-deps oidc
+	@deploy/install-build-deps brokers
 	$(call run-tests,all)
 	@if unshare --mount --net true 2>/dev/null && command -v micromamba >/dev/null; then $(MAKE) test-deploy; \
 	else echo "skipped: make test-deploy, which needs root and micromamba"; fi

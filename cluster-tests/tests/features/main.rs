@@ -8,6 +8,7 @@
 )]
 
 mod access;
+mod events;
 mod history;
 mod keys;
 mod operations;
