@@ -11,7 +11,8 @@ use raft_types::{BucketId, MillisUtc};
 
 use super::changes::{Change, ChangeKind};
 use super::context::Context;
-use super::stop::{Stop, required};
+use super::numbered::required;
+use super::stop::Stop;
 use crate::fault::Fault;
 use crate::feed::weight;
 use crate::port::ReadTables;
