@@ -134,6 +134,6 @@ fn kept_path(number: usize) -> String {
     format!("/{BUCKET}/kept/{number}")
 }
 
-fn content(number: usize) -> String {
+pub(crate) fn content(number: usize) -> String {
     format!("object {number}\n").repeat(100)
 }

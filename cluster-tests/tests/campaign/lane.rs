@@ -9,6 +9,7 @@ use tokio::task::JoinError;
 
 use crate::background::{self, Background};
 use crate::ledger::{Account, Ledger};
+use crate::standby::{Replication, Standby};
 
 /// Clients of each node, and keys of a page.
 const CLIENTS: u64 = 8;
@@ -23,7 +24,7 @@ const FAULTS_PER_CHECK: u64 = 5;
 pub(crate) enum Variant {
     /// One replica in a directory that all nodes share.
     SharedDirectory,
-    /// Two replicas on the nodes' disks, with the jobs of [`background`].
+    /// Two replicas on the nodes' disks, with history, the jobs of [`background`] and a [`Standby`].
     NodeDisks,
 }
 
@@ -62,7 +63,16 @@ async fn live(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: 
         Nemesis::Kills => None,
         Nemesis::PowerCuts => Some(Disk::mount("a campaign").expect("a disk, as there was before")),
     };
-    let cluster = start(variant, disk.as_ref()).await;
+    let standby = match variant {
+        Variant::SharedDirectory => None,
+        Variant::NodeDisks => Some(Standby::start().await),
+    };
+    let targets = standby.as_ref().map_or("", |standby| standby.settings.as_str());
+    let cluster = start(variant, disk.as_ref(), targets).await;
+    let replication = match standby {
+        None => None,
+        Some(standby) => Some(Box::pin(Replication::start(&cluster, standby)).await),
+    };
     let background = match variant {
         Variant::SharedDirectory => None,
         Variant::NodeDisks => Some(Background::start(&cluster).await),
@@ -86,6 +96,9 @@ async fn live(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: 
             }
         }
     }
+    if let Some(replication) = replication {
+        Box::pin(replication.finish(&lane.trial.cluster)).await;
+    }
     if let Some(background) = background {
         background.finish(&lane.trial.cluster).await;
         // A killed node's disk keeps the other nodes' partial writes until their epochs are fenced and swept.
@@ -95,14 +108,14 @@ async fn live(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: 
 }
 
 /// Starts three nodes. With a `disk`, their metadata and all object data are stored on it.
-async fn start(variant: Variant, disk: Option<&Disk>) -> Cluster {
+async fn start(variant: Variant, disk: Option<&Disk>, targets: &str) -> Cluster {
     let places = disk.map(|disk| disk.places(3)).unwrap_or_default();
     let jobs = match variant {
         Variant::SharedDirectory => "",
         Variant::NodeDisks => background::SETTINGS,
     };
     // In memory only, so that the cache cannot hide what a crash has lost.
-    let settings = format!("cache: {{enabled: true}}\n{jobs}");
+    let settings = format!("cache: {{enabled: true}}\n{jobs}{targets}");
     let mut cluster = match variant {
         Variant::SharedDirectory => Cluster::prepare_shared_in(3, &settings, &places).await,
         Variant::NodeDisks => Cluster::prepare_in(3, &settings, &places).await,

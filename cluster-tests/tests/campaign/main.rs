@@ -12,6 +12,7 @@
 mod background;
 mod lane;
 mod ledger;
+mod standby;
 
 use std::sync::Arc;
 use std::time::Duration;

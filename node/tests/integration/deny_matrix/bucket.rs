@@ -70,7 +70,9 @@ impl<'a> Bucket<'a> {
                 .await?;
         }
         if row.fixture == Fixture::Snapshot {
-            server.create_snapshot(&bucket.expand("$BUCKET"), "one").await?;
+            server
+                .run_admin(&bucket.expand("snapshots create $BUCKET one"))
+                .await?;
         }
         if let Some(document) = &row.stored {
             let (_, target) = row.request.split_once(' ').unwrap();
@@ -88,6 +90,10 @@ impl<'a> Bucket<'a> {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         Ok(bucket)
+    }
+
+    pub(super) fn with_caller(self, caller: &'a Caller) -> Self {
+        Self { caller, ..self }
     }
 
     async fn put_object(&mut self) -> Result<(), String> {

@@ -26,7 +26,7 @@ pub(super) struct Caller {
     pub(super) user: String,
     pub(super) access_key: String,
     pub(super) token: Option<String>,
-    secret: String,
+    pub(super) secret: String,
 }
 
 impl Caller {

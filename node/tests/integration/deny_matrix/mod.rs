@@ -10,6 +10,7 @@ mod explain;
 mod issuer;
 mod server;
 mod sessions;
+mod standby;
 mod table;
 
 use std::collections::BTreeSet;

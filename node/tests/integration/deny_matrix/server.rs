@@ -184,17 +184,10 @@ impl Server {
         AdminClient::over(stream).await.unwrap()
     }
 
-    pub(super) async fn create_snapshot(&self, bucket: &str, name: &str) -> Result<(), String> {
+    pub(super) async fn run_admin(&self, line: &str) -> Result<String, String> {
         let data_dir = self.folder.path().join("metadata");
-        let mut command = holdfast(&[
-            "admin",
-            "--data-dir",
-            data_dir.to_str().unwrap(),
-            "snapshots",
-            "create",
-            bucket,
-            name,
-        ]);
+        let mut command = holdfast(&["admin", "--data-dir", data_dir.to_str().unwrap()]);
+        command.args(line.split(' '));
         let output = tokio::task::spawn_blocking(move || command.output())
             .await
             .unwrap()
@@ -202,7 +195,7 @@ impl Server {
         if !output.status.success() {
             return Err(String::from_utf8_lossy(&output.stderr).into_owned());
         }
-        Ok(())
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     async fn log_in(&self, user: &str) -> Result<HeaderMap, String> {

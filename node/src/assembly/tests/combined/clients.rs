@@ -340,11 +340,11 @@ pub(super) fn delete_bucket(world: &mut World) -> Option<()> {
 pub(super) fn toggle_versioning(world: &mut World) -> Option<()> {
     let name = world.any_bucket()?;
     let bucket = world.model.bucket(&name);
-    let suspends = bucket.versioning == "Enabled" && !bucket.has_lock();
+    let suspends = bucket.versioning == "Enabled" && !bucket.has_lock() && !world.is_replicated(&name);
     set_versioning(world, &name, if suspends { "Suspended" } else { "Enabled" })
 }
 
-fn set_versioning(world: &mut World, bucket: &str, status: &str) -> Option<()> {
+pub(super) fn set_versioning(world: &mut World, bucket: &str, status: &str) -> Option<()> {
     let body = format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>");
     world.change(&format!("PUT /{bucket}?versioning"), &[], body.as_bytes())?;
     world.model.bucket(bucket).versioning = status.to_owned();

@@ -33,6 +33,11 @@ pub(super) enum Event {
     /// An object came back from a snapshot or an earlier time.
     Undeleted,
     Purged,
+    Replicated,
+    /// Lifecycle left a due version, because the standby may lack it.
+    KeptForStandby,
+    FailedBack,
+    Notified,
 }
 
 #[derive(Default)]

@@ -10,8 +10,9 @@ use super::classes::CLASSES;
 use super::coverage::Event;
 use super::named_keys::NAMED;
 use super::past::PAST;
+use super::standby::{STANDBY, check_standby};
 use super::world::World;
-use super::{ACTIONS, CLASS_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS};
+use super::{ACTIONS, CLASS_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, STANDBY_ACTIONS};
 
 const LENGTH: usize = 50;
 const SHRINK_TIME: Duration = Duration::from_secs(20);
@@ -40,7 +41,13 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     let further = if seed & CLASSES > 0 { CLASS_ACTIONS } else { &[] };
     let named = if seed & NAMED > 0 { NAMED_ACTIONS } else { &[] };
     let past = if seed & PAST > 0 { PAST_ACTIONS } else { &[] };
-    ACTIONS.iter().chain(further).chain(past).chain(named)
+    let standby = if seed & STANDBY > 0 { STANDBY_ACTIONS } else { &[] };
+    ACTIONS
+        .iter()
+        .chain(further)
+        .chain(past)
+        .chain(named)
+        .chain(standby)
 }
 
 impl History {
@@ -108,6 +115,7 @@ impl History {
                 consumers.check(&world);
                 world.end_action();
             }
+            check_standby(&mut world);
             super::audit::check_when_quiet(&mut world);
             std::mem::take(&mut world.coverage.events)
         }));

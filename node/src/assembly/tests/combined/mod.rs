@@ -21,6 +21,7 @@ mod held_jobs;
 mod history;
 mod holds;
 mod idle_jobs;
+mod link;
 mod live_transfers;
 mod model;
 mod named_keys;
@@ -37,6 +38,7 @@ mod revocations;
 mod rules;
 mod salvages;
 mod scenarios;
+mod standby;
 mod tenants;
 mod transfer_rules;
 mod transfers;
@@ -151,6 +153,15 @@ const PAST_ACTIONS: &[Action] = actions! {
     2 past_actions::change_default_window,
 };
 
+/// Further actions for seeds with the bit [`standby::STANDBY`].
+const STANDBY_ACTIONS: &[Action] = actions! {
+    6 standby::replicate,
+    6 standby::cut_link,
+    6 standby::mend_link,
+    6 standby::fail_over_and_back,
+    6 standby::check_standby,
+};
+
 #[test]
 fn fixed_seeds() {
     for seed in [1, 2, 4] {
@@ -185,7 +196,9 @@ fn new_seeds() {
     let wanted = number("HOLDFAST_NODES");
     assert!(matches!(wanted, None | Some(1 | 3)), "NODES must be 1 or 3");
     let seeds = (first..).filter(|seed| wanted.is_none_or(|wanted| nodes(seed) == wanted));
-    for (count, seed) in (1..).zip(seeds.flat_map(|seed| [seed, seed ^ PAST ^ named_keys::NAMED])) {
+    let features = PAST | named_keys::NAMED;
+    let variants = |seed: u64| [seed, seed ^ features, seed ^ features ^ standby::STANDBY];
+    for (count, seed) in (1..).zip(seeds.flat_map(variants)) {
         History::generate(seed).check();
         println!("seed {seed} passed; {count} histories so far");
         if Instant::now() >= end {

@@ -1,6 +1,7 @@
 //! One run of the node and of its peers, each on a runtime of its own.
 
 use std::cell::Cell;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,11 @@ use node_server::lifecycle::Lifecycle;
 use node_storage::jobs::{Schedule, SteppedJob};
 use node_storage::objects::Gateway;
 use raft::{FakeClock, View};
+use raft_types::current::{Command, Outcome};
 use sha2::{Digest, Sha256};
 use tokio::runtime::Runtime;
 
+use super::link::Link;
 use crate::assembly::{NodeAssembly, RunningNode};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -251,6 +254,20 @@ impl Node {
         let own = self.own();
         own.catch_up();
         own.runtime.block_on(call(&own.running.keys))
+    }
+
+    pub(super) fn commit(&self, command: Command) {
+        let Member { runtime, running, .. } = self.own();
+        assert_eq!(
+            runtime.block_on(running.metadata.execute(command)),
+            Ok(Outcome::Done)
+        );
+    }
+
+    /// Serves the other site until the node stops.
+    pub(super) fn listen(&self, link: &Arc<Link>, listener: TcpListener) {
+        let Member { runtime, s3, .. } = self.own();
+        runtime.spawn(Arc::clone(link).serve(listener, s3.clone()));
     }
 
     pub(super) fn back_up(&self) {

@@ -195,8 +195,10 @@ pub(super) fn expire(world: &mut World) -> Option<()> {
     apply_rule(world, &name.bucket, &rule)?;
     let expired = world.model.siblings(&name)[usize::from(is_versioned)..].to_vec();
     for version in expired.into_iter().filter(|version| !version.is_locked()) {
-        name.id = version.id;
-        world.model.remove(&name);
+        name.id.clone_from(&version.id);
+        if !world.is_kept_for_standby(&name, &version) {
+            world.model.remove(&name);
+        }
     }
     Some(())
 }

@@ -22,7 +22,7 @@ impl World {
         self.config["history"].is_object()
     }
 
-    fn bucket_id(&self, bucket: &str) -> BucketId {
+    pub(super) fn bucket_id(&self, bucket: &str) -> BucketId {
         let found = queries::bucket_by_name(&self.node().view(), &bucket.parse().unwrap());
         found.unwrap().unwrap().0
     }

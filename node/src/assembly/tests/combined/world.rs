@@ -19,6 +19,7 @@ use super::coverage::Coverage;
 use super::model::{Name, Object, State, Version};
 use super::node::{Node, Response};
 use super::past::PAST;
+use super::standby::{self, STANDBY, Standby};
 
 pub(super) const OWNER: &str = "owner";
 const SECRET: &str = "secret-of-the-owner";
@@ -30,6 +31,7 @@ const ROUNDS: usize = 12;
 
 pub(super) struct World {
     pub(super) node: Option<Node>,
+    pub(super) standby: Option<Standby>,
     folder: TempDir,
     pub(super) clock: Arc<FakeClock>,
     /// The peer address of each node; empty for a single node.
@@ -83,6 +85,7 @@ impl World {
         clock.install();
         let mut world = Self {
             node: None,
+            standby: None,
             // Syncs would take most of the time, and nothing here depends on them.
             folder: scratch_folder(),
             clock,
@@ -133,8 +136,14 @@ impl World {
             world.addresses.extend(NAMES.map(|_| new_address()));
             world.configure_cluster();
         }
+        if seed & STANDBY > 0 {
+            world.standby = Some(Standby::start(&mut world));
+        }
         world.start();
         super::clients::create_bucket(&mut world);
+        if seed & STANDBY > 0 {
+            standby::replicate(&mut world);
+        }
         world.settle();
         world.end_action();
         world
@@ -221,6 +230,9 @@ impl World {
     pub(super) fn start(&mut self) {
         self.node = None;
         self.node = Some(Node::start(&self.write_configs(), &self.clock));
+        if let Some(standby) = &self.standby {
+            standby.connect(self.node());
+        }
         if self.is_cluster() {
             // The disks of a node that has started later are attached in the background.
             let backends = self.config["backends"].as_array().unwrap().iter();
