@@ -71,15 +71,16 @@ pub struct Grant {
 
 impl Grant {
     fn covers(&self, bucket: &BucketRecord) -> bool {
+        self.matches(bucket.name.as_str(), bucket.owner.as_str())
+    }
+
+    pub fn matches(&self, bucket: &str, owner: &str) -> bool {
         let matches_name = |pattern: &str| match pattern.strip_suffix('*') {
-            Some(prefix) => bucket.name.as_str().starts_with(prefix),
-            None => bucket.name.as_str() == pattern,
+            Some(prefix) => bucket.starts_with(prefix),
+            None => bucket == pattern,
         };
         self.bucket.as_deref().is_none_or(matches_name)
-            && self
-                .user
-                .as_deref()
-                .is_none_or(|user| user == bucket.owner.as_str())
+            && self.user.as_deref().is_none_or(|user| user == owner)
     }
 
     /// The source and the destination, if the grant is for a single bucket.

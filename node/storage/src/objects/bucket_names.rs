@@ -1,12 +1,12 @@
-//! Keeps the grants on a bucket's name from opening another tenant's new bucket.
+//! Keeps the grants on a bucket's name from passing to another tenant's new bucket.
 
 use api_s3::port::{Caller, Error, Session};
 use api_s3::s3::ErrorCode;
-use raft_machine::queries;
-use raft_types::BucketName;
+use raft_machine::{queries, replication};
 use raft_types::commands::PutFormerName;
 use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketRecord, FormerNameRecord, NameKind};
+use raft_types::{BucketId, BucketName};
 
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -34,7 +34,9 @@ impl Gateway {
         let policy = self.policy();
         let user = &**caller.user();
         let grantees = policy.grantees(name.as_str());
-        if grantees.iter().all(|grantee| grantee == user) {
+        let is_shared = grantees.iter().any(|grantee| grantee != user);
+        let has_destination = self.targets.would_replicate(name.as_str(), user);
+        if !is_shared && !has_destination {
             return Ok(());
         }
         let former = view.decide(name.clone(), |view, name| {
@@ -43,6 +45,13 @@ impl Gateway {
         let may_take = match former.await?.1 {
             Some(former) => {
                 let holders: Vec<_> = former.holder.split(SEPARATOR).collect();
+                if has_destination && holders.first() != Some(&user) {
+                    return Err(Error::refused(
+                        ErrorCode::BucketAlreadyExists,
+                        "The replication destination of this name belongs to its former owner. Choose another name, \
+                         or ask an admin to narrow the target's grant.",
+                    ));
+                }
                 let owner_is_grantee = grantees.iter().any(|grantee| holders.contains(&grantee.as_str()));
                 let caller_is_grantee = grantee_names(caller).iter().any(|own| grantees.contains(own));
                 holders.first() == Some(&user) || owner_is_grantee && caller_is_grantee
@@ -59,17 +68,22 @@ impl Gateway {
         ))
     }
 
-    /// Records the owner of a bucket that is about to be deleted, if grants on its name will remain.
+    /// Records the owner of a bucket that is about to be deleted, if grants on its name or its replicas will remain.
     pub(super) async fn remember_bucket_name(
         &self,
         view: &RequestView,
         caller: &Caller,
+        id: BucketId,
         bucket: &BucketRecord,
     ) -> Result<(), Error> {
+        let site = view.decide(id, |view, id| {
+            replication::site(view.tables(), *id).map_err(state_fault)
+        });
+        let is_needed = site.await?.1.is_some() || !self.policy().grantees(bucket.name.as_str()).is_empty();
         let has_level = view.decide((), |view, ()| {
             queries::has_feature(view.tables(), Feature::Tenants).map_err(state_fault)
         });
-        if !has_level.await?.1 || self.policy().grantees(bucket.name.as_str()).is_empty() {
+        if !has_level.await?.1 || !is_needed {
             return Ok(());
         }
         let record = if bucket.owner.as_str() == &**caller.user() {

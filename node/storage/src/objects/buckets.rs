@@ -216,7 +216,7 @@ impl Gateway {
                 "The bucket has snapshots. An admin can list and delete them with `holdfast admin snapshots`.",
             ));
         }
-        self.remember_bucket_name(&view, &caller, &record).await?;
+        self.remember_bucket_name(&view, &caller, id, &record).await?;
         drop(view);
         self.execute(Command::DeleteBucket(DeleteBucket { bucket: id }))
             .await

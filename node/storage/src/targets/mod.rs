@@ -86,6 +86,14 @@ impl Targets {
         Destination::granted(&self.backends.policy().targets, bucket)
     }
 
+    /// Whether a new bucket would be granted an S3 target.
+    pub(crate) fn would_replicate(&self, bucket: &str, owner: &str) -> bool {
+        self.backends.policy().targets.iter().any(|target| {
+            matches!(target.kind, TargetKind::S3(_))
+                && target.grants.iter().any(|grant| grant.matches(bucket, owner))
+        })
+    }
+
     /// Resolves a replication rule. Checks the grant, so call it for every batch.
     pub fn destination(&self, bucket: &BucketRecord, role: &str, destination: &str) -> Option<Destination> {
         Destination::resolve(&self.backends.policy().targets, bucket, role, destination)

@@ -173,3 +173,25 @@ async fn a_change_from_a_stale_page_is_refused() {
         assert_eq!(put.await, expected);
     }
 }
+
+#[tokio::test]
+async fn destination_stays_with_the_former_owner() {
+    let house = House::with_books();
+    let _targets = add_targets(&house);
+    house.gateway.keep_versions("books");
+    replicate("books", "").ask(&house).await.expect(200);
+    Ask::delete("/books?replication").ask(&house).await.expect(204);
+    // The owner can take the name again, and doing so without a rule does not free it.
+    for _ in 0..2 {
+        Ask::delete("/books").ask(&house).await.expect(204);
+        let taken = Ask::put("/books", "").by(&house, BOB).await;
+        taken.expect_error(409, "BucketAlreadyExists");
+        Ask::put("/books", "").ask(&house).await.expect(200);
+    }
+    Ask::delete("/books").ask(&house).await.expect(204);
+    house
+        .gateway
+        .world()
+        .change_policy(|policy| policy.targets.clear());
+    Ask::put("/books", "").by(&house, BOB).await.expect(200);
+}
