@@ -57,6 +57,7 @@ mod placement;
 mod probe;
 mod quarantine;
 mod rebuild;
+mod replication;
 pub mod roles;
 mod safety;
 mod sample;

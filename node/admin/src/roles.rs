@@ -19,13 +19,13 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
-        "ListRuns", "GetSignOn", "ListPeople", "ListClasses", "ListTargets", "ListHistory",
+        "ListRuns", "GetSignOn", "ListPeople", "ListClasses", "ListTargets", "ListReplication", "ListHistory",
     ]),
     (AdminRole::Operator, &[
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
         "StatObject", "TransferLeadership", "VerifyObject", "FindLocks", "ExplainAccess",
-        "ListShards", "PreviewClass", "PreviewTransitions", "TestTarget",
+        "ListShards", "PreviewClass", "PreviewTransitions", "TestTarget", "GetReplication", "VerifyReplication",
         "ListHeldJobs", "ResumeHeldJobs", "PreviewRedundancy", "CreateSnapshot",
     ]),
     (AdminRole::Admin, &[
@@ -36,6 +36,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "CutOverTransfer", "EstimateRun", "StartRun", "VerifyTransfer",
         "CopyBucket", "ImportUser", "ListRemoteBuckets", "AddTarget", "RemoveTarget",
         "AssignWebsiteHost", "PublishWebsite",
+        "SetupReplication", "RepairReplication", "PromoteBucket", "DemoteBucket", "RemoveReplication",
         "ConfirmRecoveryKit", "GetRecoveryKit", "InviteMachine", "RenewAdminCertificate", "RetireMachine",
         "AddIssuer", "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateIssuer", "UpdateRole",
         "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "ChangeClass", "AddDisk", "RemoveDisk",
@@ -60,6 +61,7 @@ const SAFE_FOR_HISTORY: &[&str] = &[
     "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateRole", "RevokeToken",
     "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "AssignWebsiteHost", "PublishWebsite",
     "AwaitNextSecond", "CopySnapshot", "PlanRestore", "RestoreBucket", "RestoreObjects",
+    "RepairReplication", "PromoteBucket",
 ];
 
 /// The least role that may make a call, named without its service.

@@ -15,6 +15,7 @@ use api_admin::proto::history_server::HistoryServer;
 use api_admin::proto::keys_server::KeysServer;
 use api_admin::proto::logging_server::LoggingServer;
 use api_admin::proto::placement_server::PlacementServer;
+use api_admin::proto::replication_server::ReplicationServer;
 use api_admin::proto::safety_server::SafetyServer;
 use api_admin::proto::sign_on_server::SignOnServer;
 use api_admin::proto::targets_server::TargetsServer;
@@ -59,6 +60,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(TransfersServer::new(administrator.clone()))
         .add_service(WebsitesServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
+        .add_service(ReplicationServer::new(administrator.clone()))
         .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))
         .add_service(TargetsServer::new(administrator.clone()))

@@ -21,7 +21,7 @@ use crate::settings::refused;
 /// How long a change waits for every reachable node to apply it.
 const ADOPTION_WAIT: Duration = Duration::from_secs(10);
 
-enum Change {
+pub(crate) enum Change {
     Add(Json),
     Replace(Json),
     Remove,
@@ -77,7 +77,12 @@ impl Targets for Administrator {
 }
 
 impl AdminService {
-    async fn change_target(&self, admin: &Admin, name: &str, change: Change) -> Result<TargetList, Error> {
+    pub(crate) async fn change_target(
+        &self,
+        admin: &Admin,
+        name: &str,
+        change: Change,
+    ) -> Result<TargetList, Error> {
         let (seen, _) = self.present().await?;
         let is_removal = matches!(change, Change::Remove);
         let new = changed(&self.agreement.open(&seen).map_err(refused)?, name, change)?;
@@ -124,7 +129,7 @@ fn changed(old: &ClusterSettings, name: &str, change: Change) -> Result<ClusterS
     new.map_err(|problems| Error::Invalid(problems.to_string()))
 }
 
-fn entry(request: &AddTargetRequest) -> Json {
+pub(crate) fn entry(request: &AddTargetRequest) -> Json {
     let secret_key = match request.r#type.as_str() {
         "s3" => "secret_access_key",
         "webhook" => "secret",

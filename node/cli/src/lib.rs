@@ -32,6 +32,7 @@ mod quarantine;
 mod rebuild;
 #[cfg(test)]
 mod reference;
+mod replication;
 mod settings;
 mod show;
 mod sign_on;

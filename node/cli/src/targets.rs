@@ -131,7 +131,7 @@ fn named(name: String) -> TargetName {
     request
 }
 
-fn read_secret(path: &Path) -> Result<String, AdminError> {
+pub(crate) fn read_secret(path: &Path) -> Result<String, AdminError> {
     let content = if path == Path::new("-") {
         node_config::decode_text(std::io::stdin(), MAX_SECRET_BYTES)
     } else {

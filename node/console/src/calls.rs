@@ -12,6 +12,7 @@ use api_admin::proto::history_server::History;
 use api_admin::proto::keys_server::Keys;
 use api_admin::proto::logging_server::Logging;
 use api_admin::proto::placement_server::Placement;
+use api_admin::proto::replication_server::Replication;
 use api_admin::proto::sign_on_server::SignOn;
 use api_admin::proto::tenants_server::Tenants;
 use api_admin::proto::transfer_runs_server::TransferRuns;
@@ -114,6 +115,7 @@ topics! {
     ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;
     ListLogLines(ListLogLinesRequest) -> LogLineList = Logging::list_log_lines;
     ListPeople(ListPeopleRequest) -> People = Directory::list_people;
+    ListReplication(ListReplicationRequest) -> ReplicationList = Replication::list_replication;
     ListRuns(ListRunsRequest) -> RunList = TransferRuns::list_runs;
     ListSkipped(ListSkippedRequest) -> SkippedList = Transfers::list_skipped;
     ListUsers(ListUsersRequest) -> UserList = Users::list_users;

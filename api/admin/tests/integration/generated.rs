@@ -32,6 +32,7 @@ const EXTENSIBLE: &[&str] = &[
     "proto/targets.proto",
     "proto/history.proto",
     "proto/disks.proto",
+    "proto/replication.proto",
     "proto/safety.proto",
     "proto/classes.proto",
     "proto/sign_on.proto",

@@ -41,8 +41,7 @@ struct Plan {
 }
 
 impl AdminService {
-    pub(super) fn check_bucket_name(&self, name: &str) -> Result<(), Error> {
-        let remedy = "migrate it under another name with --bucket and --source-bucket";
+    pub(crate) fn check_bucket_name(&self, name: &str, remedy: &str) -> Result<(), Error> {
         api_s3::port::BucketName::new(name).map_err(|error| Error::Invalid(format!("{error}; {remedy}")))?;
         let config = self.config.lock();
         let passed = config
@@ -107,7 +106,7 @@ impl AdminService {
         }
         let bucket = match target.id {
             Some(bucket) => bucket,
-            None => self.create_copied_bucket(name).await?,
+            None => self.create_operator_bucket(name).await?,
         };
         if let Some(versioning) = plan.versioning {
             self.change_bucket(Command::SetVersioning(SetVersioning { bucket, versioning }))
@@ -124,7 +123,7 @@ impl AdminService {
         Ok(plan.report)
     }
 
-    async fn create_copied_bucket(&self, name: BucketName) -> Result<BucketId, Error> {
+    pub(crate) async fn create_operator_bucket(&self, name: BucketName) -> Result<BucketId, Error> {
         if self
             .gateway
             .is_at_bucket_limit(&self.metadata.local())

@@ -38,7 +38,8 @@ impl Accounts for Administrator {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
-        service.check_bucket_name(&request.bucket)?;
+        let remedy = "migrate it under another name with --bucket and --source-bucket";
+        service.check_bucket_name(&request.bucket, remedy)?;
         let name = BucketName::new(request.bucket.as_str())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let classes = service.backends.policy().usable_classes(&name);

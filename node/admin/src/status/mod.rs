@@ -89,6 +89,8 @@ impl AdminService {
         status
             .problems
             .extend(crate::placement::problems(&facts.backends));
+        let replication = crate::replication::problems(&self.gateway, &view)?;
+        status.problems.extend(replication);
         status.problems.extend(legacy_objects);
         let findings = Findings::of(
             self,

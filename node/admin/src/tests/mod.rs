@@ -9,6 +9,7 @@ mod history;
 mod incidents;
 mod jobs;
 mod questions;
+mod replication;
 mod sample;
 mod settings;
 mod sign_on;

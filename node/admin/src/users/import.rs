@@ -121,7 +121,7 @@ impl AdminService {
     }
 
     /// The key ids of all other users. Fails if there cannot be a managed user of this name.
-    async fn keys_of_others(&self, name: &PrincipalName) -> Result<HashSet<String>, Error> {
+    pub(super) async fn keys_of_others(&self, name: &PrincipalName) -> Result<HashSet<String>, Error> {
         let configured = self.configured_users().await?;
         if configured.iter().any(|user| user.name == name.as_str()) {
             return Err(super::file_managed("user", name.as_str()));
@@ -144,7 +144,7 @@ impl AdminService {
         Ok(configured.chain(managed).collect())
     }
 
-    fn seal_key(&self, key: &ImportedKey) -> Result<AccessKeyRecord, Error> {
+    pub(super) fn seal_key(&self, key: &ImportedKey) -> Result<AccessKeyRecord, Error> {
         let sealed =
             self.agreement
                 .secret
@@ -180,7 +180,7 @@ fn is_placeholder(user: &UserRecord) -> bool {
     user.created.0 == 0 && user.keys.is_empty()
 }
 
-fn key_problem(key: &ImportedKey, taken: &HashSet<String>, count: usize) -> Option<String> {
+pub(super) fn key_problem(key: &ImportedKey, taken: &HashSet<String>, count: usize) -> Option<String> {
     let is_plain = key
         .id
         .bytes()

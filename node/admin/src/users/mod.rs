@@ -3,6 +3,7 @@
 mod import;
 mod list;
 mod own;
+mod site;
 mod validate;
 
 use api_admin::authenticated_admin;

@@ -45,6 +45,9 @@ pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Resu
             return command.at(&mut open().await?, form).await;
         }
         AdminCommand::Buckets(BucketsGroup::History(command)) => command.at(&open().await?, form).await?,
+        AdminCommand::Buckets(BucketsGroup::Replication(command)) => {
+            Box::pin(command.at(&open().await?, timeout, form)).await?;
+        }
         AdminCommand::Undelete(arguments) => Box::pin(arguments.at(transport, form)).await?,
         AdminCommand::Snapshots(command) => Box::pin(command.at(transport, form)).await?,
         AdminCommand::Access(command) => return command.at(&open().await?, form).await,

@@ -131,6 +131,9 @@ pub(crate) enum BucketsGroup {
     /// this.
     #[command(subcommand)]
     History(history::HistoryCommand),
+    /// Replicate buckets to a second site, and fail over.
+    #[command(subcommand)]
+    Replication(crate::replication::ReplicationCommand),
     /// Inspect individual objects.
     #[command(subcommand)]
     Object(ObjectCommand),

@@ -36,6 +36,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .collect();
     let public = PublicBuckets::among(context, names).await;
     let deleted = super::deleted_buckets::list(context, &search).await?;
+    let replication = Box::pin(super::replication::section(context, &search)).await?;
     let create = html! {
         @if context.policy.create_buckets(key) == CreateBuckets::Allowed {
             (create_dialog())
@@ -77,6 +78,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             }
             (next_page(next.map(|next| url("buckets", &[("after", &next), ("search", &search)]))))
         }
+        (replication)
         (deleted)
         (shared_card(&shared))
     };

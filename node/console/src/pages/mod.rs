@@ -16,6 +16,7 @@ mod object;
 mod overview;
 mod past;
 mod properties;
+mod replication;
 mod restore;
 mod roles;
 mod settings;

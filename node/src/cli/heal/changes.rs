@@ -47,7 +47,10 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         ),
         // Replicated versions are left out, because the other cluster has them.
         Command::ChangeReplication(command) => match &command.change {
-            ReplicationChange::Promote | ReplicationChange::Demote(_) | ReplicationChange::Unpair => (
+            ReplicationChange::Promote
+            | ReplicationChange::Demote(_)
+            | ReplicationChange::SetUser(_)
+            | ReplicationChange::Unpair => (
                 "access",
                 format!(
                     "bucket {}: {}",

@@ -54,6 +54,8 @@ choice! {
         8 => Attributes(ReplicaAttributes),
         /// Stores a report in a standby.
         9 => Report(Report),
+        /// Names the replication user without changing the role.
+        10 => SetUser(PrincipalName),
     }
 }
 

@@ -48,6 +48,7 @@ pub(super) fn change<T: ReadTables>(
             site.compared = None;
             site.round += 1;
         }
+        ReplicationChange::SetUser(user) => site.user = Some(user),
         ReplicationChange::Recompare => site.round += 1,
         ReplicationChange::Mark(marks) => {
             check_round(&site, marks.round)?;

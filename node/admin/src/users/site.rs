@@ -1,0 +1,49 @@
+//! The user as whom the other site of a replicated bucket signs. It has one key and no grants.
+
+use api_admin::port::Error;
+use api_admin::proto::{ImportedKey, NewAccessKey};
+use raft::{Clock, SystemClock};
+use raft_types::PrincipalName;
+use raft_types::records::{AccessKeyRecord, UserRecord};
+
+use super::import::key_problem;
+use crate::service::AdminService;
+
+impl AdminService {
+    /// Replaces the user with one that has the given key, or a new one.
+    pub(crate) async fn put_site_user(
+        &self,
+        name: &PrincipalName,
+        bucket: &str,
+        given: Option<&NewAccessKey>,
+    ) -> Result<NewAccessKey, Error> {
+        let taken = self.keys_of_others(name).await?;
+        let mut user = UserRecord {
+            created: SystemClock.now(),
+            ..UserRecord::default()
+        };
+        let key = if let Some(given) = given {
+            let mut key = ImportedKey::default();
+            key.id.clone_from(&given.access_key_id);
+            key.secret.clone_from(&given.secret_access_key);
+            if let Some(why) = key_problem(&key, &taken, 0) {
+                return Err(Error::Refused(format!("cannot accept the standby's key: {why}")));
+            }
+            user.keys.push(self.seal_key(&key)?);
+            given.clone()
+        } else {
+            self.add_key(&mut user, AccessKeyRecord::default())?
+        };
+        user.keys[0].description = "bucket replication".to_owned();
+        user.keys[0].scopes = vec![bucket.to_owned()];
+        Box::pin(self.put_user(name, |row| Ok(row.replace(user.clone())))).await?;
+        Ok(key)
+    }
+
+    pub(crate) async fn delete_site_user(&self, name: &PrincipalName) -> Result<(), Error> {
+        if self.user(name).await?.is_some() {
+            Box::pin(self.put_user(name, |row| Ok(row.take()))).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! `holdfast admin buckets replication`.
+
+mod setup;
+mod show;
+
+use std::time::Duration;
+
+use api_admin::AdminClient;
+use api_admin::proto::replication_client::ReplicationClient;
+use api_admin::proto::{ListReplicationRequest, ReplicatedBucket, ReplicationDetail, ReplicationRequest};
+use clap::{Args, Subcommand};
+use tokio::time::{Instant, sleep};
+use tonic::transport::Channel;
+
+use crate::follow::retried;
+use crate::table::counted;
+use crate::{AdminError, OutputFormat};
+
+const POLL: Duration = Duration::from_millis(500);
+const MAX_DIFFERENCES: usize = 100;
+
+#[derive(Subcommand)]
+pub(crate) enum ReplicationCommand {
+    /// Enable versioning, and replicate a bucket. Between two clusters, run it with --standby at the receiver first.
+    Setup(Box<setup::SetupArgs>),
+    /// Show lag and failures. Exits with 1 if there is a problem.
+    Status {
+        /// Also contact this bucket's destination, and list what each side lacks.
+        bucket: Option<String>,
+    },
+    /// Compare both sides. Exits with 0 if everything written before has arrived.
+    Verify {
+        /// Name of the bucket.
+        bucket: String,
+        /// First send what the destination lacks.
+        #[arg(long)]
+        repair: bool,
+    },
+    /// Let a standby accept writes, once the other side is demoted and has sent everything.
+    Promote {
+        /// Name of the bucket.
+        bucket: String,
+        /// Promote at once. The other side keeps its unsent versions until the fail-back.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Make a bucket a standby, which refuses writes. Exits with 0 once it has sent everything.
+    Demote(BucketArgs),
+    /// Stop replicating, and delete the target and user of `setup`. Objects stay, and a standby becomes writable.
+    Remove(BucketArgs),
+}
+
+#[derive(Args)]
+pub(crate) struct BucketArgs {
+    /// Name of the bucket.
+    bucket: String,
+}
+
+struct Operator {
+    client: ReplicationClient<Channel>,
+    timeout: Duration,
+    form: OutputFormat,
+}
+
+impl ReplicationCommand {
+    pub(crate) async fn at(
+        self,
+        node: &AdminClient,
+        timeout: Duration,
+        form: OutputFormat,
+    ) -> Result<(), AdminError> {
+        let client = ReplicationClient::new(node.channel());
+        let mut operator = Operator {
+            client,
+            timeout,
+            form,
+        };
+        match self {
+            Self::Setup(arguments) => operator.setup(*arguments).await,
+            Self::Status { bucket } => operator.status(bucket).await,
+            Self::Verify { bucket, repair } => operator.verify(named(bucket), repair).await,
+            Self::Promote { bucket, force } => operator.promote(named(bucket), force).await,
+            Self::Demote(BucketArgs { bucket }) => operator.demote(named(bucket)).await,
+            Self::Remove(BucketArgs { bucket }) => {
+                let before = operator.client.remove_replication(named(bucket)).await?;
+                form.write(before.get_ref(), |before| {
+                    let unsent = counted(before.pending, "unsent version");
+                    format!("replication is removed at this site, with {unsent}")
+                })
+            }
+        }
+    }
+}
+
+impl Operator {
+    /// Polls until `is_done`, the timeout, or a state in which nothing can be sent.
+    async fn wait(
+        &mut self,
+        request: &ReplicationRequest,
+        mut is_done: impl FnMut(&ReplicationDetail) -> bool,
+    ) -> Result<ReplicationDetail, AdminError> {
+        let began = Instant::now();
+        loop {
+            let detail = retried(async || self.client.get_replication(request.clone()).await).await?;
+            let is_open = matches!(detail.other_role.as_deref(), Some("standby" | "s3"));
+            if is_done(&detail) || !is_open || began.elapsed() >= self.timeout {
+                return Ok(detail);
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn status(&mut self, bucket: Option<String>) -> Result<(), AdminError> {
+        let Some(bucket) = bucket else {
+            let request = ListReplicationRequest::default();
+            let list = self.client.list_replication(request).await?.into_inner();
+            self.form.write(&list, |list| show::buckets(&list.buckets))?;
+            return check_health(&list.buckets);
+        };
+        let detail = self.client.get_replication(named(bucket)).await?.into_inner();
+        self.form.write(&detail, show::detail)?;
+        check_health(detail.summary.as_slice())
+    }
+
+    async fn verify(&mut self, mut request: ReplicationRequest, repair: bool) -> Result<(), AdminError> {
+        if repair {
+            self.client.repair_replication(request.clone()).await?;
+        }
+        // A busy bucket always has a backlog, so wait only for what is queued now or by a running comparison.
+        let mut queued = None;
+        let mut has_caught_up = false;
+        let catch_up = |detail: &ReplicationDetail| {
+            let own = summary(detail);
+            queued = (!own.is_comparing).then(|| queued.unwrap_or_else(Instant::now));
+            let lag = Duration::from_millis(own.lag_ms) + POLL;
+            has_caught_up = queued.is_some_and(|queued| own.pending == own.failed || lag < queued.elapsed());
+            has_caught_up
+        };
+        self.wait(&request, catch_up).await?;
+        let mut total = self
+            .client
+            .verify_replication(request.clone())
+            .await?
+            .into_inner();
+        while total.next.is_some() {
+            request.after = total.next;
+            let page = retried(async || self.client.verify_replication(request.clone()).await).await?;
+            total.matched += page.matched;
+            total.pending += page.pending;
+            total.unselected += page.unselected;
+            total.only_there += page.only_there;
+            total.different += page.different;
+            total.differences.extend(page.differences);
+            total.differences.truncate(MAX_DIFFERENCES);
+            total.next = page.next;
+        }
+        self.form.write(&total, show::comparison)?;
+        let is_complete = has_caught_up || total.pending == 0;
+        ensure(
+            is_complete,
+            "versions are pending; see `status`, or raise --timeout",
+        )?;
+        ensure(
+            total.different == 0,
+            "the sides differ; --repair sends missing versions",
+        )
+    }
+
+    async fn promote(&mut self, mut request: ReplicationRequest, force: bool) -> Result<(), AdminError> {
+        request.force = force;
+        if !force {
+            let detail = self.wait(&request, |now| now.promotion_risk.is_none()).await?;
+            if let Some(risk) = &detail.promotion_risk {
+                self.form.write(&detail, show::detail)?;
+                let why = format!("not promoted: {risk}. To fail over regardless, add --force");
+                return Err(AdminError::Other(why));
+            }
+        }
+        let detail = self.client.promote_bucket(request).await?.into_inner();
+        self.form.write(&detail, show::detail)?;
+        if let Some(risk) = detail.promotion_risk {
+            let warning = format!("promoted, but {risk}");
+            ensure(force, &warning)?;
+            eprintln!("holdfast: warning: {warning}");
+        }
+        Ok(())
+    }
+
+    async fn demote(&mut self, request: ReplicationRequest) -> Result<(), AdminError> {
+        self.client.demote_bucket(request.clone()).await?;
+        let is_drained = |detail: &ReplicationDetail| {
+            let own = summary(detail);
+            own.role == "standby" && own.pending == 0 && !own.is_comparing
+        };
+        let detail = self.wait(&request, is_drained).await?;
+        self.form.write(&detail, show::detail)?;
+        ensure(
+            is_drained(&detail) && detail.other_role.is_some(),
+            "demoted, but the other side may lack versions. They are kept, and sent while that side is a standby",
+        )
+    }
+}
+
+fn named(bucket: String) -> ReplicationRequest {
+    let mut request = ReplicationRequest::default();
+    request.bucket = bucket;
+    request
+}
+
+fn summary(detail: &ReplicationDetail) -> ReplicatedBucket {
+    detail.summary.clone().unwrap_or_default()
+}
+
+fn ensure(holds: bool, otherwise: &str) -> Result<(), AdminError> {
+    holds.then_some(()).ok_or_else(|| AdminError::other(otherwise))
+}
+
+fn check_health(buckets: &[ReplicatedBucket]) -> Result<(), AdminError> {
+    let is_healthy = |bucket: &ReplicatedBucket| bucket.problems.is_empty() && bucket.failed == 0;
+    ensure(buckets.iter().all(is_healthy), "replication has problems")
+}
