@@ -12,5 +12,6 @@ mod events;
 mod history;
 mod keys;
 mod operations;
+mod replication;
 mod storage;
 mod transfers;
