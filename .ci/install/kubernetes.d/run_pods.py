@@ -109,7 +109,9 @@ class Pod:
     def start(self) -> subprocess.Popen[bytes]:
         command = self.container.get("command", ["holdfast"]) + self.container.get("args", [])
         with open(f"pod-{self.name}.log", "ab") as log:
-            return subprocess.Popen([self.directory / "exec", *command], stdout=log, stderr=log)
+            process = subprocess.Popen([self.directory / "exec", *command], stdout=log, stderr=log)
+        (self.directory / "pid").write_text(str(process.pid))
+        return process
 
     def probe(self) -> bool:
         probe = self.container["readinessProbe"]

@@ -44,6 +44,8 @@ replicaCount: 1
 deploymentStrategy: RollingUpdate
 # Flags of `holdfast serve`.
 args: ["--level=0"]
+
+# Scales the proxies, or the gateways of a cluster.
 autoscaling:
   enabled: false
   minReplicas: 2
@@ -54,6 +56,8 @@ autoscaling:
 # Cluster only.
 cluster:
   replicas: 3
+  # Additional pods without a vote or a volume, named NAME-gateway-N. Scale to 0 before you unset this again.
+  gateways: null
   # Set this once the cluster has formed. A pod with an empty volume then joins with the token in keysSecret.
   join: false
   # Start the pods without Holdfast, to run `holdfast restore`, `recover` or `rebuild` in them.
@@ -80,6 +84,8 @@ cert:
 service:
   type: ClusterIP
   port: 4433
+  # Cluster only: also serve static websites, on this port. Their domain is settings.website.domain.
+  websitePort: null
   annotations: {}
 
 ingress:

@@ -102,18 +102,19 @@ pub fn known_addresses(cluster: &ClusterConfig) -> Vec<String> {
         .collect()
 }
 
-/// Issues the derived token if this node uses discovery and the cluster lacks the token.
+/// Issues the derived token if this node uses discovery or admits gateways, and the cluster lacks the token.
 pub async fn admit_discovered(
     metadata: &Metadata,
     local: &NodeConfig,
     secret: &ClusterSecret,
+    admits_gateways: bool,
 ) -> Result<(), AssembleError> {
     let token = derived_token(secret);
     let uses_discovery = local
         .cluster
         .as_ref()
         .is_some_and(|cluster| cluster.discovery.is_some());
-    if !uses_discovery
+    if !(uses_discovery || admits_gateways)
         || queries::tokens(&metadata.local())?
             .iter()
             .any(|(id, _)| *id == token.id)

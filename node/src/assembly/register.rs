@@ -11,7 +11,10 @@ use node_server::lifecycle::AssembleError;
 use node_storage::metadata::{Metadata, Reads};
 use raft::TOLERANCE;
 use raft_machine::queries;
-use raft_types::records::Identity;
+use raft_types::NodeId;
+use raft_types::commands::SetNodeVote;
+use raft_types::current::{Command, Outcome};
+use raft_types::records::{Identity, VoteWish};
 
 use super::gauges::clock_ahead;
 use super::raft_node::{introduce, open_session};
@@ -20,6 +23,7 @@ use super::raft_node::{introduce, open_session};
 pub(super) async fn register(
     node: &raft::Node,
     local: &NodeConfig,
+    gateway_prefix: Option<&str>,
 ) -> Result<(Identity, Arc<Agreement>), AssembleError> {
     let secret = Arc::new(secret::open(local)?);
     let handle = node.handle();
@@ -28,7 +32,10 @@ pub(super) async fn register(
     let metadata = Metadata::new(handle, session, Reads::default());
     let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
     introduce(&metadata, local, &identity).await?;
-    joining::admit_discovered(&metadata, local, &secret).await?;
+    joining::admit_discovered(&metadata, local, &secret, gateway_prefix.is_some()).await?;
+    if gateway_prefix.is_some_and(|prefix| local.name.as_str().starts_with(prefix)) {
+        decline_vote(&metadata, node_id).await?;
+    }
     let ahead = clock_ahead(&metadata.local())?;
     if ahead > TOLERANCE {
         tracing::warn!(
@@ -48,4 +55,20 @@ pub(super) async fn register(
         },
     });
     Ok((identity, agreement))
+}
+
+/// Makes a new node a permanent learner. The leader promotes no node that has yet to offer its settings.
+async fn decline_vote(metadata: &Metadata, node: NodeId) -> Result<(), AssembleError> {
+    let record = queries::node(&metadata.local(), node)?;
+    if record.is_some_and(|record| record.seen.is_some()) {
+        return Ok(());
+    }
+    let vote = VoteWish::Learner;
+    match metadata.execute(Command::SetNodeVote(SetNodeVote { node, vote })).await? {
+        Outcome::Done => Ok(()),
+        outcome => Err(format!(
+            "this node cannot become a gateway ({outcome:?}); `cluster.gateway_prefix` must not match the voters' names"
+        )
+        .into()),
+    }
 }

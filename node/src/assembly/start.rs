@@ -157,7 +157,8 @@ impl Startup<'_> {
         node: &raft::Node,
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
-        let (identity, agreement) = Box::pin(register(node, self.local)).await?;
+        let gateway_prefix = self.own.file.gateway_prefix.as_deref();
+        let (identity, agreement) = Box::pin(register(node, self.local, gateway_prefix)).await?;
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
         // node to run alone.
         agreement.fits(self.own)?;
@@ -225,6 +226,9 @@ impl Startup<'_> {
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
         tasks.spawn(administrator.clone().finish_replacements());
+        if let Some(prefix) = &context.own.file.gateway_prefix {
+            tasks.spawn(administrator.clone().remove_stopped_gateways(prefix.clone()));
+        }
         let following = KeepAdopted::start(Arc::clone(&adopted), Arc::clone(&context.local_status));
 
         let components = NodeComponents {

@@ -16,6 +16,24 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 {{- end }}
 
+{{/* Non-empty if the cluster admits gateways, even if it has none now. */}}
+{{- define "holdfast.hasGateways" -}}
+{{- if and (include "holdfast.isCluster" .) (not (kindIs "invalid" .Values.cluster.gateways)) }}true{{ end }}
+{{- end }}
+
+{{/* The number of gateways that need a certificate. */}}
+{{- define "holdfast.maxGateways" -}}
+{{- if .Values.autoscaling.enabled }}{{ .Values.autoscaling.maxReplicas }}{{ else }}{{ int .Values.cluster.gateways }}{{ end }}
+{{- end }}
+
+{{/* Selects the pods with a volume. Gateways have their labels too, so that the Services include both. */}}
+{{- define "holdfast.voters" -}}
+matchLabels: {{- include "holdfast.labels" . | nindent 2 }}
+{{- if include "holdfast.hasGateways" . }}
+matchExpressions: [{key: holdfast/role, operator: NotIn, values: [gateway]}]
+{{- end }}
+{{- end }}
+
 {{/* The Secret with the S3 port's certificate. Empty for plain HTTP. */}}
 {{- define "holdfast.tlsSecret" -}}
 {{- if .Values.cert.existingSecret }}{{ .Values.cert.existingSecret }}
@@ -61,7 +79,12 @@ otlpHeaders: OTEL_EXPORTER_OTLP_HEADERS
     {{- $peers = append $peers (dict "name" $pod "addr" (print $pod $suffix)) -}}
     {{- $addresses = append $addresses (print $pod $suffix) -}}
   {{- end -}}
-  {{- if .Values.cluster.join -}}
+  {{- if include "holdfast.hasGateways" . }}{{ $_ := set $cluster "gateway_prefix" (print $name "-gateway-") }}{{ end -}}
+  {{- if .Values.service.websitePort }}{{ $_ := set $config "website" (dict "listen_addr" ":4480") }}{{ end -}}
+  {{- if .gateway -}}
+    {{- $_ := set $cluster "advertise_addr" (print "${POD_NAME}" $suffix) -}}
+    {{- $_ := set $cluster "discovery" (dict "founder" (print $name "-0") "addresses_file" "/etc/holdfast/config/voters") -}}
+  {{- else if .Values.cluster.join -}}
     {{- $_ := set $cluster "advertise_addr" (print "${POD_NAME}" $suffix) -}}
     {{- $_ := set $cluster "join" (dict "token_file" (print $keys "/join.token") "addresses" $addresses) -}}
   {{- else -}}

@@ -1,4 +1,4 @@
-{{/* The pod template of both modes. */}}
+{{/* The pod template of both modes and, if the context has `gateway`, of the gateways. */}}
 {{- define "holdfast.pod" -}}
 {{- $name := include "holdfast.name" . -}}
 {{- $cluster := include "holdfast.isCluster" . -}}
@@ -8,6 +8,9 @@
 {{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end -}}
 metadata:
   labels: {{- merge (include "holdfast.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
+    {{- if .gateway }}
+    holdfast/role: gateway
+    {{- end }}
   annotations:
     checksum/config: {{ print (include "holdfast.config" .) (toJson .Values.config) (toJson .Values.valsSecret) | sha256sum | quote }}
     {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
@@ -17,13 +20,12 @@ spec:
   {{- range $key := list "serviceAccountName" "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
   {{- with get $.Values $key }}{{ dict $key . | toYaml | nindent 2 }}{{ end }}
   {{- end }}
-  {{- if and $cluster (not .Values.affinity) }}
+  {{- if and $cluster (not .gateway) (not .Values.affinity) }}
   affinity:
     podAntiAffinity:
       requiredDuringSchedulingIgnoredDuringExecution:
         - topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels: {{- include "holdfast.labels" . | nindent 14 }}
+          labelSelector: {{- include "holdfast.voters" . | nindent 12 }}
   {{- end }}
   {{- /* As process 1, sleep ignores SIGTERM. */}}
   terminationGracePeriodSeconds: {{ if $maintenance }}1{{ else }}{{ .Values.terminationGracePeriodSeconds }}{{ end }}
@@ -34,6 +36,9 @@ spec:
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       {{- if $maintenance }}
       command: [sleep, infinity]
+      {{- else if .gateway }}
+      {{- /* An emptyDir outlives its container, and the cluster rejects the metadata of a node that it has removed. */}}
+      command: [sh, -c, "rm -rf /var/lib/holdfast/metadata && exec holdfast serve --config=/etc/holdfast/config/gateway.yaml"]
       {{- else }}
       args:
         - serve
@@ -70,6 +75,9 @@ spec:
         - {name: peers, containerPort: 9100}
         - {name: admin, containerPort: 9200}
         {{- end }}
+        {{- if .Values.service.websitePort }}
+        - {name: website, containerPort: 4480}
+        {{- end }}
       {{- if and .Values.livenessProbe (not $maintenance) }}
       livenessProbe: {{- include "holdfast.probe" .Values.livenessProbe | nindent 8 }}
       {{- end }}
@@ -103,6 +111,10 @@ spec:
     - name: tls
       secret: {secretName: {{ quote $tls }}, defaultMode: 288}
     {{- end }}
+    {{- if .gateway }}
+    - name: data
+      emptyDir: {}
+    {{- end }}
     {{- if $cluster }}
     - name: keys
       projected:
@@ -110,12 +122,13 @@ spec:
         sources:
           - secret: {name: {{ .Values.cluster.keysSecret | default (print $name "-keys") | quote }}}
           {{- if .Values.cluster.issuerRef }}
-          {{- range until (int .Values.cluster.replicas) }}
+          {{- $set := empty .gateway | ternary $name (print $name "-gateway") }}
+          {{- range empty .gateway | ternary .Values.cluster.replicas (include "holdfast.maxGateways" .) | int | until }}
           - secret:
-              name: {{ $name }}-{{ . }}-peer
+              name: {{ $set }}-{{ . }}-peer
               items:
-                - {key: tls.crt, path: {{ $name }}-{{ . }}.crt}
-                - {key: tls.key, path: {{ $name }}-{{ . }}.key}
+                - {key: tls.crt, path: {{ $set }}-{{ . }}.crt}
+                - {key: tls.key, path: {{ $set }}-{{ . }}.key}
           {{- end }}
           {{- end }}
     {{- end }}

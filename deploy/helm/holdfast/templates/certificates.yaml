@@ -18,8 +18,10 @@ spec:
   dnsNames: {{- .Values.cert.dnsNames | default $default | toYaml | nindent 4 }}
 {{- end }}
 {{- if and (include "holdfast.isCluster" .) .Values.cluster.issuerRef }}
-{{- range until (int .Values.cluster.replicas) }}
-{{- $pod := printf "%s-%d" $name . }}
+{{- $pods := list }}
+{{- range until (int .Values.cluster.replicas) }}{{ $pods = append $pods (printf "%s-%d" $name .) }}{{ end }}
+{{- range include "holdfast.maxGateways" . | int | until }}{{ $pods = append $pods (printf "%s-gateway-%d" $name .) }}{{ end }}
+{{- range $pod := $pods }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate

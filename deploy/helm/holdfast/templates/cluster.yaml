@@ -1,6 +1,8 @@
 {{- if include "holdfast.isCluster" . }}
 {{- $name := include "holdfast.name" . }}
-{{- if .Values.autoscaling.enabled }}{{ fail "autoscaling applies to pass-through mode only; set cluster.replicas" }}{{ end }}
+{{- if and .Values.autoscaling.enabled (not (include "holdfast.hasGateways" .)) }}
+  {{- fail "in cluster mode, autoscaling applies to gateways; set cluster.gateways" }}
+{{- end }}
 {{- /* The API server would reject a changed claim template only after Helm has updated the other resources. */}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
   {{- $claim := (first .spec.volumeClaimTemplates).spec }}
@@ -44,6 +46,5 @@ metadata:
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
-  selector:
-    matchLabels: {{- include "holdfast.labels" . | nindent 6 }}
+  selector: {{- include "holdfast.voters" . | nindent 4 }}
 {{- end }}

@@ -20,27 +20,4 @@ spec:
   selector:
     matchLabels: {{- include "holdfast.labels" . | nindent 6 }}
   template: {{- include "holdfast.pod" . | nindent 4 }}
-{{- with .Values.autoscaling }}
-{{- if .enabled }}
----
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
-metadata:
-  name: {{ $name }}
-  labels: {{- include "holdfast.labels" $ | nindent 4 }}
-spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ $name }}}
-  minReplicas: {{ .minReplicas }}
-  maxReplicas: {{ .maxReplicas }}
-  metrics:
-    {{- range $resource, $target := dict "cpu" .targetCPUUtilizationPercentage "memory" .targetMemoryUtilizationPercentage }}
-    {{- if $target }}
-    - type: Resource
-      resource:
-        name: {{ $resource }}
-        target: {type: Utilization, averageUtilization: {{ $target }}}
-    {{- end }}
-    {{- end }}
-{{- end }}
-{{- end }}
 {{- end }}

@@ -12,6 +12,10 @@ spec:
   selector: {{- include "holdfast.labels" . | nindent 4 }}
   ports:
     - {name: s3, port: {{ .Values.service.port }}, targetPort: s3}
+    {{- with .Values.service.websitePort }}
+    {{- if not (include "holdfast.isCluster" $) }}{{ fail "service.websitePort needs cluster mode" }}{{ end }}
+    - {name: website, port: {{ . }}, targetPort: website}
+    {{- end }}
 ---
 # Peers and Prometheus must also reach pods that are not ready.
 apiVersion: v1

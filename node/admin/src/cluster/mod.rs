@@ -2,6 +2,7 @@
 
 mod departures;
 mod disks;
+mod gateways;
 mod invitations;
 pub(crate) mod kit;
 

@@ -25,6 +25,11 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
         block_cache_size: Some(*root.metadata.block_cache_size),
         max_round_trip: Some(*root.cluster.max_round_trip),
         digest_interval: Some(*root.cluster.digest_interval),
+        gateway_prefix: root
+            .cluster
+            .gateway_prefix
+            .value()
+            .filter(|prefix| !prefix.is_empty()),
         header_v2: *root.server.header_v2,
         website_addr: root.website.listen_addr.value(),
         website_domain: root.website.domain.value(),

@@ -52,6 +52,8 @@ pub struct FileSource {
     /// `cluster.max_round_trip` and `cluster.digest_interval`; `None` without a file.
     pub max_round_trip: Option<Duration>,
     pub digest_interval: Option<Duration>,
+    /// `cluster.gateway_prefix`.
+    pub gateway_prefix: Option<String>,
     /// `server.header_v2`.
     pub header_v2: bool,
     /// `website.listen_addr` and `website.domain`.

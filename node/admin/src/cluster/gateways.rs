@@ -1,0 +1,84 @@
+//! Removes the nodes of `cluster.gateway_prefix` that have stopped, because a dead member blocks upgrades.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api_admin::port::Error;
+use node_storage::jobs::next_tick;
+use raft_machine::queries;
+use raft_types::NodeId;
+use raft_types::commands::RetireNode;
+use raft_types::current::{Command, Outcome};
+use raft_types::records::{SealCause, VoteWish};
+use tokio::time::Instant;
+
+use crate::administrator::Administrator;
+use crate::service::{AdminService, fault, is_recent, no_outcome};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// For a gateway that has not shut down cleanly. It covers the time until a new pod's name resolves.
+const MAX_SILENCE: Duration = Duration::from_secs(60);
+
+/// Since when this leader has found each gateway unresponsive.
+type SilentSince = BTreeMap<NodeId, Instant>;
+
+impl Administrator {
+    /// On the leader, removes each stopped gateway whose name starts with `prefix`.
+    pub async fn remove_stopped_gateways(self, prefix: String) {
+        let Ok(service) = self.service() else { return };
+        let mut silent = SilentSince::new();
+        loop {
+            next_tick(INTERVAL).await;
+            let earlier = std::mem::take(&mut silent);
+            if service.metadata.leads() {
+                match Box::pin(service.check_gateways(&prefix, &earlier)).await {
+                    Ok(found) => silent = found,
+                    Err(error) => tracing::warn!(%error, "cannot remove stopped gateways"),
+                }
+            }
+        }
+    }
+}
+
+impl AdminService {
+    async fn check_gateways(&self, prefix: &str, earlier: &SilentSince) -> Result<SilentSince, Error> {
+        let mut silent = SilentSince::new();
+        let overview = self.overview().await?;
+        for member in overview.members {
+            if !member.name.starts_with(prefix) || member.role.votes() || member.heard.is_some_and(is_recent)
+            {
+                continue;
+            }
+            let node = member.node;
+            let since = earlier.get(&node).copied().unwrap_or_else(Instant::now);
+            silent.insert(node, since);
+            if self.is_stopped_gateway(node, since.elapsed())? {
+                let retire = Command::RetireNode(RetireNode { node });
+                let outcome = self.metadata.execute(retire).await;
+                if matches!(outcome.map_err(|error| no_outcome(&error))?, Outcome::Done) {
+                    tracing::info!(gateway = member.name.as_str(), "removing a stopped gateway");
+                }
+            }
+        }
+        Ok(silent)
+    }
+
+    /// A node that may get a vote, or may hold the only copy of something, is left to the operator.
+    fn is_stopped_gateway(&self, node: NodeId, silence: Duration) -> Result<bool, Error> {
+        let view = self.metadata.local();
+        let Some(record) = queries::node(&view, node).map_err(fault)? else {
+            return Ok(false);
+        };
+        let (_, disks) = self.machine(&record.name)?;
+        let may_vote = record.vote != VoteWish::Learner && record.seen.is_some();
+        if record.leaving || may_vote || !disks.is_empty() || self.metadata.handle().is_diverged(node) {
+            return Ok(false);
+        }
+        let session = match record.session {
+            Some(session) => queries::session(&view, session).map_err(fault)?,
+            None => None,
+        };
+        let seal = session.and_then(|session| session.seal);
+        Ok(silence >= MAX_SILENCE || seal.is_some_and(|seal| seal.cause == SealCause::Ended))
+    }
+}
