@@ -37,6 +37,8 @@ pub struct RequestDetails {
     pub claimed_access_key: Option<String>,
     /// What the server signed, if the client's signature differs. Without the values of headers that hold secrets.
     pub canonical_request: Option<String>,
+    /// The string to sign of such a request, also without secrets. `None` for a POST form.
+    pub string_to_sign: Option<String>,
     /// The message of a 501 response, or of an STS error.
     pub unsupported: Option<String>,
     /// The action of an STS request, which has no [`Operation`]; `unknown` if it names none that is served.
@@ -71,6 +73,13 @@ impl RequestDetails {
             .iter()
             .find(|(name, _)| *name == "CanonicalRequest");
         self.canonical_request = canonical.map(|(_, request)| without_secrets(request));
+        // A POST form signs its policy, which can contain a session token or a customer key.
+        let may_be_form =
+            parts.method == http::Method::POST && canonical.is_none_or(|(_, request)| request.is_empty());
+        let signed = error.details().iter().find(|(name, _)| *name == "StringToSign");
+        self.string_to_sign = signed
+            .filter(|_| !may_be_form)
+            .map(|(_, text)| without_secrets(text));
     }
 }
 
@@ -267,6 +276,32 @@ impl Drop for Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::s3::auth::{AuthError, SignatureMismatch};
+
+    #[test]
+    fn string_to_sign_is_logged_without_secrets() {
+        let logged = |method: &str, signed: &str, canonical: &str| {
+            let error = AuthError::SignatureDoesNotMatch(Box::new(SignatureMismatch {
+                access_key: String::new(),
+                signature_provided: String::new(),
+                string_to_sign: signed.to_owned(),
+                canonical_request: canonical.to_owned(),
+            }));
+            let (parts, ()) = http::Request::builder()
+                .method(method)
+                .body(())
+                .unwrap()
+                .into_parts();
+            let mut details = RequestDetails::default();
+            details.note(&error.into(), &parts, true);
+            details.string_to_sign
+        };
+        let version_four = "AWS4-HMAC-SHA256\ndate\nscope\nhash";
+        assert_eq!(logged("POST", version_four, "POST\n/").unwrap(), version_four);
+        let version_two = logged("GET", "GET\n\n\n1\nx-amz-meta-token:one\n/b", "");
+        assert_eq!(version_two.unwrap(), "GET\n\n\n1\nx-amz-meta-token:***\n/b");
+        assert_eq!(logged("POST", "cG9saWN5", ""), None);
+    }
 
     #[test]
     fn canonical_request_is_logged_without_secrets() {

@@ -217,6 +217,8 @@ async fn logs_and_metrics_name_the_client_and_the_cause() {
     )
     .await;
     let mismatch = logged(node, json!({"message": "signature mismatch"})).await;
+    let signed = mismatch["string_to_sign"].as_str().unwrap();
+    assert!(signed.starts_with("AWS4-HMAC-SHA256\n"), "{signed}");
     assert!(
         mismatch["canonical_request"]
             .as_str()

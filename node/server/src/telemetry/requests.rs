@@ -276,7 +276,8 @@ impl RequestObserver for RequestLog {
         }
         // It contains the object key.
         if let Some(canonical_request) = details.canonical_request.as_deref().filter(|_| self.logs_keys) {
-            tracing::debug!(target: ACCESS, request_id = %record.id, canonical_request, "signature mismatch");
+            let string_to_sign = details.string_to_sign.as_deref();
+            tracing::debug!(target: ACCESS, request_id = %record.id, canonical_request, string_to_sign, "signature mismatch");
         }
     }
 }
