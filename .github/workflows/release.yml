@@ -109,6 +109,13 @@ jobs:
           deploy/check-chart binary/holdfast
           sed -i "s|^  repository: holdfast$|  repository: ${IMAGE:-holdfast}|" deploy/helm/holdfast/values.yaml
           helm package deploy/helm/holdfast --destination dist
+      - name: Add names without a version, for releases/latest/download/
+        working-directory: dist
+        run: |
+          for arch in amd64 arm64; do
+            cp holdfast_*_"$arch.deb" "holdfast_$arch.deb"
+            cp holdfast-*-"linux-$arch.tar.gz" "holdfast-linux-$arch.tar.gz"
+          done
       - name: Write checksums
         working-directory: dist
         run: sha256sum -- * > ../SHA256SUMS
