@@ -152,7 +152,7 @@ spec:
         - name: holdfast-tmp
           emptyDir: {}
 ---
-# Source: holdfast/templates/pass-through.yaml
+# Source: holdfast/templates/autoscaler.yaml
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use cluster_tests::admin::admin_at;
 use cluster_tests::hooks::{self, Hooks};
 use cluster_tests::port::Port;
 use cluster_tests::{Client, backend, node, tools, wait};
@@ -256,44 +257,75 @@ async fn what_the_nomad_job_renders_for_its_three_allocations_is_one_cluster() {
     machines.assert_one_cluster().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn discovery_forms_one_cluster_and_a_wiped_founder_creates_no_second_one() {
-    let mut machines = Machines::new(["node-0", "node-1", "node-2"]);
-    let (pki, listed) = (machines.pki(""), machines.pki("peers"));
-    let start = |machines: &mut Machines, index: usize, objects: &Path| {
-        let (own, pki) = (machines.own(index, ""), pki.display());
-        let yaml = format!(
-            "node_name: node-{index}
+/// Starts a node with `cluster.discovery`.
+fn discover(machines: &mut Machines, index: usize, objects: &Path, cluster_key: &str) {
+    let own = machines.own(index, "");
+    let pki = machines.pki("");
+    let pki = pki.display();
+    let yaml = format!(
+        "node_name: node-{index}
 data_dir: {}/data
 server: {{listen_addr: '{}'}}
 cluster:
   peer_addr: '{}'
   admin_addr: '{}'
   discovery: {{founder: node-0, addresses_file: {pki}/peers}}
+  {cluster_key}
   secret_file: {pki}/cluster.secret
   tls: {{ca_file: {pki}/ca.crt, cert_file: {pki}/node-{index}.crt, key_file: {pki}/node-{index}.key}}
 backends: [{{name: shared, path: {}, shared: true}}]
 users: [{{access_key: {ACCESS_KEY}, secret_key: {SECRET_KEY}, allowed_buckets: ['*']}}]",
-            own.display(),
-            machines.s3[index].address(),
-            machines.peers[index].address(),
-            machines.admins[index].address(),
-            objects.display()
-        );
-        private(&own.join("config.yaml"), &yaml);
-        machines.run(
-            index,
-            &[
-                "serve".into(),
-                "--config".into(),
-                own.join("config.yaml").display().to_string(),
-            ],
-        );
-    };
+        own.display(),
+        machines.s3[index].address(),
+        machines.peers[index].address(),
+        machines.admins[index].address(),
+        objects.display()
+    );
+    private(&own.join("config.yaml"), &yaml);
+    machines.run(
+        index,
+        &[
+            "serve".into(),
+            "--config".into(),
+            own.join("config.yaml").display().to_string(),
+        ],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_gets_no_vote_and_is_removed_when_it_stops() {
+    let mut machines = Machines::new(["node-0", "node-1", "node-2"]);
+    let shared = machines.shared();
+    fs::write(machines.pki("peers"), machines.peers[0].address().to_string()).unwrap();
+    for index in 0..3 {
+        discover(&mut machines, index, &shared, "gateway_prefix: node-2");
+    }
+    machines.assert_one_cluster().await;
+    let data_dir = machines.own(0, "data");
+    let nodes = || admin_at(&data_dir, &["nodes", "list"]).expect(0).out;
+    assert_eq!(nodes().matches("learner").count(), 2);
+
+    admin_at(&data_dir, &["nodes", "demote", "node-1"]).expect(0);
+    for node in &mut machines.running[1..] {
+        tools::succeed(Command::new("kill").arg(node.id().to_string()));
+        node.wait().unwrap();
+    }
+    wait::until_true("the gateway's removal", PATIENCE, || !nodes().contains("node-2")).await;
+
+    fs::remove_dir_all(machines.own(2, "data")).unwrap();
+    discover(&mut machines, 2, &shared, "gateway_prefix: node-2");
+    wait::until_true("its successor", PATIENCE, || nodes().contains("node-2")).await;
+    assert!(nodes().contains("node-1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discovery_forms_one_cluster_and_a_wiped_founder_creates_no_second_one() {
+    let mut machines = Machines::new(["node-0", "node-1", "node-2"]);
+    let listed = machines.pki("peers");
     let shared = machines.shared();
     (0..3)
         .rev()
-        .for_each(|index| start(&mut machines, index, &shared));
+        .for_each(|index| discover(&mut machines, index, &shared, ""));
     fs::write(
         listed,
         machines
@@ -309,7 +341,7 @@ users: [{{access_key: {ACCESS_KEY}, secret_key: {SECRET_KEY}, allowed_buckets: [
     machines.running[2].wait().unwrap();
     fs::remove_dir_all(machines.own(0, "data")).unwrap();
     let unmounted = machines.own(0, "unmounted");
-    start(&mut machines, 0, &unmounted);
+    discover(&mut machines, 0, &unmounted, "");
     let log = machines.own(0, "").join("log");
     wait::until_true("the founder's refusal", PATIENCE, || {
         fs::read_to_string(&log)

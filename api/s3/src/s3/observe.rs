@@ -293,7 +293,7 @@ mod tests {
                 .unwrap()
                 .into_parts();
             let mut details = RequestDetails::default();
-            details.note(&error.into(), &parts, true);
+            details.note(&S3Error::from(&error), &parts, true);
             details.string_to_sign
         };
         let version_four = "AWS4-HMAC-SHA256\ndate\nscope\nhash";

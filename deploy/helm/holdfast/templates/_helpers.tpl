@@ -98,7 +98,10 @@ otlpHeaders: OTEL_EXPORTER_OTLP_HEADERS
     {{- $_ := set $config "encryption" (dict "enabled" true "master_key_file" (print $keys "/master.key")) -}}
   {{- end -}}
 {{- end -}}
-{{- mergeOverwrite $config .Values.settings | toYaml -}}
+{{- $config = mergeOverwrite $config .Values.settings -}}
+{{- /* A gateway empties its directory at each start, so it must never get a voter's. */ -}}
+{{- if .gateway }}{{ $_ := set $config "data_dir" "/var/lib/holdfast/gateway" }}{{ end -}}
+{{- toYaml $config -}}
 {{- end }}
 
 {{/* A Kubernetes quantity, such as 250m or 1.5Gi, as a number. */}}

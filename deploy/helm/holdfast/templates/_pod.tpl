@@ -38,7 +38,9 @@ spec:
       command: [sleep, infinity]
       {{- else if .gateway }}
       {{- /* An emptyDir outlives its container, and the cluster rejects the metadata of a node that it has removed. */}}
-      command: [sh, -c, "rm -rf /var/lib/holdfast/metadata && exec holdfast serve --config=/etc/holdfast/config/gateway.yaml"]
+      command: [sh, -c, "rm -rf /var/lib/holdfast/gateway && exec holdfast serve --config=/etc/holdfast/config/gateway.yaml"]
+      {{- /* A node that was removed before the leader first reached it would wait forever. */}}
+      startupProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 900}
       {{- else }}
       args:
         - serve
