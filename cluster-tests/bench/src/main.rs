@@ -171,6 +171,7 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
         ("init/node-1", "init-node-1.log"),
         ("init/node-2", "init-node-2.log"),
         ("init/node-3", "init-node-3.log"),
+        ("standby/init/node-1", "standby-node-1.log"),
     ] {
         let _ = std::fs::copy(plan.disk.join(folder).join("holdfast.log"), out.join(name));
     }

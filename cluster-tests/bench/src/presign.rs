@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use cluster_tests_kit::sigv4::{self, Signer};
+use cluster_tests_provider::programs::rclone_remote;
 
 /// Validity of the URLs in seconds: longer than any measurement, within the protocol's seven days.
 const EXPIRES: &str = "86400";
@@ -15,6 +16,8 @@ const STS_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Presigner {
     signer: Signer,
     sts_signer: Signer,
+    access_key: String,
+    secret_key: String,
     host: String,
     session_token: Option<String>,
 }
@@ -25,6 +28,8 @@ impl Presigner {
         Presigner {
             signer: Signer::new(access_key, secret_key, "us-east-1", now),
             sts_signer: Signer::for_service("sts", access_key, secret_key, "us-east-1", now),
+            access_key: access_key.to_owned(),
+            secret_key: secret_key.to_owned(),
             host: host.to_owned(),
             session_token: None,
         }
@@ -39,6 +44,11 @@ impl Presigner {
         }
         self.signer
             .presign(method, &sigv4::target(path, &query), &headers, EXPIRES)
+    }
+
+    /// An rclone remote with this key, to be followed by a bucket name.
+    pub(crate) fn rclone_remote(&self, node: SocketAddr) -> String {
+        rclone_remote(node, &self.access_key, &self.secret_key)
     }
 
     /// An `AssumeRole` request with its body. `connection` is the value of the `Connection` header.

@@ -59,6 +59,10 @@ pub(crate) enum Part {
     Buckets,
     /// The same cluster: the cost of history, and snapshot listings and undelete with a tenth of --objects.
     History,
+    /// Two such clusters and a webhook: the cost of replication and notification rules, their lag and drain rate.
+    Sites,
+    /// One such cluster: SSE-KMS, compared with the default encryption.
+    Kms,
     /// The same cluster: instructions, allocations, system calls and other counts per request.
     Counts,
     /// Migrations from MinIO compared with rclone, an unchanged repeat, and a folder with a fifth of --objects.

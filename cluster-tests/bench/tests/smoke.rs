@@ -60,16 +60,16 @@ fn init_cluster_parts_give_their_figures() {
 }
 
 #[test]
-#[ignore = "needs `cargo build --workspace --bins`"]
-fn history_part_gives_its_figures() {
+#[ignore = "needs rclone and `cargo build --workspace --bins`"]
+fn bucket_comparisons_give_their_figures() {
     let test = std::env::current_exe().unwrap();
     let build = test.ancestors().nth(2).unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-history --seconds 1 --rounds 1 \
-                     --objects 12000 --only history";
+                     --objects 12000 --mebibytes 16 --only history,sites,kms";
     let mut bench = Command::new(build.join("holdfast-bench"));
     bench.current_dir(build).args(arguments.split(' '));
     assert!(bench.status().unwrap().success());
     let report = std::fs::read_to_string(build.join("bench-smoke-history/report.txt")).unwrap();
-    assert_eq!(report.lines().count(), 14, "{report}");
+    assert_eq!(report.lines().count(), 14 + 10 + 8, "{report}");
     assert!(!report.contains("NaN"), "{report}");
 }

@@ -2,10 +2,12 @@
 //! recovery from a node failure.
 
 mod buckets;
+mod compare;
 mod counts;
 mod faults;
 mod history;
 mod init_cluster;
+mod kms;
 mod migration;
 mod minio;
 mod minio_cluster;
@@ -16,8 +18,10 @@ mod restore_drill;
 mod savings;
 mod scale;
 mod seaweed_cluster;
+mod sites;
 mod slow_disk;
 mod small_objects;
+mod store;
 mod workloads;
 
 use std::net::SocketAddr;
@@ -60,6 +64,12 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::History) {
         history::measure(plan, report)?;
+    }
+    if wanted(Part::Sites) {
+        sites::measure(plan, report)?;
+    }
+    if wanted(Part::Kms) {
+        kms::measure(plan, report)?;
     }
     if wanted(Part::Counts) {
         counts::measure(plan, report)?;

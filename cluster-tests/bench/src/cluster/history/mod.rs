@@ -1,17 +1,15 @@
 //! Bucket history on the cluster that `holdfast init` sets up: its cost to clients, snapshot listings and undelete.
 
-mod compare;
-mod store;
 mod undelete;
 
 use std::time::Duration;
 
+use super::compare::{Comparison, slice};
 use super::init_cluster::InitCluster;
+use super::store::Store;
 use crate::load::Until;
 use crate::report::{Goal, Report};
 use crate::suite::{Plan, SuiteError};
-use compare::Comparison;
-use store::Store;
 
 /// Two small buckets that get the same requests.
 const ON: &str = "history-yes";
@@ -19,6 +17,7 @@ const OFF: &str = "history-off";
 /// Has ten times their objects, and is filled once.
 const LARGE: &str = "history-large";
 
+const TITLE: &str = "history on, of off";
 /// How much more a write may cost with history, as a factor.
 const WRITE_COST: f64 = 1.1;
 /// Reads should cost nothing more; this allows for noise.
@@ -57,15 +56,15 @@ impl HistorySuite<'_> {
         let snapshot = self.store.snapshot(ON)?;
         self.snapshot_listings([&snapshot, ON], objects, "unchanged")?;
         self.writes("PUT", objects)?
-            .add_cost(self.report, "overwrite", WRITE_COST);
+            .add_cost(self.report, TITLE, "overwrite", WRITE_COST);
         self.snapshot_listings([&snapshot, ON], objects, "replaced")?;
 
         let gets = self.reads([ON, OFF], |bucket| self.store.heads("GET", bucket, 0..objects))?;
-        gets.add_cost(self.report, "GET", READ_COST);
+        gets.add_cost(self.report, TITLE, "GET", READ_COST);
         let listings = self.reads([ON, OFF], |bucket| self.store.pages(bucket, objects))?;
-        listings.add_cost(self.report, "listing", READ_COST);
+        listings.add_cost(self.report, TITLE, "listing", READ_COST);
         self.writes("DELETE", objects)?
-            .add_cost(self.report, "DELETE", WRITE_COST);
+            .add_cost(self.report, TITLE, "DELETE", WRITE_COST);
         Ok(())
     }
 
@@ -81,8 +80,9 @@ impl HistorySuite<'_> {
     /// Sends one request for each object of both small buckets, a slice per round.
     fn writes(&self, method: &str, objects: usize) -> Result<Comparison, SuiteError> {
         Comparison::run(self.store.cluster, [ON, OFF], self.rounds, |bucket, round| {
-            let slice = objects * round / self.rounds..objects * (round + 1) / self.rounds;
-            self.store.each(method, bucket, slice)
+            Ok(self
+                .store
+                .each(method, bucket, slice(objects, round, self.rounds)))
         })
     }
 
@@ -96,7 +96,7 @@ impl HistorySuite<'_> {
             // A round may end before it has sent them all.
             let first = heads.len() * round / self.rounds;
             heads.rotate_left(first);
-            self.store.load(Until::Elapsed(self.read_time), heads, Vec::new())
+            Ok(self.store.load(Until::Elapsed(self.read_time), heads, Vec::new()))
         })
     }
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::store::Store;
 use crate::cluster::head;
+use crate::cluster::store::Store;
 use crate::load::{Load, Until};
 use crate::report::{Figure, Goal, Report};
 use crate::suite::{KIB_4, SuiteError, checked, noise};

@@ -1,5 +1,7 @@
 //! Runs the same load on two buckets in alternating rounds.
 
+use std::ops::Range;
+
 use serde::Serialize;
 use serde_json::json;
 
@@ -8,6 +10,11 @@ use crate::cpu::CpuClock;
 use crate::load::{Load, Outcome};
 use crate::report::{Figure, Goal, Report};
 use crate::suite::{SuiteError, checked};
+
+/// The numbers of one round's objects.
+pub(super) fn slice(objects: usize, round: usize, rounds: usize) -> Range<usize> {
+    objects * round / rounds..objects * (round + 1) / rounds
+}
 
 pub(super) struct Comparison {
     measured: Side,
@@ -41,12 +48,12 @@ impl Comparison {
         cluster: &InitCluster,
         buckets: [&str; 2],
         rounds: usize,
-        load: impl Fn(&str, usize) -> Load,
+        mut load: impl FnMut(&str, usize) -> Result<Load, SuiteError>,
     ) -> Result<Self, SuiteError> {
         let mut sides = [Side::default(), Side::default()];
         for round in 0..rounds {
             for side in [round % 2, 1 - round % 2] {
-                let requests = load(buckets[side], round);
+                let requests = load(buckets[side], round)?;
                 let cpu = CpuClock::of(cluster.pids());
                 sides[side]
                     .rounds
@@ -63,10 +70,10 @@ impl Comparison {
     }
 
     /// Reports the rate and the CPU time, each of which may be worse than the baseline's by `factor`.
-    pub(super) fn add_cost(&self, report: &mut Report, request: &str, factor: f64) {
-        let name = format!("history on, of off: {request} rate");
+    pub(super) fn add_cost(&self, report: &mut Report, title: &str, request: &str, factor: f64) {
+        let name = format!("{title}: {request} rate");
         report.add(self.rate(name, Goal::AtLeast((100.0 / factor).round())));
-        let name = format!("history on, of off: CPU per {request}");
+        let name = format!("{title}: CPU per {request}");
         let goal = Goal::Under((100.0 * factor).round());
         report.add(self.percentage(name, goal, Side::cpu_micros_per_request));
     }

@@ -16,6 +16,8 @@ const CLIENTS: usize = 32;
 const PREFIX: &str = "objects/";
 /// Keys in one page of a listing.
 const PAGE: usize = 1000;
+pub(super) const KEY_DIGITS: usize = 32;
+const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Store<'a> {
@@ -24,7 +26,13 @@ pub(super) struct Store<'a> {
 }
 
 fn key(number: usize) -> String {
-    format!("{PREFIX}{number:032}")
+    format!("{PREFIX}{number:0KEY_DIGITS$}")
+}
+
+fn listed_keys(page: &str) -> impl Iterator<Item = &str> {
+    page.split("<Key>")
+        .skip(1)
+        .filter_map(|rest| rest.split('<').next())
 }
 
 impl Store<'_> {
@@ -39,14 +47,37 @@ impl Store<'_> {
 
     /// Creates and fills a bucket.
     pub(super) fn create(&self, bucket: &str, window: &str, objects: usize) -> Result<(), SuiteError> {
+        self.create_empty(bucket)?;
+        self.admin(&["buckets", "history", "set", bucket, "--window", window, "--yes"])?;
+        self.fill(bucket, 0..objects)
+    }
+
+    pub(super) fn create_empty(&self, bucket: &str) -> Result<(), SuiteError> {
         let create = vec![head(&self.cluster.signer, "PUT", &format!("/{bucket}"), 0)];
         checked(
             "create a bucket",
             self.load(Until::AllSent, create, Vec::new()).run()?,
         )?;
-        self.admin(&["buckets", "history", "set", bucket, "--window", window, "--yes"])?;
-        let fill = checked("fill a bucket", self.each("PUT", bucket, 0..objects).run()?)?;
-        eprintln!("{objects} objects written, {:.0}/s", fill.per_second);
+        Ok(())
+    }
+
+    pub(super) fn create_versioned(&self, bucket: &str) -> Result<(), SuiteError> {
+        self.create_empty(bucket)?;
+        self.configure(bucket, "versioning", VERSIONING)
+    }
+
+    /// Stores a configuration document of a bucket.
+    pub(super) fn configure(&self, bucket: &str, subresource: &str, xml: &str) -> Result<(), SuiteError> {
+        let target = self
+            .cluster
+            .signer
+            .target("PUT", &format!("/{bucket}"), &[(subresource, "")]);
+        self.request("PUT", &target, xml).map(drop)
+    }
+
+    pub(super) fn fill(&self, bucket: &str, objects: Range<usize>) -> Result<(), SuiteError> {
+        let fill = checked("fill a bucket", self.each("PUT", bucket, objects).run()?)?;
+        eprintln!("{} objects written, {:.0}/s", fill.ok, fill.per_second);
         Ok(())
     }
 
@@ -88,13 +119,9 @@ impl Store<'_> {
     /// Fails unless the bucket lists exactly the first `objects` keys.
     pub(super) fn check_listing(&self, bucket: &str, objects: usize) -> Result<(), SuiteError> {
         for first in (0..=objects).step_by(PAGE) {
-            let response = self.get(&self.page_target(bucket, first))?;
+            let response = self.request("GET", &self.page_target(bucket, first), "")?;
             let text = String::from_utf8_lossy(&response);
-            let listed = text
-                .split("<Key>")
-                .skip(1)
-                .filter_map(|rest| rest.split('<').next());
-            if !(first..objects.min(first + PAGE)).map(key).eq(listed) {
+            if !(first..objects.min(first + PAGE)).map(key).eq(listed_keys(&text)) {
                 return Err(SuiteError::Invalid(format!(
                     "{bucket} should list {objects} objects, but the page from object {first} differs"
                 )));
@@ -107,13 +134,30 @@ impl Store<'_> {
     pub(super) fn check_contents(&self, bucket: &str, objects: usize) -> Result<(), SuiteError> {
         checked("read every object", self.each("GET", bucket, 0..objects).run()?)?;
         for number in (0..objects).step_by(PAGE) {
-            let path = format!("/{bucket}/{}", key(number));
-            let response = self.get(&self.cluster.signer.target("GET", &path, &[]))?;
-            if !response.ends_with(&noise(KIB_4)) {
-                return Err(SuiteError::Invalid(format!("{path} has the wrong bytes")));
+            if !self.read(bucket, number)?.ends_with(&noise(KIB_4)) {
+                return Err(SuiteError::Invalid(format!(
+                    "object {number} of {bucket} has the wrong bytes"
+                )));
             }
         }
         Ok(())
+    }
+
+    /// The head and body of an object's response.
+    pub(super) fn read(&self, bucket: &str, number: usize) -> Result<Vec<u8>, SuiteError> {
+        let path = format!("/{bucket}/{}", key(number));
+        self.request("GET", &self.cluster.signer.target("GET", &path, &[]), "")
+    }
+
+    /// The number of the first object, from `first` on, that one page of a listing lacks.
+    pub(super) fn first_missing(&self, bucket: &str, first: usize) -> Result<usize, SuiteError> {
+        let response = self.request("GET", &self.page_target(bucket, first), "")?;
+        let text = String::from_utf8_lossy(&response);
+        let pairs = listed_keys(&text).zip(first..);
+        Ok(first
+            + pairs
+                .take_while(|(listed, number)| key(*number) == *listed)
+                .count())
     }
 
     fn page_target(&self, bucket: &str, first: usize) -> String {
@@ -127,16 +171,19 @@ impl Store<'_> {
     }
 
     /// The head and body of a successful response.
-    fn get(&self, target: &str) -> Result<Vec<u8>, SuiteError> {
+    fn request(&self, method: &str, target: &str, body: &str) -> Result<Vec<u8>, SuiteError> {
         let mut stream = TcpStream::connect(self.cluster.nodes[0].address)?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
-        let request = format!("GET {target} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n");
+        let length = body.len();
+        let request = format!(
+            "{method} {target} HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+        );
         stream.write_all(request.as_bytes())?;
         let mut response = Vec::new();
         stream.read_to_end(&mut response)?;
         if !response.starts_with(b"HTTP/1.1 200") {
             return Err(SuiteError::Invalid(format!(
-                "a GET returned {}",
+                "a {method} returned {}",
                 String::from_utf8_lossy(&response)
             )));
         }
