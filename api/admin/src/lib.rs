@@ -43,6 +43,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("history.proto", include_str!("../../proto/history.proto")),
     ("keys.proto", include_str!("../../proto/keys.proto")),
     ("logging.proto", include_str!("../../proto/logging.proto")),
+    ("named_keys.proto", include_str!("../../proto/named_keys.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("safety.proto", include_str!("../../proto/safety.proto")),
     ("sign_on.proto", include_str!("../../proto/sign_on.proto")),

@@ -1,6 +1,7 @@
 //! Request data beyond the operation's own arguments. It travels with the [`Caller`](crate::port::Caller).
 
 mod client;
+mod kms;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,6 +12,8 @@ use raft_types::records::{
 use zeroize::Zeroizing;
 
 pub use client::{AuthType, Client, TlsVersion};
+pub(crate) use kms::key_name;
+pub use kms::{KmsEncryption, KmsReport};
 
 /// The storage classes of AWS.
 pub(crate) const STORAGE_CLASSES: &[&str] = &[
@@ -97,6 +100,15 @@ pub struct RequestContext {
     pub storage_class: Option<String>,
     /// The key that encrypts the object.
     pub customer_key: Option<CustomerKey>,
+    /// Set if the request asks for SSE-KMS.
+    #[doc(hidden)]
+    pub kms: Option<KmsEncryption>,
+    /// Whether a copy stays under its source's named key, unless it goes to another bucket with a default key.
+    #[doc(hidden)]
+    pub keeps_kms_key: bool,
+    /// Receives the named key of a write.
+    #[doc(hidden)]
+    pub kms_report: KmsReport,
     /// The settings of a new bucket.
     pub new_bucket: BucketChange,
     /// The tags of a new bucket.
@@ -112,6 +124,12 @@ impl RequestContext {
             connection,
             ..Self::default()
         }
+    }
+
+    /// Whether the request names a method of encryption, which overrides the bucket's default.
+    #[doc(hidden)]
+    pub fn states_encryption(&self) -> bool {
+        self.stated.encryption || self.kms.is_some() || self.customer_key.is_some()
     }
 
     /// Whether the request names a storage class, which may be `STANDARD`.

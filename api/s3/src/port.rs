@@ -50,6 +50,8 @@ use crate::documents::website::Website;
 pub use crate::context::{
     AuthType, BucketChange, Client, Connection, CustomerKey, RequestContext, TlsVersion,
 };
+#[doc(hidden)]
+pub use crate::context::{KmsEncryption, KmsReport};
 pub use crate::time::UnixMillis;
 pub use body::{BodyError, Digests, VerifiedBody};
 pub use bucket::{BucketInfo, BucketList, CreateBucket, ListBuckets};

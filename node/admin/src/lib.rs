@@ -51,6 +51,7 @@ mod keys;
 mod legacy_objects;
 mod logging;
 mod losses;
+mod named_keys;
 mod nodes;
 pub mod objects;
 mod placement;

@@ -16,12 +16,14 @@ use crate::service::{AdminService, fault};
 #[rustfmt::skip]
 const ROLES: [(AdminRole, &[&str]); 3] = [
     (AdminRole::Viewer, &[
+        "ListNamedKeys",
         "GetActivity", "GetBackendUsage", "GetConversion", "GetGarbage", "GetLogLevel", "GetRebalance", "GetRebuild",
         "GetSettings", "GetStatus", "GetUpgrade", "ListBackends", "ListBuckets", "ListClientUsage", "ListDrains",
         "ListIncidents", "ListJobs", "ListKeys", "ListQuarantines", "ListTransfers", "ListUsers", "GetHealth",
         "ListRuns", "GetSignOn", "ListPeople", "ListClasses", "ListTargets", "ListReplication", "ListHistory",
     ]),
     (AdminRole::Operator, &[
+        "DescribeNamedKey", "RotateNamedKey",
         "ChangeBackend", "CheckVault", "ControlJob", "Cordon", "DismissIncident", "ListFindings", "ListLogLines",
         "ListLosses", "ListSkipped", "ListTokens", "PreviewLifecycle", "ProbeBackend", "RotateBucketKey", "SetLogLevel",
         "StatObject", "TransferLeadership", "VerifyObject", "FindLocks", "ExplainAccess",
@@ -29,6 +31,7 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
         "ListHeldJobs", "ResumeHeldJobs", "PreviewRedundancy", "CreateSnapshot",
     ]),
     (AdminRole::Admin, &[
+        "CancelKeyDestruction", "CreateNamedKey", "DestroyNamedKey", "DisableNamedKey", "EnableNamedKey", "GrantNamedKey",
         "AcceptRebuild", "ApplySettings", "Backup", "CancelTransfer", "CommitImport", "ConfirmBackup",
         "CreateAccessKey", "CreateUser", "DeleteAccessKey", "DeleteUser", "EndQuarantine", "EstimateTransfer",
         "FinalizeUpgrade", "ForgetRebuild", "IssueToken", "RemoveNode", "ReplaceNode", "RevokeToken",
@@ -46,8 +49,9 @@ const ROLES: [(AdminRole, &[&str]); 3] = [
 ];
 
 /// Calls that can destroy history. A key that can delete objects must not also be able to make that final.
-const NOT_FOR_KEYS: [&str; 4] = [
+const NOT_FOR_KEYS: [&str; 5] = [
     "DeleteSnapshot",
+    "DestroyNamedKey",
     "PurgeKey",
     "SetHistoryWindow",
     "SetSnapshotSchedule",
@@ -57,6 +61,7 @@ const NOT_FOR_KEYS: [&str; 4] = [
 /// reach a node's files, or remove or redirect storage.
 #[rustfmt::skip]
 const SAFE_FOR_HISTORY: &[&str] = &[
+    "CancelKeyDestruction", "CreateNamedKey", "DisableNamedKey", "EnableNamedKey", "GrantNamedKey",
     "CreateAccessKey", "CreateUser", "DeleteAccessKey", "DeleteUser", "RotateAccessKey", "UpdateAccessKey", "UpdateUser",
     "AddRole", "RemoveIssuer", "RemoveRole", "RevokeRoleSessions", "UpdateRole", "RevokeToken",
     "BlockPublicAccess", "ReleaseUserName", "SetBucketOwner", "AssignWebsiteHost", "PublishWebsite",

@@ -14,6 +14,7 @@ use api_admin::proto::explain_server::ExplainServer;
 use api_admin::proto::history_server::HistoryServer;
 use api_admin::proto::keys_server::KeysServer;
 use api_admin::proto::logging_server::LoggingServer;
+use api_admin::proto::named_keys_server::NamedKeysServer;
 use api_admin::proto::placement_server::PlacementServer;
 use api_admin::proto::replication_server::ReplicationServer;
 use api_admin::proto::safety_server::SafetyServer;
@@ -55,6 +56,7 @@ fn services(administrator: &Administrator) -> Routes {
         .add_service(HistoryServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
+        .add_service(NamedKeysServer::new(administrator.clone()))
         .add_service(PlacementServer::new(administrator.clone()))
         .add_service(TransferRunsServer::new(administrator.clone()))
         .add_service(TransfersServer::new(administrator.clone()))

@@ -122,7 +122,7 @@ impl Tenants for Administrator {
 
 impl AdminService {
     /// A user's name, and whether that user exists. Fails below level 6.
-    async fn tenant(&self, name: &str) -> Result<(PrincipalName, bool), Error> {
+    pub(crate) async fn tenant(&self, name: &str) -> Result<(PrincipalName, bool), Error> {
         let name = PrincipalName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         let agreement = self.agreement.clone();
         self.query(move |tables| {

@@ -9,6 +9,7 @@ use api_admin::{AdminClient, CallError};
 use clap::Subcommand;
 
 use crate::follow::Follower;
+use crate::named_keys::NamedKeysCommand;
 use crate::table::{bytes, counted, moment, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
@@ -17,6 +18,9 @@ pub(crate) enum KeysCommand {
     /// Show each master key version, who holds it and whether it can be dropped, and each bucket's key. To rotate the
     /// master key, change it in the configuration or in Vault.
     List,
+    /// Manage the named keys of SSE-KMS.
+    #[command(subcommand)]
+    Named(NamedKeysCommand),
     /// Give buckets a new key and rewrap their data keys. No object is read or written.
     Rotate {
         /// The buckets.
@@ -53,6 +57,7 @@ impl KeysCommand {
     pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let follows = match self {
             Self::List => return form.write(&list(node).await?, show),
+            Self::Named(command) => return Box::pin(command.at(node, form)).await,
             Self::Rewrap => true,
             Self::EncryptExisting { detach } => return convert(node, false, detach, form).await,
             Self::DecryptExisting { detach, yes } => {

@@ -23,6 +23,7 @@ mod jobs;
 mod keys;
 mod left_out;
 mod machines;
+mod named_keys;
 mod nodes;
 mod object;
 pub mod output;

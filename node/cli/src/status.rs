@@ -112,6 +112,13 @@ fn history(health: &Health) -> String {
 
 fn details(health: &Health) -> String {
     let mut out = String::new();
+    for pending in &health.key_destructions {
+        let key = &pending.key;
+        let due = node_common::human::moment(pending.due_ms);
+        out += &format!(
+            "\nnamed key {key} will be destroyed at {due}; `holdfast admin keys named cancel {key}` keeps it\n"
+        );
+    }
     if !health.disks.is_empty() {
         let mut disks = table(&[
             "DISK",

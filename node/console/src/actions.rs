@@ -1,5 +1,6 @@
 //! Dispatches the forms that pages post.
 
+mod named_keys;
 mod objects;
 
 use api_admin::port::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
@@ -82,6 +83,16 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 .await?;
             control(context, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
             "The bucket has a new key. Its data keys are being rewrapped."
+        }
+        "create-named-key" => return Box::pin(named_keys::create(context)).await,
+        "grant-named-key" => return Box::pin(named_keys::grant(context)).await,
+        "destroy-named-key" => return Box::pin(named_keys::destroy(context)).await,
+        "rotate-named-key" => named_keys::change::<calls::RotateNamedKey>(context, "Key rotated.").await?,
+        "disable-named-key" => named_keys::change::<calls::DisableNamedKey>(context, "Key disabled.").await?,
+        "enable-named-key" => named_keys::change::<calls::EnableNamedKey>(context, "Key enabled.").await?,
+        "cancel-key-destruction" => {
+            named_keys::change::<calls::CancelKeyDestruction>(context, "Cancelled. The key stays disabled.")
+                .await?
         }
         "log-level" => {
             context

@@ -11,6 +11,7 @@ use api_admin::proto::explain_server::Explain;
 use api_admin::proto::history_server::History;
 use api_admin::proto::keys_server::Keys;
 use api_admin::proto::logging_server::Logging;
+use api_admin::proto::named_keys_server::NamedKeys;
 use api_admin::proto::placement_server::Placement;
 use api_admin::proto::replication_server::Replication;
 use api_admin::proto::sign_on_server::SignOn;
@@ -96,24 +97,32 @@ macro_rules! topics {
 
 topics! {
     AwaitNextSecond(RestorePlan) -> HistoryTime = History::await_next_second;
+    CancelKeyDestruction(NamedKeyRequest) -> NamedKey = NamedKeys::cancel_key_destruction;
     Cordon(CordonRequest) -> CordonResponse = Placement::cordon;
     CreateAccessKey(CreateAccessKeyRequest) -> NewAccessKey = Users::create_access_key;
+    CreateNamedKey(CreateNamedKeyRequest) -> NamedKey = NamedKeys::create_named_key;
     CreateSnapshot(CreateSnapshotRequest) -> BucketSnapshot = History::create_snapshot;
     CreateUser(UserChange) -> User = Users::create_user;
     DeleteAccessKey(DeleteAccessKeyRequest) -> UserAccessKey = Users::delete_access_key;
     DeleteUser(DeleteUserRequest) -> User = Users::delete_user;
+    DescribeNamedKey(NamedKeyRequest) -> NamedKeyReport = NamedKeys::describe_named_key;
+    DestroyNamedKey(DestroyNamedKeyRequest) -> NamedKey = NamedKeys::destroy_named_key;
+    DisableNamedKey(NamedKeyRequest) -> NamedKey = NamedKeys::disable_named_key;
+    EnableNamedKey(NamedKeyRequest) -> NamedKey = NamedKeys::enable_named_key;
     ExplainAccess(ExplainAccessRequest) -> AccessExplanation = Explain::explain_access;
     GetActivity(GetActivityRequest) -> Activity = Usage::get_activity;
     GetBackendUsage(GetBackendUsageRequest) -> GetBackendUsageResponse = Usage::get_backend_usage;
     GetLogLevel(GetLogLevelRequest) -> LogLevel = Logging::get_log_level;
     GetRebalance(GetRebalanceRequest) -> Rebalance = Placement::get_rebalance;
     GetSignOn(GetSignOnRequest) -> SignOnSettings = SignOn::get_sign_on;
+    GrantNamedKey(GrantNamedKeyRequest) -> NamedKey = NamedKeys::grant_named_key;
     InviteMachine(InviteMachineRequest) -> Invitation = Cluster::invite_machine;
     ListBuckets(ListBucketsRequest) -> ListBucketsResponse = Buckets::list_buckets;
     ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
     ListHistory(ListHistoryRequest) -> HistoryPage = History::list_history;
     ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;
     ListLogLines(ListLogLinesRequest) -> LogLineList = Logging::list_log_lines;
+    ListNamedKeys(ListNamedKeysRequest) -> NamedKeyList = NamedKeys::list_named_keys;
     ListPeople(ListPeopleRequest) -> People = Directory::list_people;
     ListReplication(ListReplicationRequest) -> ReplicationList = Replication::list_replication;
     ListRuns(ListRunsRequest) -> RunList = TransferRuns::list_runs;
@@ -124,6 +133,7 @@ topics! {
     RestoreObjects(RestoreObjectsRequest) -> RestoreProgress = History::restore_objects;
     RotateAccessKey(RotateAccessKeyRequest) -> NewAccessKey = Users::rotate_access_key;
     RotateBucketKey(RotateBucketKeyRequest) -> BucketKey = Keys::rotate_bucket_key;
+    RotateNamedKey(NamedKeyRequest) -> NamedKey = NamedKeys::rotate_named_key;
     SetBucketOwner(BucketOwner) -> BucketOwner = Tenants::set_bucket_owner;
     SetLogLevel(LogLevel) -> LogLevel = Logging::set_log_level;
     UpdateAccessKey(UpdateAccessKeyRequest) -> UserAccessKey = Users::update_access_key;

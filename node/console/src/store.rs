@@ -306,6 +306,7 @@ impl Store {
         let mut context = self.caller.context().clone();
         context.source = Some(Box::new(context.clone()));
         context.storage_class = storage_class;
+        context.keeps_kms_key = true;
         // Policy conditions can see a stated class, so state it only if the bucket may have another default.
         if !self.gateway().parts.backends.policy().classes.defined.is_empty() {
             context.state_storage_class();

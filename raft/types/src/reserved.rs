@@ -9,6 +9,8 @@ use crate::records::MetadataPair;
 pub const WEBSITE_REDIRECT: &str = ":website-redirect";
 /// The named key of an SSE-KMS object.
 pub const KMS_KEY: &str = ":kms-key";
+/// The alias or ARN by which the client has named that key.
+pub const KMS_KEY_ID: &str = ":kms-key-id";
 /// The encryption context of an SSE-KMS object.
 pub const KMS_CONTEXT: &str = ":kms-context";
 

@@ -1833,6 +1833,20 @@ pub struct Health {
     /// Buckets whose history is shorter than their window because writes lacked space.
     #[prost(uint64, tag = "15")]
     pub shortened_histories: u64,
+    #[prost(message, repeated, tag = "16")]
+    pub key_destructions: ::prost::alloc::vec::Vec<KeyDestruction>,
+}
+/// A named key in its waiting period.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyDestruction {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// In milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub due_ms: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -5948,6 +5962,1015 @@ pub mod logging_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "holdfast.admin.v1.Logging";
     impl<T> tonic::server::NamedService for LoggingServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNamedKeysRequest {}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NamedKeyList {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<NamedKey>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedKey {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// "enabled", "disabled", "scheduled" or "destroyed".
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub versions: u32,
+    /// Unset if only the master key protects it.
+    #[prost(string, optional, tag = "4")]
+    pub transit_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its grants. A bucket that is gone appears with its id.
+    #[prost(string, repeated, tag = "5")]
+    pub users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "6")]
+    pub buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it is the default key, which needs no grant and cannot be destroyed.
+    #[prost(bool, tag = "7")]
+    pub is_default: bool,
+    /// In milliseconds since 1970.
+    #[prost(uint64, tag = "8")]
+    pub created_ms: u64,
+    /// When its destruction is due, or took place.
+    #[prost(uint64, optional, tag = "9")]
+    pub destruction_ms: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedKeyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NamedKeyReport {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<NamedKey>,
+    #[prost(message, repeated, tag = "2")]
+    pub usage: ::prost::alloc::vec::Vec<NamedKeyUsage>,
+    /// In sentences: what can recover the key after its destruction, and what ends that.
+    #[prost(string, repeated, tag = "3")]
+    pub recovery: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What a key encrypts in one bucket.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedKeyUsage {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Whether only history keeps the bucket.
+    #[prost(bool, tag = "2")]
+    pub is_deleted: bool,
+    #[prost(uint64, tag = "3")]
+    pub versions: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// Versions under a retention or a legal hold.
+    #[prost(uint64, tag = "5")]
+    pub locked: u64,
+    /// Versions that only history or snapshots keep.
+    #[prost(uint64, tag = "6")]
+    pub removed_versions: u64,
+    /// Open multipart uploads.
+    #[prost(uint64, tag = "7")]
+    pub uploads: u64,
+    #[prost(string, repeated, tag = "8")]
+    pub snapshots: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateNamedKeyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// An existing key in the Transit mount of `encryption.vault`.
+    #[prost(string, optional, tag = "2")]
+    pub transit_key: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantNamedKeyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Exactly one of `user` and `bucket` is set.
+    #[prost(string, optional, tag = "2")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub bucket: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub revoke: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DestroyNamedKeyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// From 1 to 365 days.
+    #[prost(uint64, tag = "2")]
+    pub wait_ms: u64,
+    /// Must repeat the name.
+    #[prost(string, tag = "3")]
+    pub confirm: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod named_keys_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct NamedKeysClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> NamedKeysClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> NamedKeysClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            NamedKeysClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// All keys by name, including destroyed ones.
+        pub async fn list_named_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListNamedKeysRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKeyList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/ListNamedKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.NamedKeys", "ListNamedKeys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A key and what it encrypts. Scans the metadata.
+        pub async fn describe_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKeyReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/DescribeNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.NamedKeys", "DescribeNamedKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a key without grants. A name is never reused.
+        pub async fn create_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateNamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/CreateNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.NamedKeys", "CreateNamedKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds or revokes a grant.
+        pub async fn grant_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GrantNamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/GrantNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.NamedKeys", "GrantNamedKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives a key a new version.
+        pub async fn rotate_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/RotateNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.NamedKeys", "RotateNamedKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Refuses reads and writes under a key.
+        pub async fn disable_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/DisableNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.NamedKeys", "DisableNamedKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Undoes `DisableNamedKey`.
+        pub async fn enable_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/EnableNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.NamedKeys", "EnableNamedKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Disables a key now, and destroys it after the waiting period. Refused while a locked version needs the key.
+        pub async fn destroy_named_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DestroyNamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/DestroyNamedKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.NamedKeys", "DestroyNamedKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the waiting period. The key stays disabled.
+        pub async fn cancel_key_destruction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.NamedKeys/CancelKeyDestruction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "holdfast.admin.v1.NamedKeys",
+                        "CancelKeyDestruction",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod named_keys_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with NamedKeysServer.
+    #[async_trait]
+    pub trait NamedKeys: std::marker::Send + std::marker::Sync + 'static {
+        /// All keys by name, including destroyed ones.
+        async fn list_named_keys(
+            &self,
+            request: tonic::Request<super::ListNamedKeysRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKeyList>, tonic::Status>;
+        /// A key and what it encrypts. Scans the metadata.
+        async fn describe_named_key(
+            &self,
+            request: tonic::Request<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKeyReport>, tonic::Status>;
+        /// Creates a key without grants. A name is never reused.
+        async fn create_named_key(
+            &self,
+            request: tonic::Request<super::CreateNamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        /// Adds or revokes a grant.
+        async fn grant_named_key(
+            &self,
+            request: tonic::Request<super::GrantNamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        /// Gives a key a new version.
+        async fn rotate_named_key(
+            &self,
+            request: tonic::Request<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        /// Refuses reads and writes under a key.
+        async fn disable_named_key(
+            &self,
+            request: tonic::Request<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        /// Undoes `DisableNamedKey`.
+        async fn enable_named_key(
+            &self,
+            request: tonic::Request<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        /// Disables a key now, and destroys it after the waiting period. Refused while a locked version needs the key.
+        async fn destroy_named_key(
+            &self,
+            request: tonic::Request<super::DestroyNamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        /// Ends the waiting period. The key stays disabled.
+        async fn cancel_key_destruction(
+            &self,
+            request: tonic::Request<super::NamedKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct NamedKeysServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> NamedKeysServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for NamedKeysServer<T>
+    where
+        T: NamedKeys,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.admin.v1.NamedKeys/ListNamedKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNamedKeysSvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::ListNamedKeysRequest>
+                    for ListNamedKeysSvc<T> {
+                        type Response = super::NamedKeyList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNamedKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::list_named_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNamedKeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/DescribeNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::NamedKeyRequest>
+                    for DescribeNamedKeySvc<T> {
+                        type Response = super::NamedKeyReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::describe_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/CreateNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::CreateNamedKeyRequest>
+                    for CreateNamedKeySvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateNamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::create_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/GrantNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct GrantNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::GrantNamedKeyRequest>
+                    for GrantNamedKeySvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GrantNamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::grant_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GrantNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/RotateNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct RotateNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::NamedKeyRequest>
+                    for RotateNamedKeySvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::rotate_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RotateNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/DisableNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct DisableNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::NamedKeyRequest>
+                    for DisableNamedKeySvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::disable_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DisableNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/EnableNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct EnableNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::NamedKeyRequest>
+                    for EnableNamedKeySvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::enable_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EnableNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/DestroyNamedKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct DestroyNamedKeySvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::DestroyNamedKeyRequest>
+                    for DestroyNamedKeySvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DestroyNamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::destroy_named_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DestroyNamedKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.NamedKeys/CancelKeyDestruction" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelKeyDestructionSvc<T: NamedKeys>(pub Arc<T>);
+                    impl<
+                        T: NamedKeys,
+                    > tonic::server::UnaryService<super::NamedKeyRequest>
+                    for CancelKeyDestructionSvc<T> {
+                        type Response = super::NamedKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NamedKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NamedKeys>::cancel_key_destruction(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelKeyDestructionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for NamedKeysServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.admin.v1.NamedKeys";
+    impl<T> tonic::server::NamedService for NamedKeysServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

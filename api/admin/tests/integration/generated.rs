@@ -37,6 +37,7 @@ const EXTENSIBLE: &[&str] = &[
     "proto/classes.proto",
     "proto/sign_on.proto",
     "proto/tenants.proto",
+    "proto/named_keys.proto",
     "proto/transfer_runs.proto",
     "proto/explain.proto",
     "proto/websites.proto",

@@ -10,6 +10,7 @@ use raft_types::records::{AclPermission, VersionName};
 use super::condition_key::{ConditionKey as Key, Domain};
 use super::pattern::{Cost, Pattern, check_variables, has_variable, substitute};
 use super::{Effect, Facts, Permission, grant_header, grantee_text, parse_time};
+use crate::context::key_name;
 
 /// A longer value is not parsed as a number, time or address.
 const LONGEST_SCALAR: usize = 64;
@@ -87,6 +88,7 @@ fn normalize(key: Key, value: String) -> Vec<String> {
                 .collect(),
             Err(_) => vec![value.replace('"', "")],
         },
+        _ if key == Key::KmsKey => vec![key_name(&value).to_owned()],
         _ if key == Key::IfMatch => vec![value.replace('"', "")],
         _ => vec![value],
     }

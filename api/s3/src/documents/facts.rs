@@ -6,7 +6,7 @@ use http::HeaderValue;
 use raft_types::records::{AclGrant, AclPermission, Grantee, MetadataPair};
 
 use super::{ConditionKey as Key, DAY_MILLIS, mode_name};
-use crate::context::{AuthType, RequestContext, TlsVersion};
+use crate::context::{AuthType, KmsEncryption, RequestContext, TlsVersion, key_name};
 
 /// What conditions can test of a request.
 #[derive(Debug, Clone, Copy)]
@@ -122,9 +122,14 @@ impl<'a> Facts<'a> {
                 .storage_class
                 .as_deref()
                 .or(stated.storage_class.then_some("STANDARD")),
+            Key::Encryption if self.request.kms.is_some() => Some("aws:kms"),
             Key::Encryption => stated.encryption.then_some("AES256"),
-            // A request that names a KMS key is refused before it is authorized.
-            Key::KmsKey => None,
+            Key::KmsKey => self
+                .request
+                .kms
+                .as_ref()
+                .and_then(|kms| kms.key_id.as_deref())
+                .map(key_name),
             Key::CustomerAlgorithm => self.request.customer_key.as_ref().map(|_| "AES256"),
             Key::CannedAcl => stated.canned_acl.as_deref(),
             Key::LegalHold if attributes.legal_hold => Some("ON"),
@@ -149,6 +154,7 @@ impl<'a> Facts<'a> {
                 .collect(),
             Key::MetadataDirective if operation.replaces_metadata == Some(false) => vec!["COPY"],
             Key::StorageClass if is_new_object && request.storage_class.is_none() => vec!["STANDARD"],
+            Key::KmsKey => request.kms.iter().map(KmsEncryption::key_name).collect(),
             Key::RetentionDays if operation.removes_retention => vec!["0"],
             Key::TlsVersion if !request.connection.is_https => vec!["0"],
             // A proxy has ended the TLS connection, and does not report its version.

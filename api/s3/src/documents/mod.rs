@@ -58,6 +58,7 @@ pub use tagging::{
 pub(crate) use xml::NAMESPACE;
 
 use crate::code::ErrorCode;
+use crate::context::KmsEncryption;
 
 /// Why a document or header is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -140,6 +141,12 @@ impl BucketDocuments {
     /// Whether writes with SSE-C are refused.
     pub fn blocks_customer_keys(&self) -> bool {
         self.encryption.blocks_customer_keys()
+    }
+
+    /// The named key of writes that ask for no encryption.
+    #[doc(hidden)]
+    pub fn default_kms(&self) -> Option<KmsEncryption> {
+        self.encryption.default_kms()
     }
 
     /// Whether ACLs have an effect.

@@ -1,8 +1,11 @@
 //! Requests and results of object operations.
 
+use raft_types::reserved::{KMS_CONTEXT, KMS_KEY, KMS_KEY_ID};
+
 use super::checksum::ObjectChecksum;
 use super::conditions::WriteConditions;
 use super::name::{BucketName, ETag, ObjectKey, PartNumber, UploadId, VersionId};
+use crate::context::KmsEncryption;
 use crate::time::UnixMillis;
 
 /// What a client may store beside the bytes. Values are those to be sent back, decoded and bounded.
@@ -39,6 +42,26 @@ impl ObjectMetadata {
     pub fn set_reserved(&mut self, name: &str, value: Option<String>) {
         self.user.retain(|(known, _)| known != name);
         self.user.extend(value.map(|value| (name.to_owned(), value)));
+    }
+
+    /// The object's SSE-KMS parameters.
+    #[doc(hidden)]
+    pub fn kms(&self) -> Option<KmsEncryption> {
+        let name = self.reserved(KMS_KEY)?;
+        Some(KmsEncryption {
+            key_id: Some(self.reserved(KMS_KEY_ID).unwrap_or(name).to_owned()),
+            context: self.reserved(KMS_CONTEXT).map(str::to_owned),
+        })
+    }
+
+    /// Sets or removes the SSE-KMS parameters. The id's spelling is kept, because clients compare it with their own.
+    #[doc(hidden)]
+    pub fn set_kms(&mut self, kms: Option<&KmsEncryption>) {
+        let name = kms.map(KmsEncryption::key_name);
+        let id = kms.and_then(|kms| kms.key_id.as_deref());
+        self.set_reserved(KMS_KEY, name.map(str::to_owned));
+        self.set_reserved(KMS_KEY_ID, id.filter(|_| id != name).map(str::to_owned));
+        self.set_reserved(KMS_CONTEXT, kms.and_then(|kms| kms.context.clone()));
     }
 }
 

@@ -140,3 +140,18 @@ def test_follow_migration(ui, cluster, s3, bucket):
     ui.open(f"skipped?bucket={bucket}&id={transfer['id']}")
     ui.sees("No more skipped objects")
     ui.check()
+
+
+def test_named_key_is_created_granted_and_destroyed(ui, s3, bucket):
+    ui.open("encryption")
+    ui.act("Create key", "Key created", fields={"name": bucket})
+    ui.open(f"named-key?name={bucket}")
+    ui.act("Grant", "Grants changed", fields={"bucket": bucket})
+    s3.put_object(Bucket=bucket, Key="a", Body=b"data", ServerSideEncryption="aws:kms", SSEKMSKeyId=bucket)
+    ui.open(f"named-key?name={bucket}")
+    ui.check()
+    assert ui.post("destroy-named-key", name=bucket, wait="1d", confirm="other").status == 400
+    ui.act("Destroy", "Destruction scheduled", fields={"confirm": bucket})
+    ui.act("Cancel destruction", "The key stays disabled")
+    ui.act("Enable", "Key enabled")
+    assert s3.get_object(Bucket=bucket, Key="a")["Body"].read() == b"data"

@@ -7,18 +7,22 @@ use std::time::Duration;
 use cluster_tests::port::Port;
 use cluster_tests::{Store, tools, wait};
 use cluster_tests_kit::process::Process;
+use http::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::keys::key_rotation::{assert_secret, fill, prepare, read_all, rebuild};
 use crate::operations::admin_api::{TOKEN, curl};
-use crate::operations::job_board::until_answer;
+use crate::operations::job_board::{admin, until_answer};
 use crate::storage::provider_faults::until_problem;
 
 const POLICY: &str = r#"
 path "transit/encrypt/s3-orchestrator" { capabilities = ["update"] }
 path "transit/decrypt/s3-orchestrator" { capabilities = ["update"] }
 path "transit/keys/s3-orchestrator" { capabilities = ["read"] }
+path "transit/encrypt/tenant" { capabilities = ["update"] }
+path "transit/decrypt/tenant" { capabilities = ["update"] }
+path "transit/keys/tenant" { capabilities = ["read"] }
 "#;
 
 struct Vault {
@@ -189,5 +193,59 @@ async fn a_token_that_cannot_be_renewed_is_reported_before_it_expires() {
     cluster.run_all().await;
     fill(&cluster.client(0)).await;
     until_problem(cluster.node(0), "its Vault token expires in").await;
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_key_is_managed_and_outlasts_a_sealed_vault() {
+    let Some(vault) = Vault::start().await else { return };
+    vault.run("write -f transit/keys/tenant");
+    let store = Store::fs("disk");
+    let mut cluster = prepare(1, &store, &vault.section(&vault.token())).await;
+    cluster.run_all().await;
+    let client = cluster.client(0);
+    fill(&client).await;
+    let named = |words: &str| admin(&cluster, 0, &format!("keys named {words}"));
+    let headers = [
+        ("x-amz-server-side-encryption", "aws:kms"),
+        ("x-amz-server-side-encryption-aws-kms-key-id", "acme"),
+    ];
+    let put = async || {
+        client
+            .send(Method::PUT, "/one/secret", &[], &headers, "secret")
+            .await
+    };
+    named("create acme --transit-key tenant").expect(0);
+    put().await.expect(403);
+    named("grant acme --bucket one").expect(0);
+    put().await.expect(200);
+    named("rotate acme").expect(0);
+
+    admin(&cluster, 0, "snapshots create one monday").expect(0);
+    admin(&cluster, 0, "snapshots copy one monday copied").expect(0);
+    assert_eq!(
+        client.head("/copied/secret").await.header(headers[1].0),
+        Some("acme")
+    );
+    client.get("/copied/secret").await.expect(403);
+
+    let declined = named("destroy acme");
+    assert_ne!(declined.code, 0);
+    for listed in ["monday", "copied", "Transit key tenant"] {
+        assert!(declined.words.contains(listed), "{}", declined.words);
+    }
+    client.get("/one/secret").await.expect(200);
+    named("destroy acme --after 1d --yes").expect(0);
+    assert!(admin(&cluster, 0, "status").out.contains("named key acme"));
+    client.get("/one/secret").await.expect(400);
+    client.get("/one--monday-s3alias/secret").await.expect(400);
+    read_all(&client).await;
+    named("cancel acme").expect(0);
+    named("enable acme").expect(0);
+
+    vault.run("operator seal");
+    assert_eq!(client.get("/one/secret").await.expect(200).text(), "secret");
+    named("revoke acme --bucket one").expect(0);
+    client.get("/one/secret").await.expect(403);
     cluster.assert_no_orphans().await;
 }

@@ -12,11 +12,12 @@ use node_common::audit;
 use node_storage::metadata::RequestView;
 use node_storage::objects::alias::snapshot_alias;
 use node_storage::objects::history::unreadable;
-use node_storage::objects::{Gateway, UsableBucket};
+use node_storage::objects::{Gateway, UsableBucket, key_state};
 use raft::View;
 use raft_machine::history::Walk;
 use raft_machine::{Fault, queries};
 use raft_types::history::SnapshotName;
+use raft_types::named_key::NamedKeyState;
 use raft_types::records::{MetadataPair, ObjectRecord};
 use raft_types::{BucketName, ObjectKey, VersionId};
 
@@ -59,9 +60,11 @@ pub(super) async fn page(
         ));
     }
     let alias = snapshot_alias(page.source.id, &page.source.record.name, &name);
+    let mut context = RequestContext::default();
+    context.keeps_kms_key = true;
     let copier = Copier {
         gateway: service.gateway.clone(),
-        caller: as_owner(&page.source.record),
+        caller: as_owner(&page.source.record).with_context(context),
         source: s3::BucketName::or_alias(&alias).map_err(invalid)?,
         target: s3::BucketName::new(&request.new_bucket).map_err(invalid)?,
     };
@@ -133,6 +136,9 @@ impl Page {
                 let reason = "it is encrypted with a customer key (SSE-C); copy it with an S3 client";
                 self.progress.skipped.push(key_note(&entry.key, reason));
             } else if let Some(reason) = unreadable(tables, &past)? {
+                self.progress.skipped.push(key_note(&entry.key, reason));
+            } else if key_state(tables, &past.record)?.is_some_and(|state| state != NamedKeyState::Enabled) {
+                let reason = "its named key is disabled; enable it and repeat the copy";
                 self.progress.skipped.push(key_note(&entry.key, reason));
             } else {
                 bytes += past.record.size;
@@ -251,6 +257,7 @@ impl Copier {
             .boxed();
         let metadata = found.await?.info.metadata;
         let mut context = RequestContext::default();
+        context.kms = metadata.kms();
         context.attributes.tags = object.tags().to_vec();
         let caller = self.caller.clone().with_context(context);
         let request = CreateUpload {

@@ -23,6 +23,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .flat_map(|key| BucketName::new(&key.bucket))
         .collect();
     let public = PublicBuckets::among(context, names).await;
+    let named_keys = Box::pin(super::named_keys::list(context)).await?;
     let masters = html! {
         @for key in &keys.master_keys {
             tr {
@@ -58,6 +59,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 footer { small { (prose("To rotate it, configure a new key on every node, move the old one to `encryption.previous_keys`, and reload.")) } }
             }
         }))
+        (named_keys)
         (card("Bucket keys", html! {
             @if keys.buckets.is_empty() { (empty("No bucket keys yet", "A bucket gets its key with its first encrypted object.")) } @else {
                 (table("Bucket keys", &["Bucket", ">Version", "Created", ">Data keys", "State", ""], buckets))

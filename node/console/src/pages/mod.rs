@@ -12,6 +12,7 @@ mod history;
 mod jobs;
 mod layout;
 mod logs;
+mod named_keys;
 mod object;
 mod overview;
 mod past;
@@ -88,6 +89,7 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "roles" => (path, Box::pin(roles::page(context)).await),
         "account" => (path, Box::pin(account::page(context)).await),
         "encryption" => (path, encryption::page(context).await),
+        "named-key" => ("encryption", Box::pin(named_keys::page(context)).await),
         "jobs" => (path, jobs::page(context).await),
         "explain" => (path, explain::page(context).await),
         "transfers" => (path, transfers::page(context).await),

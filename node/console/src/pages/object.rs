@@ -81,6 +81,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 ]))
                 @if attributes.grants.iter().any(|grant| grant.is_public()) { p { (badge("warn", "Public ACL")) } }
                 @if let Some((time, rule)) = &expiration { p { "Expires " (moment(time.0)) " by the rule " (name(rule)) "." } }
+                @if let Some(named_key) = info.metadata.reserved(reserved::KMS_KEY) { p { "It is encrypted under the named key " (name(named_key)) "." } }
                 @if let Some(location) = info.metadata.reserved(reserved::WEBSITE_REDIRECT) { p { "A website redirects it to " (name(location)) "." } }
                 @if !user_metadata.is_empty() {
                     h3 { "User metadata" }

@@ -11,7 +11,7 @@ use node_crypto::ClusterSecret;
 use node_storage::metadata::Metadata;
 use node_storage::objects::AccessPolicy;
 use raft::{ExecuteError, View};
-use raft_machine::{Fault, ReadTables, history, queries};
+use raft_machine::{Fault, ReadTables, history, named_keys, queries};
 use raft_types::commands::PutFormerName;
 use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
@@ -243,6 +243,18 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
                     queries::bucket(view, id)?.map_or("the deleted but restorable bucket", |_| "bucket");
                 return Ok(Some((name.clone(), format!("{right} {kind} {}", bucket.name))));
             }
+        }
+    }
+    for (key, record) in named_keys::all(view)? {
+        if let Some(user) = record
+            .users
+            .iter()
+            .find(|user| was_used.contains_key(user.as_str()))
+        {
+            return Ok(Some((
+                user.to_string(),
+                format!("it has a grant on the named key {key}"),
+            )));
         }
     }
     let is_complete = are_grantees_recorded(view)?;

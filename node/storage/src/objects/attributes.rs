@@ -19,6 +19,7 @@ use super::decision::is_admin;
 use super::decision::session_allows;
 use super::errors::{rejected, state_fault};
 use super::gateway::Gateway;
+use super::kms::check_lockable;
 use super::read::Seen;
 use super::rewrite::StoredBody;
 use super::{alias, customer_key, translate};
@@ -282,6 +283,12 @@ impl Gateway {
             seen_on
                 .decide((), |view, ()| require_level(view.tables()))
                 .await?;
+            if matches!(change, ObjectChange::LegalHold(true) | ObjectChange::Retention(_)) {
+                let checked = seen_on.decide(Box::new(record.clone()), |view, record| {
+                    check_lockable(view.tables(), record)
+                });
+                checked.await?;
+            }
             let bypasses_governance = self.bypasses_governance(&caller, &guarded, key.as_str());
             self.update_lock_clock(&seen_on, &guarded).await?;
             let command = ChangeObject {

@@ -226,6 +226,9 @@ impl Gateway {
         let mut seen = caller.context().seen;
         if let Some(document) = &mut change.document {
             match_declared_policy(&view, bucket.id, &documents, document).await?;
+            if document.kind == DocumentKind::Encryption {
+                Box::pin(self.check_default_key(&view, &caller, bucket.id, document)).await?;
+            }
             if document.kind == DocumentKind::PublicAccessBlock {
                 self.keep_admin_block(&caller, &bucket.record, &documents, document)?;
                 // An admin may block the bucket before this is committed.

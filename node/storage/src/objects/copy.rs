@@ -1,18 +1,19 @@
 //! CopyObject and UploadPartCopy.
 //!
-//! A CopyObject within a bucket shares the source's blobs, unless it has to encrypt them or compute a new checksum. Any
+//! A CopyObject within a bucket shares the source's blobs, unless it changes their encryption or their checksum. Any
 //! other copy streams through the normal write path. Buckets cannot share a blob, because its key and footer bind it to
 //! one bucket.
 
 use api_s3::port::{
     ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, ETagMatch,
-    Encryption, Error, FindObject, Found, PutObject, ReadVerdict, StoredObject, StoredPart, VerifiedBody,
+    Encryption, Error, FindObject, Found, KmsEncryption, PutObject, ReadVerdict, StoredObject, StoredPart,
+    VerifiedBody,
 };
 use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{ObjectAttributes, ObjectRecord};
-use raft_types::reserved::WEBSITE_REDIRECT;
+use raft_types::reserved::{KMS_KEY, WEBSITE_REDIRECT};
 
 use super::access::UsableBucket;
 use super::authorize::Guarded;
@@ -28,14 +29,17 @@ use api_s3::documents::Permission;
 /// How often a copy starts over because its source was replaced before the commit.
 const ATTEMPTS: usize = 5;
 
-/// Tags that a copy takes from its source are authorized like tags that the request names.
-fn with_copied_tags(caller: &Caller, source: Option<&Found<ObjectHandle>>) -> Caller {
+/// The tags and the named key that a copy takes from its source are authorized as if the request named them.
+fn with_inherited(caller: &Caller, source: Option<&Found<ObjectHandle>>, keeps_key: bool) -> Caller {
     let mut context = caller.context().clone();
     if let Some(source) = source.filter(|_| !context.replaces_tags) {
         context
             .attributes
             .tags
             .clone_from(&source.handle.details.attributes.tags);
+    }
+    if keeps_key {
+        context.kms = source.and_then(|source| source.info.metadata.kms());
     }
     caller.clone().with_context(context)
 }
@@ -86,17 +90,26 @@ impl Gateway {
             let mut request = request.clone();
             let guarded = self.open_guarded(&view, &caller, &request.bucket).await?;
             let source = self.find_source(&view, &caller, &request.source).await;
-            let caller = with_copied_tags(&caller, source.as_ref().ok());
+            let keeps_key = caller.context().keeps_kms_key
+                && (request.source.bucket == request.bucket || guarded.documents.default_kms().is_none());
+            let caller = with_inherited(&caller, source.as_ref().ok(), keeps_key);
             let context = (self.clone(), caller, guarded, request.key.clone());
             let accepted = view.decide(context, |view, (gateway, caller, guarded, key)| {
-                gateway.authorize_write(view.tables(), caller, guarded, key.as_str())
+                let attributes = gateway.authorize_write(view.tables(), caller, guarded, key.as_str())?;
+                Ok((attributes, gateway.choose_key(view.tables(), caller, guarded)?))
             });
-            let ((_, caller, Guarded { bucket, .. }, _), attributes) = accepted.await?;
+            let ((_, caller, Guarded { bucket, .. }, _), (attributes, kms)) = accepted.await?;
             let mut source = source?;
             if caller.context().replaces_redirect {
                 let location = caller.context().website_redirect.clone();
                 source.info.metadata.set_reserved(WEBSITE_REDIRECT, location);
             }
+            // A footer keeps the first wrapping of its data key, so another named key needs new blobs.
+            let has_same_key =
+                source.info.metadata.reserved(KMS_KEY) == kms.as_ref().map(KmsEncryption::key_name);
+            let metadata = request.metadata.as_mut().unwrap_or(&mut source.info.metadata);
+            metadata.set_kms(kms.as_ref());
+            let kms = metadata.kms();
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
                 source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);
@@ -108,6 +121,7 @@ impl Gateway {
                 .await?;
             let can_share = request.source.bucket == request.bucket
                 && source.handle.is_shareable()
+                && has_same_key
                 && attributes.customer_key.is_none()
 // Reading the bytes shows whether anything of them is left.
 && !source.handle.is_lost(&view).await?;
@@ -125,7 +139,10 @@ impl Gateway {
                     .await
             };
             match copied {
-                Ok(Some(copied)) => return Ok(copied),
+                Ok(Some(copied)) => {
+                    caller.context().kms_report.set(kms);
+                    return Ok(copied);
+                }
                 Ok(None) => {}
                 Err(Error::PreconditionFailed(_) | Error::NoSuchKey { .. }) if pins_source => {}
                 Err(error) => return Err(error),
@@ -191,6 +208,7 @@ impl Gateway {
             .do_find_object(view.clone(), reader, request, source.version.clone())
             .await;
         let found = found.map_err(of_source)?;
+        found.handle.check_key()?;
         let failed = match source
             .conditions
             .evaluate(&found.info.etag, found.info.last_modified)

@@ -8,10 +8,10 @@ use api_s3::port::{
     StoredPart, UploadCursor, UploadInfo, UploadPage, UploadPart, UploadRef, VerifiedBody, WriteConditions,
 };
 use bytes::Bytes;
-use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
+use raft_machine::queries::{self, Lookup, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::commands::{self, AbortUpload, CommitPart, UploadTarget};
 use raft_types::current::{Command, Outcome};
-use raft_types::records::{BucketRecord, CompletionRecord, Content, UploadRecord};
+use raft_types::records::{BucketRecord, CompletionRecord, Content, UploadRecord, VersionName};
 use raft_types::{BucketId, ETag as StateETag, ObjectKey, UploadId};
 
 use super::access::UsableBucket;
@@ -24,7 +24,7 @@ use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::list::{bytes_of, text};
 use super::put::{BodyOf, decide_early};
-use super::{sealed, translate, upload_id};
+use super::{kms, sealed, translate, upload_id};
 use crate::metadata::RequestView;
 use crate::replicas::{WrittenBody, commit};
 use api_s3::documents::Permission;
@@ -57,13 +57,14 @@ impl Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
-        let ((_, caller, request), (bucket, class, backends, attributes)) = view
+        let ((_, caller, mut request), (bucket, class, backends, attributes, kms)) = view
             .decide(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let guarded = gateway.guarded(view.tables(), caller, &request.bucket)?;
                     let attributes =
                         gateway.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?;
+                    let kms = gateway.choose_key(view.tables(), caller, &guarded)?;
                     let bucket = guarded.bucket;
                     check_algorithm(view.tables(), request.checksum.map(|(algorithm, _)| algorithm))?;
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
@@ -71,10 +72,12 @@ impl Gateway {
                     let backends = gateway
                         .place(view.tables(), &bucket, class.placement, 0)?
                         .first_choice();
-                    Ok((bucket, class, backends, attributes))
+                    Ok((bucket, class, backends, attributes, kms))
                 },
             )
             .await?;
+        request.metadata.set_kms(kms.as_ref());
+        caller.context().kms_report.set(request.metadata.kms());
         let UsableBucket { id, record } = &bucket;
         drop(view);
         let upload = upload_id::generate(SystemTime::now()).map_err(|error| {
@@ -108,7 +111,7 @@ impl Gateway {
             self.parts.metadata.execute(abort).await.map_err(execute_failed)?;
             return Err(error);
         }
-        let encryption = if self.parts.keys.encrypts(record) {
+        let encryption = if kms.is_some() || self.parts.keys.encrypts(record) {
             Encryption::ServerManaged
         } else {
             Encryption::None
@@ -139,6 +142,7 @@ impl Gateway {
                 ),
                 |view, (gateway, caller, request, length, algorithm)| {
                     let open = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
+                    gateway.check_upload_key(view.tables(), caller, open.bucket.id, &open.record.metadata)?;
                     check_algorithm(view.tables(), *algorithm)?;
                     gateway.check_bucket_quota(view.tables(), caller, &open.bucket, None, *length)?;
                     let route = gateway.place(view.tables(), &open.bucket, open.record.placement, *length);
@@ -435,6 +439,7 @@ impl Gateway {
             target,
             record,
         } = open;
+        self.check_upload_key(view.tables(), caller, bucket.id, &record.metadata)?;
         decide_early(view.tables(), &bucket, &target.key, &request.conditions)?;
         let listed = Listed::check(view.tables(), target.upload, &record, request)?;
         let is_listed = |number| {
@@ -469,6 +474,13 @@ impl Gateway {
             .map_err(state_fault)?
             .filter(|done| is_of(done, id, &key))
             .ok_or(Error::NoSuchUpload)?;
+        let version = VersionName::of(done.version, done.is_null);
+        let found = queries::lookup(view.tables(), id, &key, Some(&version)).map_err(state_fault)?;
+        if let Lookup::Object(object) = found
+            && object.version == done.version
+        {
+            caller.context().kms_report.set(kms::stored(&object.metadata));
+        }
         Ok(CompletedObject {
             etag: translate::etag(&done.etag),
             version: translate::version(done.version, done.is_null, done.versioning),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api_s3::port::{
-    Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, PutObject, ReadVerdict, StoredObject,
-    UnixMillis, VerifiedBody, WriteConditions,
+    Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, KmsEncryption, PutObject, ReadVerdict,
+    StoredObject, UnixMillis, VerifiedBody, WriteConditions,
 };
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::{Clock, SystemClock, View};
@@ -21,7 +21,7 @@ use super::buckets::writer;
 use super::compress::FramedBody;
 use super::customer_key::{self, Layered};
 use super::errors::{
-    execute_failed, keys_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
+    execute_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
 };
 use super::footer::WriteFacts;
 use super::gateway::Gateway;
@@ -52,6 +52,7 @@ struct AcceptedPut {
     class: ChosenClass,
     route: Result<Route, Error>,
     attributes: ObjectAttributes,
+    kms: Option<KmsEncryption>,
 }
 
 impl Gateway {
@@ -65,7 +66,7 @@ impl Gateway {
         source_memory: u64,
     ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
-        let ((_, caller, request, ..), accepted) = view
+        let ((_, caller, mut request, ..), accepted) = view
             .decide(
                 (
                     self.clone(),
@@ -87,7 +88,9 @@ impl Gateway {
             class,
             route,
             attributes,
+            kms,
         } = accepted;
+        request.metadata.set_kms(kms.as_ref());
         let route = match route {
             Ok(route) => route,
             Err(refusal) => {
@@ -166,6 +169,7 @@ impl Gateway {
             Outcome::Rejected(other) => return Err(rejected("CommitObject", other, &request.conditions)),
             other => return Err(unexpected("CommitObject", &other)),
         };
+        caller.context().kms_report.set(request.metadata.kms());
         let stored = StoredObject {
             etag: ETag::from_md5(digests.md5),
             version: translate::version(committed.version, committed.is_null, committed.versioning),
@@ -188,6 +192,7 @@ impl Gateway {
     ) -> Result<AcceptedPut, Error> {
         let guarded = self.guarded(view.tables(), caller, &request.bucket)?;
         let attributes = self.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?;
+        let kms = self.choose_key(view.tables(), caller, &guarded)?;
         let bucket = guarded.bucket;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
@@ -200,10 +205,11 @@ impl Gateway {
             class,
             route,
             attributes,
+            kms,
         })
     }
 
-    /// Writes a user's body under the bucket's key.
+    /// Writes a user's body under its named key or the bucket's key.
     pub(super) async fn write_body<B: VerifiedBody>(
         &self,
         user: &Arc<str>,
@@ -211,8 +217,7 @@ impl Gateway {
         body: B,
         mut route: Route,
     ) -> Result<(WrittenBody, Encryption), Error> {
-        let encryption = self.parts.keys.encryption(of.bucket, of.record).await;
-        let encryption = encryption.map_err(|error| keys_failed(of.bucket, &error))?;
+        let encryption = self.body_encryption(&of).await?;
         let shown = match &encryption {
             node_crypto::Encryption::Enabled(_) => Encryption::ServerManaged,
             node_crypto::Encryption::Disabled(_) => Encryption::None,

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use api_s3::port::{
-    ByteRange, Caller, Error, FindObject, Found, Intent, ObjectDetails, ObjectInfo, PartNumber, PartSpan,
-    VersionId,
+    ByteRange, Caller, Encryption, Error, FindObject, Found, Intent, ObjectDetails, ObjectInfo, PartNumber,
+    PartSpan, VersionId,
 };
 use raft_machine::history;
 use raft_machine::queries::{self, Lookup};
 use raft_machine::replication;
 use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName, Versioning};
+use raft_types::reserved::KMS_KEY;
 use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::access::UsableBucket;
@@ -22,7 +23,7 @@ use super::external::External;
 use super::gateway::Gateway;
 use super::rewrite::StoredBody;
 use super::sealed::{self, Shown};
-use super::{alias, past, translate};
+use super::{alias, kms, past, translate};
 use crate::metadata::RequestView;
 use api_s3::documents::Permission;
 
@@ -36,10 +37,16 @@ pub struct ObjectHandle {
     /// Without it, SSE-C content is read as ciphertext.
     key: Option<ContentKey>,
     pub(super) replication: Option<&'static str>,
+    /// Why its named key cannot be used. As on AWS, only the content needs the key.
+    refusal: Option<Box<Error>>,
     pub(super) details: ObjectDetails,
 }
 
 impl ObjectHandle {
+    pub(super) fn check_key(&self) -> Result<(), Error> {
+        self.refusal.as_deref().cloned().map_or(Ok(()), Err)
+    }
+
     /// Whether another version of the bucket can refer to the same content.
     pub(super) fn is_shareable(&self) -> bool {
         self.external.is_none() && self.key.is_none()
@@ -71,6 +78,7 @@ impl ObjectHandle {
     }
 
     pub(super) async fn open(self, range: ByteRange) -> Result<ObjectBody, Error> {
+        self.check_key()?;
         let Self {
             view,
             source,
@@ -109,6 +117,7 @@ pub(super) struct Seen {
     /// A blob of it that was looked up already.
     known: Option<(BlobId, BlobRecord)>,
     external: Option<Box<External>>,
+    refusal: Option<Box<Error>>,
 }
 
 #[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
@@ -135,6 +144,7 @@ impl Gateway {
                 record,
                 known,
                 external,
+                refusal,
                 details,
                 replication,
                 ..
@@ -154,6 +164,7 @@ impl Gateway {
                 key,
                 details,
                 replication,
+                refusal,
             },
         })
     }
@@ -197,6 +208,7 @@ impl Gateway {
         user: &Arc<str>,
         (bucket, key, record): (BucketId, &ObjectKey, ObjectRecord),
     ) -> Result<ObjectHandle, Error> {
+        self.check_read_key(view.tables(), None, bucket, &record)?;
         let external = External::of(self, view.tables(), (bucket, key, &record)).map_err(state_fault)?;
         let source = ContentSource {
             may_cache: false,
@@ -208,6 +220,7 @@ impl Gateway {
             record,
             external,
             key: None,
+            refusal: None,
             details: ObjectDetails::default(),
             replication: None,
         })
@@ -327,10 +340,19 @@ impl Gateway {
             Versioning::Off => None,
             _ => replication::status(view.tables(), id, object.version).map_err(state_fault)?,
         };
+        let mut info = translate::object_info(&object, bucket.versioning, encryption, part);
+        let first = known.as_ref().map(|(_, blob)| blob);
+        let named_key = kms::key_of(view.tables(), &object, first).map_err(state_fault)?;
+        let refusal = self.read_refusal(view.tables(), Some(caller), id, named_key.as_ref())?;
+        if let Some(name) = named_key {
+            info.encryption = Encryption::ServerManaged;
+            info.metadata.set_reserved(KMS_KEY, Some(name.to_string()));
+        }
         Ok(Sought::Seen(Seen {
             replication,
             external,
-            info: translate::object_info(&object, bucket.versioning, encryption, part),
+            info,
+            refusal: refusal.map(Box::new),
             details: self.details(caller, &guarded, key.as_str(), &object, version.is_none()),
             record: object,
             guarded,

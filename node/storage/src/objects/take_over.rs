@@ -209,7 +209,10 @@ impl Source {
                 Ok(at_source.clone())
             }
         };
-        let object = self.planned_version(&state, &found, head, attributes()?)?;
+        let mut object = self.planned_version(&state, &found, head, attributes()?)?;
+        let named_key = self.gateway.default_key_metadata(self.bucket)?;
+        object.metadata.extend_from_slice(&named_key);
+        found.object.metadata.extend(named_key);
         let copy = ObjectCopy {
             source: self,
             key,

@@ -16,8 +16,8 @@ keys:
   CopySource: [$BUCKET/other]
   MetadataDirective: [COPY, REPLACE]
   StorageClass: [GLACIER]
-  Encryption: ["aws:kms"]
-  KmsKey: []
+  Encryption: ["aws:kms", AES256]
+  KmsKey: [other]
   CustomerAlgorithm: []
   CannedAcl: [authenticated-read]
   GrantFullControl: [id=other]
@@ -33,8 +33,9 @@ exempt:
   no bucket's policy applies: [ListBuckets, CreateBucket, ui/, ui/buckets, ui/create-bucket, ui/login, ui/logout,
     ui/sign-on, ui/callback, ui/account, ui/create-own-key, ui/delete-own-key, ui/temporary-credentials]
   only CORS rules apply: [Preflight]
-  a request with a KMS key is refused before it is authorized: [KmsKey]
   the admin role decides: [
+    ui/named-key, ui/create-named-key, ui/grant-named-key, ui/rotate-named-key, ui/disable-named-key,
+    ui/enable-named-key, ui/destroy-named-key, ui/cancel-key-destruction,
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
     ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key, ui/roles, ui/explain,
@@ -87,6 +88,10 @@ variants:
       x-amz-server-side-encryption-customer-key: a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=
       x-amz-server-side-encryption-customer-key-md5: mT2HRsMGJ5IX5C+0rreZ8Q==
     facts: {CustomerAlgorithm: AES256}
+  - &sse-kms
+    name: SSE-KMS
+    headers: {x-amz-server-side-encryption: "aws:kms", x-amz-server-side-encryption-aws-kms-key-id: alias/default}
+    facts: {Encryption: "aws:kms", KmsKey: "arn:aws:kms:us-east-1:000000000000:key/default"}
   - &attributes
     name: attributes
     headers:
@@ -167,13 +172,13 @@ rows:
     needs: [PutObject]
     body: new
     facts: &created {CreatesObject: true, StorageClass: STANDARD}
-    variants: [*attributes, *public-grant, *full-control, *sse-c, *grants, *if-absent]
+    variants: [*attributes, *public-grant, *full-control, *sse-c, *sse-kms, *grants, *if-absent]
   - {name: PutObject, request: "PUT /$BUCKET/f/a", needs: [PutObject], body: new, facts: *created, variants: [*if-match, *if-other]}
   - name: PostObject
     request: "POST /$BUCKET"
     needs: [PutObject]
     facts: *created
-    variants: [*attributes, *public-grant, *full-control, *sse-c, *form-tags]
+    variants: [*attributes, *public-grant, *full-control, *sse-c, *sse-kms, *form-tags]
 
   # Copies: the destination, then the source
   - name: CopyObject
@@ -186,7 +191,7 @@ rows:
     needs: [PutObject]
     headers: &replace {x-amz-copy-source: $BUCKET/f/a, x-amz-metadata-directive: REPLACE, x-amz-tagging-directive: REPLACE}
     facts: &replaced {CreatesObject: true, CopySource: $BUCKET/f/a, MetadataDirective: REPLACE}
-    variants: [*attributes, *public-grant, *full-control, *sse-c, *if-absent, *if-other]
+    variants: [*attributes, *public-grant, *full-control, *sse-c, *sse-kms, *if-absent, *if-other]
   - {name: CopyObject, request: "PUT /$BUCKET/f/a", needs: [PutObject], headers: *replace, facts: *replaced, variants: [*if-match]}
   - {name: CopyObject, request: "PUT /$BUCKET/new", needs: [GetObject], variants: [*source, *source-version]}
 
@@ -209,7 +214,7 @@ rows:
     request: "POST /$BUCKET/new?uploads"
     needs: [PutObject]
     facts: {StorageClass: STANDARD}
-    variants: [*attributes, *public-grant, *full-control, *sse-c]
+    variants: [*attributes, *public-grant, *full-control, *sse-c, *sse-kms]
   - name: UploadPart
     request: "PUT /$BUCKET/new?uploadId=$UPLOAD&partNumber=2"
     needs: [PutObject]

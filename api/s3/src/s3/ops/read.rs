@@ -9,14 +9,14 @@ use http::{HeaderMap, StatusCode};
 use super::attributes::write_details;
 use super::{Call, parameter, write_checksum, write_encryption, write_etag, write_version};
 use crate::port::{
-    ByteRange, ChecksumType, FindObject, Found, ObjectChecksum, ObjectGateway, ObjectInfo, ReadConditions,
-    ReadVerdict,
+    ByteRange, ChecksumType, FindObject, Found, KmsEncryption, ObjectChecksum, ObjectGateway, ObjectInfo,
+    ReadConditions, ReadVerdict,
 };
 use crate::s3::code::ErrorCode;
 use crate::s3::error::{S3Error, precondition_failed};
 use crate::s3::reply::{Content, Reply};
 use crate::s3::request::{
-    ContentRange, Headers, Overrides, Query, RangeSpec, read_conditions, write_metadata,
+    ContentRange, Headers, Overrides, Query, RangeSpec, read_conditions, write_kms, write_metadata,
 };
 use crate::s3::time::{http_date, parse_http_date};
 
@@ -268,6 +268,12 @@ fn answer<R>(
         }
     }
     write_encryption(&mut headers, info.encryption);
+    // As on AWS, only writes return the context.
+    let kms = info
+        .metadata
+        .kms()
+        .map(|kms| KmsEncryption { context: None, ..kms });
+    write_kms(&mut headers, kms.as_ref());
     if let Some(parts) = info.part.and_then(|part| part.parts) {
         headers.insert(PARTS_COUNT, HeaderValue::from(parts));
     }

@@ -13,8 +13,9 @@ use raft_types::replication::{REPLICA_HEADER, Replica};
 use zeroize::Zeroizing;
 
 use super::Headers;
+use super::encryption::requested_kms;
 use super::metadata::website_redirect;
-use crate::context::{STORAGE_CLASSES, Stated};
+use crate::context::{KmsReport, STORAGE_CLASSES, Stated};
 use crate::documents::{self, BucketDocuments, Ownership};
 use crate::port::current::Operation;
 use crate::port::{BucketChange, Client, Connection, CustomerKey, RequestContext};
@@ -71,6 +72,9 @@ pub(crate) fn request_context(
         operation,
         Op::UploadPart | Op::UploadPartCopy | Op::CompleteMultipartUpload
     );
+    if context.creates_object || context.continues_upload || operation == Op::CreateMultipartUpload {
+        context.kms_report = KmsReport::wanted();
+    }
     match operation {
         Op::PutObject | Op::PostObject | Op::CopyObject | Op::CreateMultipartUpload => {
             new_object(headers, &mut context)?;
@@ -152,6 +156,7 @@ fn new_object(headers: &Headers<'_>, context: &mut RequestContext) -> Result<(),
         grants: acl_headers(headers)?.unwrap_or_default(),
         customer_key: None,
     };
+    context.kms = requested_kms(headers)?;
     context.stated = Stated {
         canned_acl: given(headers, "x-amz-acl")?.map(str::to_owned),
         encryption: given(headers, SSE)?.is_some(),

@@ -18,6 +18,7 @@ mod target;
 
 pub(crate) use conditions::{read_conditions, refuse_conditions, source_conditions, write_conditions};
 pub(crate) use context::{acl_headers, echo_customer_key, refuse_blocked_key, request_context};
+pub(crate) use encryption::write_kms;
 pub(crate) use guard::guard;
 pub(crate) use headers::Headers;
 pub(crate) use metadata::{Overrides, WEBSITE_REDIRECT, metadata, write_metadata};

@@ -18,9 +18,6 @@ const FEATURES: &[(&str, &[&str])] = &[
     // MinIO unpacks such an archive into objects.
     ("x-amz-meta-snowball-auto-extract", &["false"]),
     ("x-amz-rename-source*", &[]),
-    ("x-amz-server-side-encryption-aws-kms-key-id", &[]),
-    ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
-    ("x-amz-server-side-encryption-context", &[]),
     ("x-amz-write-offset-bytes", &[]),
 ];
 
@@ -54,9 +51,8 @@ pub(crate) fn check_amz_headers(
         let name = name.as_str();
         let refused = match name {
             _ if value.is_empty() => false,
-            "x-amz-server-side-encryption" if writes && value != "AES256" => {
-                return Err(S3Error::header_not_implemented(name)
-                    .with_hint("SSE-KMS (aws:kms) is not available. Use AES256."));
+            "x-amz-server-side-encryption" if writes && !matches!(value, "AES256" | "aws:kms") => {
+                return Err(S3Error::header_not_implemented(name).with_hint("Use AES256 or aws:kms."));
             }
             "x-amz-server-side-encryption" if writes && encryption != ServerSideEncryption::Always => {
                 return Err(S3Error::header_not_implemented(name)
@@ -188,6 +184,7 @@ mod tests {
         use Operation::{GetObject, HeadObject, PutObject};
         let aes = ("x-amz-server-side-encryption", "AES256");
         let kms = ("x-amz-server-side-encryption", "aws:kms");
+        let dsse = ("x-amz-server-side-encryption", "aws:kms:dsse");
         let unknown = ("x-amz-server-side-encryption", "aes:kms");
         let kms_key = ("x-amz-server-side-encryption-aws-kms-key-id", "k");
         let customer_key = ("x-amz-server-side-encryption-customer-key", "k");
@@ -199,7 +196,7 @@ mod tests {
             (Method::PUT, PutObject, vec![aes, kms_key], InvalidArgument),
             (Method::PUT, PutObject, vec![aes, customer_key], InvalidArgument),
             (Method::PUT, PutObject, vec![kms, customer_key], InvalidArgument),
-            (Method::PUT, PutObject, vec![kms, kms_key], NotImplemented),
+            (Method::PUT, PutObject, vec![dsse, kms_key], NotImplemented),
         ] {
             let mut map = HeaderMap::new();
             for (name, value) in sent {
@@ -223,6 +220,6 @@ mod tests {
             )
         };
         assert_eq!(ask("AES256"), None);
-        assert_eq!(ask("aws:kms"), Some(ErrorCode::NotImplemented));
+        assert_eq!(ask("aws:kms"), None);
     }
 }

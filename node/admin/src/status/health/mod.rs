@@ -8,13 +8,14 @@ mod restorable;
 mod topology;
 
 use api_admin::port::Error;
-use api_admin::proto::{DiskUsage, Health};
+use api_admin::proto::{DiskUsage, Health, KeyDestruction};
 use node_common::human::bytes;
 use node_planner::repair::Goals;
 use node_storage::jobs::goals;
 use raft::View;
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, named_keys, queries};
 use raft_types::BackendName;
+use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, StorageClass};
 
 use super::Facts;
@@ -51,6 +52,7 @@ impl<'a> Findings<'a> {
             .and_then(|class| class.factor)
             .unwrap_or(policy.replication.factor);
         findings.history().map_err(fault)?;
+        findings.key_destructions().map_err(fault)?;
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
             findings.redundancy(census).map_err(fault)?;
@@ -256,6 +258,19 @@ impl<'a> Findings<'a> {
                 ));
             }
         }
+    }
+
+    /// A pending destruction is intended, so it does not count as a problem.
+    fn key_destructions(&mut self) -> Result<(), Fault> {
+        for (name, key) in named_keys::all(self.view)? {
+            if let (NamedKeyState::Scheduled, Some(due)) = (key.state, key.destruction) {
+                let mut pending = KeyDestruction::default();
+                pending.key = name.to_string();
+                pending.due_ms = due.0;
+                self.health.key_destructions.push(pending);
+            }
+        }
+        Ok(())
     }
 
     fn recovery_kit(&mut self, changed: Option<Vec<&str>>) {

@@ -115,6 +115,8 @@ fn is_permanent(error: &RewriteError) -> bool {
     match error {
         RewriteError::Store(cause) => matches!(cause.kind(), ErrorKind::Invalid { .. }),
         RewriteError::Impossible(_) => true,
+        // Such as a disabled named key.
+        RewriteError::Failed(Error::Refused(refusal)) => refusal.code.status().is_client_error(),
         RewriteError::Wait(_) | RewriteError::Failed(_) => false,
     }
 }

@@ -39,12 +39,20 @@ impl Gateway {
         let bucket = &decision.guarded.bucket;
         match (decision.permission, object) {
             (Permission::PutObject, _) => {
+                let chosen = self.choose_key(tables, decision.caller, decision.guarded);
+                if let Some(denied) = denial("named_key", chosen.map(drop))? {
+                    return Ok(Some(denied));
+                }
                 let key = stored_key(decision.key);
                 denial(
                     "quota",
                     self.check_bucket_quota(tables, decision.caller, bucket, key.as_ref(), size),
                 )
             }
+            (Permission::GetObject | Permission::GetObjectVersion, Some(object)) => denial(
+                "named_key",
+                self.check_read_key(tables, Some(decision.caller), bucket.id, object),
+            ),
             (Permission::DeleteBucket, _) => {
                 let owned = owned_bucket(decision.users, decision.caller, bucket.clone());
                 let reason = format!("Only its owner, {}, can delete the bucket.", bucket.record.owner);

@@ -5,12 +5,14 @@ use api_s3::port::Error;
 use raft::View;
 use raft_machine::history::{KeyAt, PastObject, Walk};
 use raft_machine::{Fault, queries};
+use raft_types::named_key::NamedKeyState;
 use raft_types::records::{Content, ObjectRecord, Versioning};
 use raft_types::{ObjectKey, VersionId};
 
 use crate::objects::access::UsableBucket;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
+use crate::objects::kms::key_state;
 use crate::objects::lost_copies::is_lost;
 
 const KEYS_PER_PAGE: usize = 1024;
@@ -192,6 +194,9 @@ pub fn unreadable(tables: &View, past: &PastObject) -> Result<Option<&'static st
         return Ok(Some(
             "its bytes were never copied from the source of an import or migration",
         ));
+    }
+    if key_state(tables, &past.record)? == Some(NamedKeyState::Destroyed) {
+        return Ok(Some("its named key is destroyed"));
     }
     Ok(is_lost(tables, &past.record)?.then_some("its bytes have no good replica"))
 }

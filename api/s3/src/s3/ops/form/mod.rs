@@ -37,7 +37,8 @@ use crate::s3::observe::RequestRecord;
 use crate::s3::percent::encode_for_listing;
 use crate::s3::reply::Reply;
 use crate::s3::request::{
-    Headers, Query, check_amz_headers, echo_customer_key, host, metadata, refuse_blocked_key, request_context,
+    Headers, Query, check_amz_headers, echo_customer_key, host, metadata, refuse_blocked_key,
+    request_context, write_kms,
 };
 use crate::s3::service::{Inner, connection, refused};
 use crate::s3::xml;
@@ -104,6 +105,7 @@ where
     if let Some(tagging) = fields.get("tagging") {
         context.attributes.tags = documents::parse_tags(tagging, MAX_OBJECT_TAGS)?;
     }
+    let kms_report = context.kms_report.clone();
     let mut upload = Upload {
         service: Arc::clone(service),
         info,
@@ -152,6 +154,7 @@ where
     if let Some(checksum) = &stored.checksum {
         write_checksum(&mut reply.headers, checksum);
     }
+    write_kms(&mut reply.headers, kms_report.get());
     echo_customer_key(&headers, &mut reply.headers);
     Ok(reply)
 }

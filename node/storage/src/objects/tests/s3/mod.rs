@@ -17,6 +17,7 @@ mod header_v2;
 mod hostile;
 mod http2;
 mod identity;
+mod kms;
 mod listing;
 mod mistakes;
 mod multipart;

@@ -281,7 +281,7 @@ async fn encryption_is_granted_where_it_is_always_done_and_said_of_what_is_encry
     let head = Ask::head("/books/k").ask(&house).await.expect(200);
     assert_eq!(head.header("x-amz-server-side-encryption"), Some("AES256"));
     Ask::put("/books/k", "")
-        .header("x-amz-server-side-encryption", "aws:kms")
+        .header("x-amz-server-side-encryption", "aws:kms:dsse")
         .ask(&house)
         .await
         .expect_error(501, "NotImplemented");

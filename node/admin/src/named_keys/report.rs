@@ -1,0 +1,73 @@
+//! Describes a named key, what it encrypts, and what can recover it.
+
+use api_admin::proto::{NamedKey, NamedKeyReport, NamedKeyUsage};
+use node_storage::keys::named;
+use raft::View;
+use raft_machine::{Fault, history};
+use raft_types::BucketId;
+use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyRecord, NamedKeyState};
+
+const NOT_ERASED: &str = "A destruction does not erase object names and metadata, exports, replicas at other sites, or \
+    copies under another key.";
+
+pub(super) fn summary(tables: &View, name: &KeyName, record: &NamedKeyRecord) -> Result<NamedKey, Fault> {
+    let mut key = NamedKey::default();
+    key.name = name.to_string();
+    key.state = match record.state {
+        NamedKeyState::Scheduled => "scheduled".to_owned(),
+        other => other.name().to_owned(),
+    };
+    key.versions = record.versions;
+    key.transit_key = (!record.transit_key.is_empty()).then(|| record.transit_key.clone());
+    key.users = record.users.iter().map(ToString::to_string).collect();
+    for &bucket in &record.buckets {
+        key.buckets.push(bucket_label(tables, bucket)?);
+    }
+    key.is_default = name.as_str() == DEFAULT_KEY;
+    key.created_ms = record.created.0;
+    key.destruction_ms = record.destruction.map(|time| time.0);
+    Ok(key)
+}
+
+/// The name of a bucket, or its id once it is gone.
+pub(super) fn bucket_label(tables: &View, id: BucketId) -> Result<String, Fault> {
+    let bucket = history::live_or_deleted_bucket(tables, id)?;
+    Ok(bucket.map_or_else(|| id.to_string(), |bucket| bucket.name.to_string()))
+}
+
+/// Blocks on the disk.
+pub(super) fn full(tables: &View, name: &KeyName, record: &NamedKeyRecord) -> Result<NamedKeyReport, Fault> {
+    let mut report = NamedKeyReport::default();
+    report.key = Some(summary(tables, name, record)?);
+    for found in named::usage(tables, name)? {
+        let mut usage = NamedKeyUsage::default();
+        usage.bucket = found.bucket.to_string();
+        usage.is_deleted = found.is_deleted;
+        usage.versions = found.versions;
+        usage.bytes = found.bytes;
+        usage.locked = found.locked;
+        usage.removed_versions = found.removed_versions;
+        usage.uploads = found.uploads;
+        usage.snapshots = found.snapshots.iter().map(ToString::to_string).collect();
+        report.usage.push(usage);
+    }
+    if name.as_str() != DEFAULT_KEY {
+        report.recovery = match record.state {
+            NamedKeyState::Destroyed => named::remaining_copies(tables, record)?,
+            _ => vec![forecast(record), NOT_ERASED.to_owned()],
+        };
+    }
+    Ok(report)
+}
+
+/// What could recover a key that is not destroyed yet.
+fn forecast(record: &NamedKeyRecord) -> String {
+    let end = match record.transit_key.as_str() {
+        "" => "you then rotate the master key, and delete every earlier master key and the recovery kits that hold one".to_owned(),
+        transit => format!("you then delete the Transit key {transit} and its backups in Vault"),
+    };
+    format!(
+        "After a destruction, earlier metadata backups, keyrings and metadata disks can still recover the key. That \
+         ends when {end}."
+    )
+}
