@@ -1,7 +1,6 @@
 //! SSE-KMS: chooses the named key of a write, and decides who may use a key.
 //!
-//! The choice is stored in reserved metadata, from which `write_body` takes it. A read goes by the object's blobs,
-//! because a version that a migration has filled in place keeps its earlier metadata.
+//! The choice is stored in reserved metadata, from which `write_body` takes it. A read goes by the object's blobs.
 
 use api_s3::documents::BucketDocuments;
 use api_s3::port::{Caller, Error, KmsEncryption, ObjectMetadata};

@@ -2,24 +2,28 @@
 
 use api_s3::documents::replication::ReplicationRule;
 use node_backend::plain::{NewVersion, Part};
-use raft_machine::{Fault, replication};
+use raft_machine::{Fault, ReadTables, named_keys, queries, replication};
+use raft_types::named_key::NamedKeyState;
 use raft_types::records::{ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
     MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
     TrackedRecord,
 };
-use raft_types::{ObjectKey, Record, VersionId, reserved};
+use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::link::UNVERSIONED;
 use super::plain::SUPERSEDED;
 use super::{Error, Link, Scope};
+use crate::keys::named::{self, NamedKeyError};
 use crate::metadata::RequestView;
 use crate::objects::{export, state_fault};
 
+const DESTROYED_KEY: &str = "its named key is destroyed";
+
 /// Whether a retry cannot change this failure. It does not hold up later versions of its key.
 pub(crate) fn is_final(failure: &str) -> bool {
-    [export::CUSTOMER_KEY, SUPERSEDED].contains(&failure)
+    [export::CUSTOMER_KEY, DESTROYED_KEY, SUPERSEDED].contains(&failure)
 }
 
 /// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
@@ -161,6 +165,7 @@ impl Link {
         version: &NewVersion,
     ) -> Result<String, Error> {
         let store = self.writer()?;
+        check_key(item.view.tables(), self.bucket, object)?;
         let upload = |throttle| {
             let source = (self.bucket, &item.key, object.clone());
             self.gateway
@@ -170,6 +175,22 @@ impl Link {
         id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null"))
             .ok_or_else(|| Error::bucket(UNVERSIONED))
     }
+}
+
+/// Tenants set the rules, so replication reads with the grants of the bucket and its owner.
+fn check_key(tables: &impl ReadTables, bucket: BucketId, object: &ObjectRecord) -> Result<(), Error> {
+    let Some(name) = named_keys::of_object(tables, object)? else {
+        return Ok(());
+    };
+    let record = queries::bucket(tables, bucket)?;
+    let owner = record.as_ref().map(|record| record.owner.as_str());
+    named::authorize(tables, &name, owner, bucket).map_err(|error| match error {
+        NamedKeyError::State(_, NamedKeyState::Destroyed) => Error::new(Scope::Version, DESTROYED_KEY),
+        other => Error::new(
+            Scope::Version,
+            format!("the bucket's owner cannot read it: {other}"),
+        ),
+    })
 }
 
 fn attributes(item: &Item, remote: Option<&str>) -> PeerRequest {

@@ -6,6 +6,7 @@ use raft_types::commands::{CopiedContent, CopiedOriginal, ReplaceBlobs, TakeOver
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, Content, ObjectAttributes, ObjectRecord, Original};
+use raft_types::reserved::is_portable;
 
 use super::changes::ChangeKind;
 use super::commit::new_record;
@@ -84,6 +85,9 @@ pub(super) fn take_over<T: ReadTables>(
     if let Some(mut external) = external {
         original.version = Some(external.version);
         external.etag = record.etag;
+        // Only the copy has a named key.
+        record.metadata.retain(|pair| !is_portable(&pair.name));
+        external.metadata.append(&mut record.metadata);
         fill(context, place, external, record.content, attributes)?;
     } else {
         original.version = Some(version);
