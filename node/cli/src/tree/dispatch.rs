@@ -76,7 +76,7 @@ impl ClusterCommand {
             Self::Settings(SettingsCommand::Show) => settings::show(&mut open().await?, form).await?,
             Self::Settings(SettingsCommand::Edit) => settings::edit(transport, timeout, form).await?,
             Self::Settings(SettingsCommand::Targets(command)) => {
-                Box::pin(command.at(&open().await?, form)).await?
+                Box::pin(command.at(&open().await?, form)).await?;
             }
             Self::Settings(SettingsCommand::Apply(apply)) => {
                 // Report errors in the file before connecting.

@@ -71,6 +71,12 @@ impl Job for Deliver {
         Ok(())
     }
 
+    async fn settle(&mut self, _: &Shared) {
+        for delivery in self.buckets.values_mut().flatten() {
+            delivery.attempts.running.join_next().await;
+        }
+    }
+
     async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         if self.watch.is_some() || !self.buckets.is_empty() {
             *self = Self::default();
