@@ -49,6 +49,16 @@ pub fn instance(tables: &impl ReadTables, bucket: BucketId) -> Result<String, Fa
     Ok(format!("{}/{}/{bucket}", identity.cluster, identity.incarnation))
 }
 
+/// The value of `PeerSite::first` for a bucket that was created at this time.
+pub fn first_origin(tables: &impl ReadTables, created: MillisUtc) -> Result<Origin, Fault> {
+    let version = VersionId {
+        incarnation: identity(tables)?.incarnation.counter,
+        index: 0,
+        position: 0,
+    };
+    Ok(written_here(tables, version, created)?.origin)
+}
+
 /// Whether a comparison is due for a reason on this side, so that the pending rows may be incomplete.
 pub fn is_comparing(tables: &impl ReadTables, site: &SiteRecord) -> Result<bool, Fault> {
     let due = (site.round, identity(tables)?.incarnation);
@@ -96,8 +106,9 @@ pub fn blocks_expiry(
         return Ok(true);
     }
     match rows::get(tables, &TrackedKey { bucket, version })? {
-        Some(_) => Ok(site.has_rule && pending_version(tables, bucket, version)?.is_some()),
-        None => is_comparing(tables, &site),
+        Some(_) if pending_version(tables, bucket, version)?.is_some() => Ok(site.has_rule),
+        Some(tracked) if tracked.remote.is_some() || tracked.received.is_some() => Ok(false),
+        _ => is_comparing(tables, &site),
     }
 }
 

@@ -4,6 +4,7 @@
 //! after an earlier restore; what it has never known does not count as revoked.
 
 mod buckets;
+pub(crate) mod rules;
 mod settings;
 mod users;
 
@@ -137,6 +138,7 @@ impl LaterStates {
             let Some(fork) = Fork::between(&draft.view(), &later)? else {
                 continue;
             };
+            rules::carry(draft, &later, fork.index, &mut report)?;
             let mut comparison = Comparison {
                 draft,
                 later,
@@ -157,7 +159,7 @@ impl LaterStates {
                 .extend(settings::valid(&draft.view(), secret, &config.cluster)?);
             report.warnings.insert(
                 "revocations after the last known change may be undone; check the keys and roles listed as valid, and \
-                 revoke them or their sessions again"
+                 revoke them or their sessions again; check the rules, websites and replication roles of buckets too"
                     .to_owned(),
             );
         }

@@ -66,7 +66,7 @@ impl Gateway {
         source_memory: u64,
     ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
-        let ((_, caller, mut request, ..), accepted) = view
+        let ((_, caller, mut request, ..), (accepted, late)) = view
             .decide(
                 (
                     self.clone(),
@@ -78,7 +78,9 @@ impl Gateway {
                 |view, (gateway, caller, request, length, algorithm)| {
                     let accepted = gateway.accept_put(view, caller, request, *length)?;
                     check_algorithm(view.tables(), *algorithm)?;
-                    Ok(accepted)
+                    let late =
+                        super::standby::late_order(view.tables(), caller, accepted.bucket.id, &accepted.key)?;
+                    Ok((accepted, late))
                 },
             )
             .await?;
@@ -127,7 +129,7 @@ impl Gateway {
             upload: None,
             headers: write.entries(),
             user_metadata: request.metadata.user.clone(),
-            order,
+            order: late.unwrap_or(order),
             computed: None,
             source_memory,
         };

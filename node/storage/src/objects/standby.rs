@@ -4,15 +4,16 @@
 use api_s3::documents::{self, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
+use raft_machine::queries::{self, Lookup};
 use raft_machine::{ReadTables, replication};
-use raft_types::commands::{ObjectChange, TagSet};
+use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
     PeerMarker, PeerRequest, PeerResponse, PeerSite, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
     ReplicationChange, Revisions, SiteRecord,
 };
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey};
 
 use super::authorize::Guarded;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
@@ -63,6 +64,29 @@ pub(super) fn check_client_write(tables: &impl ReadTables, guarded: &Guarded) ->
         return Err(refusal(Rejection::Standby));
     }
     Ok(())
+}
+
+/// The stamp for the footers of a late replica. It precedes all other writes, so a rebuild does not put it on top.
+pub(super) fn late_order(
+    tables: &impl ReadTables,
+    caller: &Caller,
+    bucket: BucketId,
+    key: &ObjectKey,
+) -> Result<Option<OrderStamp>, Error> {
+    let Some(replica) = &caller.context().replica else {
+        return Ok(None);
+    };
+    let (version, modified) = match queries::lookup(tables, bucket, key, None).map_err(state_fault)? {
+        Lookup::Object(object) => (object.version, object.modified),
+        Lookup::DeleteMarker(marker) => (marker.version, marker.modified),
+        Lookup::Nothing => return Ok(None),
+    };
+    let newest = replication::tracked(tables, bucket, version, modified).map_err(state_fault)?;
+    Ok((newest.origin > replica.origin).then_some(OrderStamp {
+        incarnation: IncarnationCounter(1),
+        read_index: 0,
+        time: replica.origin.time,
+    }))
 }
 
 /// Turns the commit of a new version into that of a replica, if the request is a replicated write.
@@ -153,6 +177,8 @@ impl Gateway {
                     has_lock: guarded.bucket.record.lock.is_some(),
                     pending: if site.has_rule { site.pending } else { 0 },
                     is_comparing: replication::is_comparing(tables, &site).map_err(state_fault)?,
+                    first: replication::first_origin(tables, guarded.bucket.record.created)
+                        .map_err(state_fault)?,
                 }))
             }
             _ if !guarded.is_replication => return Err(Error::AccessDenied),

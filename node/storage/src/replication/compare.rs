@@ -32,6 +32,8 @@ impl Link {
             let version = local.listed.version;
             let steps = if let Some(replica) = replica {
                 Vec::from_iter(when_present(local, replica))
+            } else if self.peer_has_had(local) && !self.site.is_repairing {
+                Vec::new()
             } else {
                 let is_late = Some(index) < newest_there
                     || unknown_top

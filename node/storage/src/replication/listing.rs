@@ -245,13 +245,8 @@ impl Link {
             let entry = replication::entry(view, self.bucket, &listed.key, listed.version)?;
             // A change of the rules does not turn their backlog into existing versions.
             let is_existing = listed.version < self.since && pending.is_none();
-            // A standby does not return what its primary has permanently deleted.
-            let may_send = tracked.received.is_none()
-                || pending.is_some()
-                || !self.site.is_standby()
-                || self.site.was_promoted;
-            let is_selected = may_send
-                && entry.is_some_and(|entry| self.rule_for(&listed.key, &entry, is_existing).is_some());
+            let is_selected =
+                entry.is_some_and(|entry| self.rule_for(&listed.key, &entry, is_existing).is_some());
             versions.push(Local {
                 listed,
                 tracked,

@@ -11,10 +11,10 @@ impl Link {
         let mut by_origin = HashMap::new();
         let mut by_id = HashMap::new();
         for remote in &key.there {
-            match &remote.listed {
-                Some(listed) => by_origin.insert(listed.replica.origin, remote),
-                None => by_id.insert(remote.id.as_str(), remote),
-            };
+            by_id.insert(remote.id.as_str(), remote);
+            if let Some(listed) = &remote.listed {
+                by_origin.insert(listed.replica.origin, remote);
+            }
         }
         let mut replicas = Vec::new();
         for local in &key.here {
@@ -23,6 +23,7 @@ impl Link {
             let size = local.listed.replica.etag.map(|_| local.listed.size);
             let recorded = by_id
                 .get(id)
+                .filter(|_| self.peer.is_none() || self.is_same_peer())
                 .filter(|remote| remote.content.as_ref().map(|content| content.1) == size);
             replicas.push(by_origin.get(&local.tracked.origin).or(recorded).copied());
         }
@@ -53,9 +54,36 @@ impl Link {
         replicas
     }
 
+    /// Whether the recorded remote ids are those of this instance of the peer.
+    fn is_same_peer(&self) -> bool {
+        let last = self.site.compared.as_ref();
+        last.is_some_and(|last| last.instance == self.goal.instance)
+    }
+
+    /// Whether this instance of the peer wrote or stored the version. If it lacks it now, it has deleted it.
+    pub(super) fn peer_has_had(&self, local: &Local) -> bool {
+        let Some(first) = self.peer.as_ref().map(|peer| peer.first) else {
+            return false;
+        };
+        let origin = local.tracked.origin;
+        let wrote_it = local.tracked.received.is_some()
+            && origin.cluster == first.cluster
+            && origin.version >= first.version
+            && origin.time >= first.time;
+        wrote_it || (local.tracked.remote.is_some() && self.is_same_peer())
+    }
+
     /// From which date equal content counts as a replica. The same bytes, written again, are a new version.
     fn earliest_replica(&self, local: &Local) -> Option<u64> {
-        if local.pending.is_none() || local.tracked.remote.is_some() || local.tracked.received.is_some() {
+        if self.peer_has_had(local) {
+            return None;
+        }
+        // A peer's older version is a write of its own, unless a rebuild has changed our date.
+        let may_be_older = self.peer.is_none() || local.listed.replica.modified < self.recovered;
+        if (local.pending.is_none() && may_be_older)
+            || local.tracked.remote.is_some()
+            || local.tracked.received.is_some()
+        {
             return Some(0);
         }
         let version = local.listed.version;

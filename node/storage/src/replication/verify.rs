@@ -60,10 +60,11 @@ impl Link {
             let paired = replicas.iter().flatten().count();
             result.only_there += key.there.len().saturating_sub(paired) as u64;
             for (index, local) in key.here.iter().enumerate() {
+                let is_expected = local.is_selected && !(self.site.is_standby() && self.peer_has_had(local));
                 match local.pending.as_ref().map(|row| row.failure.as_deref()) {
                     Some(Some(failure)) => result.add_difference(local, failure),
                     Some(None) => result.pending += 1,
-                    None if replicas[index].is_none() && !local.is_selected => result.unselected += 1,
+                    None if replicas[index].is_none() && !is_expected => result.unselected += 1,
                     None => {
                         let top = key.there.last().filter(|_| index + 1 == key.here.len());
                         match self.difference(local, replicas[index], top).await? {
@@ -95,6 +96,11 @@ impl Link {
     ) -> Result<Option<&'static str>, Error> {
         let here = &local.listed;
         let Some(replica) = replica else {
+            if self.peer_has_had(local) {
+                return Ok(Some(
+                    "the destination has deleted it; a repair would bring it back",
+                ));
+            }
             return Ok(Some("the destination lacks it"));
         };
         if top.is_some_and(|top| top.id != replica.id) {

@@ -126,6 +126,24 @@ impl World {
             .await
     }
 
+    /// PUT by a replicating cluster.
+    pub async fn put_replica(
+        &self,
+        key: &str,
+        bytes: &Bytes,
+        replica: raft_types::replication::Replica,
+    ) -> Result<StoredObject, Error> {
+        let mut context = self.caller().context().clone();
+        context.replica = Some(Box::new(replica));
+        let caller = self.caller().with_context(context);
+        let request = put_object(key, WriteConditions::default());
+        Box::pin(
+            self.gateway
+                .put_object(self.view().await, caller, request, TestBody::of(bytes)),
+        )
+        .await
+    }
+
     /// PUT by another user.
     pub(crate) async fn put_as(&self, user: &str, key: &str, bytes: &Bytes) -> Result<StoredObject, Error> {
         let (view, body) = (self.view().await, TestBody::of(bytes));

@@ -28,6 +28,9 @@ pub(super) fn created<T: ReadTables>(
     key: &ObjectKey,
     object: &ObjectRecord,
 ) -> Result<(), Stop> {
+    if object.version.is_late() {
+        return Ok(());
+    }
     append(context, kind, bucket, vec![of_creation(bucket, key, object)])
 }
 

@@ -73,6 +73,8 @@ fn event_kind<T: ReadTables>(
 ) -> Result<Option<FeedEventKind>, Fault> {
     Ok(Some(match change.kind {
         ChangeKind::Replaced => return Ok(None),
+        // Consumers take a key's last event for its state, which a late replica does not change.
+        ChangeKind::Returned if context.is_replicated => return Ok(None),
         ChangeKind::Created | ChangeKind::Returned => match (change.etag, cause) {
             (None, Some(EventKind::Expire)) => FeedEventKind::LifecycleMarker,
             (None, _) => FeedEventKind::Marker,

@@ -1,6 +1,7 @@
 //! Carries revocations into a restored state. Rows keep their revisions, which tell later restores their history.
 
 use raft_types::commands::{ChangeObject, ObjectChange};
+use raft_types::current::DocumentKind;
 use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{
     BucketDocumentsKey, BucketKey, FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey,
@@ -9,6 +10,7 @@ use raft_types::records::{
     BucketDocument, BucketDocumentsRecord, BucketRecord, FormerNameRecord, LogoutRecord, SettingsRecord,
     UserRecord, VersionEntry,
 };
+use raft_types::replication::{Role, SiteKey};
 use raft_types::{BucketId, PrincipalName, TokenId};
 
 use super::context::Context;
@@ -33,6 +35,12 @@ pub enum Revocation {
     Logout(LogoutKey),
     /// Deletes a join token.
     Token(TokenId),
+    /// Deletes a notification, replication or website document.
+    #[doc(hidden)]
+    Rules(BucketId, DocumentKind),
+    /// Replaces a bucket's replication role and user.
+    #[doc(hidden)]
+    Role(BucketId, Option<Role>, Option<PrincipalName>),
 }
 
 pub(super) fn apply<T: ReadTables>(
@@ -79,6 +87,13 @@ pub(super) fn apply<T: ReadTables>(
             } else {
                 super::configuration::change_object(context, change)?;
             }
+        }
+        Revocation::Rules(bucket, kind) => super::document::replace(context, bucket, kind, String::new())?,
+        Revocation::Role(bucket, role, user) => {
+            let mut site = context.get(&SiteKey { bucket })?.unwrap_or_default();
+            site.role = role;
+            site.user = user;
+            context.put(&SiteKey { bucket }, &site);
         }
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),

@@ -42,7 +42,7 @@ choice! {
         2 => Demote(PrincipalName),
         /// Takes the bucket out of its pair. Its rule stays.
         3 => Unpair,
-        /// Calls for a new comparison.
+        /// Calls for a new comparison. Except at a standby, it also queues what the other cluster has permanently deleted.
         4 => Recompare,
         /// Records the sender's progress.
         5 => Mark(Marks),

@@ -43,8 +43,8 @@ record! {
         4 => round: u64,
         /// The last finished comparison.
         5 => compared: Option<Compared>,
-        /// Whether the bucket was promoted since then.
-        6 => was_promoted: bool,
+        /// Whether the next one also queues what the other cluster has permanently deleted.
+        6 => is_repairing: bool,
         /// Its pending rows.
         7 => pending: u64,
         /// Those of them that have failed.

@@ -1,7 +1,7 @@
 //! The messages between two clusters. Decoding rejects unknown fields, so a later release must add new requests
 //! instead of extending these.
 
-use super::{Replica, ReplicaAttributes, Report, Role};
+use super::{Origin, Replica, ReplicaAttributes, Report, Role};
 use crate::codec::{choice, record};
 use crate::digest::Digest;
 use crate::ids::VersionId;
@@ -53,6 +53,8 @@ record! {
         5 => pending: u64,
         /// Whether it has a rule and has yet to finish a comparison, which may find more.
         6 => is_comparing: bool,
+        /// The least time and id of a version that a client has written to this instance.
+        7 => first: Origin,
     }
 }
 

@@ -4,6 +4,7 @@ mod faults;
 mod history;
 mod keyrings;
 mod removal;
+mod replication;
 pub(crate) mod shards;
 mod versions;
 mod with_backup;

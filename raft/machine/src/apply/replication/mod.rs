@@ -29,7 +29,6 @@ pub(super) fn change<T: ReadTables>(
         ReplicationChange::Promote => {
             require_versioning(context, bucket)?;
             if site.role.replace(Role::Primary) != Some(Role::Primary) {
-                site.was_promoted = true;
                 site.round += 1;
             }
         }
@@ -49,7 +48,10 @@ pub(super) fn change<T: ReadTables>(
             site.round += 1;
         }
         ReplicationChange::SetUser(user) => site.user = Some(user),
-        ReplicationChange::Recompare => site.round += 1,
+        ReplicationChange::Recompare => {
+            site.round += 1;
+            site.is_repairing = !site.is_standby();
+        }
         ReplicationChange::Mark(marks) => {
             check_round(&site, marks.round)?;
             queue::mark_all(context, bucket, &mut site, marks.marks)?;
@@ -59,7 +61,7 @@ pub(super) fn change<T: ReadTables>(
             check_text(&compared.destination)?;
             check_text(compared.instance.as_deref().unwrap_or_default())?;
             site.compared = Some(compared);
-            site.was_promoted = false;
+            site.is_repairing = false;
         }
         _ if !site.is_standby() => return Err(Rejection::NotStandby.into()),
         ReplicationChange::Write(write) => outcome = receive::write(context, bucket, &mut site, write)?,
@@ -135,7 +137,10 @@ pub(super) fn delete_bucket<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
 ) -> Result<(), Stop> {
-    if context.get(&SiteKey { bucket })?.is_some() {
+    if let Some(site) = context.get(&SiteKey { bucket })? {
+        if site.is_standby() {
+            return Err(Rejection::Standby.into());
+        }
         context.delete(&SiteKey { bucket });
         context.delete(&ReportKey { bucket });
     }

@@ -234,6 +234,36 @@ fn a_standby_takes_no_local_write() {
 }
 
 #[test]
+fn an_empty_standby_cannot_be_deleted() {
+    let (_, mut standby) = pair();
+    let delete = Command::DeleteBucket(DeleteBucket {
+        bucket: standby.bucket,
+    });
+    assert_eq!(standby.rejection(delete), Rejection::Standby);
+}
+
+#[test]
+fn expiry_waits_for_a_version_that_a_primary_wrote_without_a_rule() {
+    let mut machine = cluster(1);
+    change(&mut machine, ReplicationChange::Promote);
+    machine.done(rule(&machine, ""));
+    let [old, _] = [(); 2].map(|()| put(&mut machine));
+    machine.done(rule(&machine, "rule"));
+    assert!(!expires(&mut machine, old.version, false));
+}
+
+#[test]
+fn a_late_version_makes_no_event() {
+    let (mut primary, mut standby) = pair();
+    standby.done(raft_types::feed::FeedChange::Lease.command(standby.bucket));
+    let [old, new] = [(); 2].map(|()| put(&mut primary));
+    send(&mut standby, &new, false);
+    send(&mut standby, &old, false);
+    let events = crate::feed::events(&standby.tables, standby.bucket, 0..u64::MAX);
+    assert_eq!((versions(&standby).len(), events.unwrap().len()), (2, 1));
+}
+
+#[test]
 fn a_duplicate_is_discarded() {
     let (mut primary, mut standby) = pair();
     standby.now.0 += 5000;

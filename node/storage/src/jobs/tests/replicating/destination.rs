@@ -1,4 +1,4 @@
-//! A versioned bucket in memory. With a role, it notes a peer's requests and lists nothing.
+//! A versioned bucket in memory. With a role, it notes a peer's requests and lists only `listed`.
 
 use std::collections::BTreeMap;
 use std::future::{pending, ready};
@@ -12,8 +12,23 @@ use node_backend::plain::{
 use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use parking_lot::Mutex;
 use raft_types::records::VersionName;
-use raft_types::replication::{Gaps, PeerRequest, PeerResponse, PeerSite, Role, VersionPage};
-use raft_types::{BackendName, Record};
+use raft_types::replication::{
+    Gaps, ListedVersion, Origin, PeerRequest, PeerResponse, PeerSite, Role, VersionPage,
+};
+use raft_types::{BackendName, ClusterId, IncarnationCounter, MillisUtc, Record, VersionId};
+
+/// The origin of the first version of a peer's incarnation.
+pub(super) fn origin(incarnation: u32) -> Origin {
+    Origin {
+        time: MillisUtc(1),
+        cluster: ClusterId([9; 16]),
+        version: VersionId {
+            incarnation: IncarnationCounter(incarnation),
+            index: 0,
+            position: 0,
+        },
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Destination {
@@ -26,6 +41,8 @@ pub(super) struct State {
     /// Oldest first. A version's id is its index.
     pub(super) keys: BTreeMap<String, Vec<(Version, NewVersion)>>,
     pub(super) role: Option<Role>,
+    pub(super) incarnation: u32,
+    pub(super) listed: Vec<ListedVersion>,
     pub(super) peer_requests: Vec<PeerRequest>,
     /// Listings and HEADs.
     pub(super) reads: usize,
@@ -200,14 +217,15 @@ impl VersionedStore for Destination {
         let response = match request {
             PeerRequest::Describe => PeerResponse::Site(PeerSite {
                 role: state.role,
-                instance: "other".to_owned(),
+                instance: state.incarnation.to_string(),
+                first: origin(state.incarnation),
                 is_granted: true,
                 has_lock: false,
                 pending: 0,
                 is_comparing: false,
             }),
             PeerRequest::List(_) => PeerResponse::Versions(VersionPage {
-                versions: Vec::new(),
+                versions: state.listed.clone(),
                 next: None,
             }),
             PeerRequest::Report(_) => PeerResponse::Gaps(Gaps {

@@ -13,7 +13,9 @@ use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::document::PutDocument;
 use raft_types::records::{CustomerKeyCheck, MetadataPair, ObjectAttributes, ObjectRecord};
-use raft_types::replication::{PeerRequest, REPLICA_HEADER, ReplicationChange, Role};
+use raft_types::replication::{
+    PeerRequest, REPLICA_HEADER, Replica, ReplicaWrite, ReplicatedContent, ReplicationChange, Revisions, Role,
+};
 use raft_types::{BucketId, ObjectKey};
 use tokio::sync::watch;
 
@@ -117,6 +119,10 @@ impl Source {
             stopped,
         ))
         .await;
+    }
+
+    async fn change(&self, change: ReplicationChange) {
+        self.execute(Command::replication(self.bucket, change)).await;
     }
 
     async fn repair(&self) {
@@ -381,5 +387,56 @@ async fn standby_gets_origins_and_never_becomes_plain() {
     source.there.state.lock().role = None;
     source.write("a", &[2]).await;
     source.assert_blocked("does not respond as a standby").await;
+    source.world.shutdown().await;
+}
+
+/// The peer lists nothing, as if it had deleted every version.
+#[tokio::test]
+async fn deleted_versions_return_only_after_a_repair_or_restore() {
+    let source = Source::new().await;
+    source.there.state.lock().role = Some(Role::Standby);
+    source.write("sent", &[0]).await;
+    source.step().await;
+    source
+        .change(ReplicationChange::Demote("peer".parse().unwrap()))
+        .await;
+    let origin = destination::origin(0);
+    let write = ReplicaWrite {
+        replica: Replica {
+            origin,
+            modified: origin.time,
+            revisions: Revisions::default(),
+            etag: None,
+        },
+        content: ReplicatedContent::Marker("received".parse().unwrap()),
+    };
+    source.change(ReplicationChange::Write(write)).await;
+    source.change(ReplicationChange::Promote).await;
+    let requests = || source.there.state.lock().peer_requests.len();
+    source.step().await;
+    assert_eq!(requests(), 1);
+    source.repair().await;
+    assert_eq!(requests(), 3);
+    source.there.state.lock().incarnation = 1;
+    source.step().await;
+    assert_eq!(requests(), 5);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn older_marker_of_a_peer_is_no_replica() {
+    let source = Source::without_rule().await;
+    source.write("a", &[0]).await;
+    source.add_rule().await;
+    let mut listed = replication::list(&source.world.metadata.local(), source.bucket, None)
+        .unwrap()
+        .versions;
+    listed[0].replica.origin = destination::origin(0);
+    listed[0].replica.modified.0 = 1;
+    source.there.state.lock().listed = listed;
+    source.there.state.lock().role = Some(Role::Standby);
+    source.step().await;
+    let requests = source.there.state.lock().peer_requests.clone();
+    assert!(matches!(requests[..], [PeerRequest::Marker(_)]));
     source.world.shutdown().await;
 }

@@ -126,6 +126,7 @@ async fn the_role_decides_who_writes() {
         Ask::put("/books/b", "").header("x-amz-copy-source", "books/a"),
         Ask::post("/books/a?uploads", ""),
         Ask::delete("/books/a"),
+        Ask::delete("/books/a?versionId=null"),
         Ask::delete("/books/a?tagging"),
     ] {
         ask.ask(&house).await.expect_error(409, "InvalidBucketState");

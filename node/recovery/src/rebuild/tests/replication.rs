@@ -1,0 +1,94 @@
+//! Recoveries of replicated buckets.
+
+use raft_types::document::{KINDS, PutDocument};
+use raft_types::replication::{Origin, Replica, ReplicationChange, Revisions};
+use raft_types::{BucketId, ClusterId, MillisUtc, VersionId};
+
+use super::*;
+use crate::rebuild::draft::Draft;
+use crate::revocations::{AccessReport, rules};
+
+const BUCKET: BucketId = BucketId(1);
+
+async fn execute(world: &World, command: Command) {
+    assert_eq!(world.metadata.execute(command).await, Ok(Outcome::Done));
+}
+
+async fn standby() -> Site {
+    let site = Site::new(Options::default()).await;
+    site.old.set_versioning(api_s3::port::Versioning::Enabled).await;
+    let demote = ReplicationChange::Demote(site.old.caller().user().parse().unwrap());
+    execute(&site.old, Command::replication(BUCKET, demote)).await;
+    site
+}
+
+async fn put_documents(world: &World, text: &str) {
+    for &(kind, _) in KINDS {
+        let put = PutDocument {
+            bucket: BUCKET,
+            kind,
+            text: text.to_owned(),
+            seen: None,
+        };
+        execute(world, Command::PutDocument(Box::new(put))).await;
+    }
+}
+
+#[tokio::test]
+async fn a_late_replica_stays_beneath() {
+    let site = standby().await;
+    for seed in [2, 1] {
+        let origin = Origin {
+            time: MillisUtc(seed),
+            cluster: ClusterId([9; 16]),
+            version: VersionId::from_bytes([9; 16]),
+        };
+        let replica = Replica {
+            origin,
+            modified: origin.time,
+            revisions: Revisions::default(),
+            etag: None,
+        };
+        site.old
+            .put_replica("a", &bytes(seed, LENGTH), replica)
+            .await
+            .unwrap();
+    }
+    let world = site.rebuild().await;
+    assert_holds(&world, "a", 2).await;
+    assert_eq!(found(&world, FindingKind::Object), ["a", "a"]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
+    let mut site = standby().await;
+    put_documents(&site.old, "rule").await;
+    site.back_up().await;
+    let fork = site.old.metadata.local().applied_index() + 1;
+    put_documents(&site.old, "").await;
+    execute(
+        &site.old,
+        Command::replication(BUCKET, ReplicationChange::Promote),
+    )
+    .await;
+
+    let beginning = raft::Beginning {
+        address: String::new(),
+        above: site.old.identity.incarnation.counter,
+    };
+    let (_, copy) = site.backup.take().unwrap();
+    let (staging, _) = open_store(&site.folder)
+        .stage_restore(&mut copy.as_slice(), &beginning)
+        .unwrap();
+    let mut draft = Draft::new(staging);
+    let mut report = AccessReport::default();
+    rules::carry(&mut draft, &site.old.metadata.local(), fork, &mut report).unwrap();
+    assert_eq!(report.revoked.len(), KINDS.len() + 1);
+    assert!(!raft_machine::replication::is_standby(&draft.view(), BUCKET).unwrap());
+    for &(kind, _) in KINDS {
+        assert_eq!(queries::document(&draft.view(), BUCKET, kind).unwrap(), None);
+    }
+    assert_eq!(violations(&draft.view()).unwrap(), []);
+    site.old.shutdown().await;
+}
