@@ -1,6 +1,6 @@
-//! Collects what a command does to versions, for the change feed and for replication.
+//! Collects what a command does to versions, for the change feed, replication and named keys.
 
-use raft_types::records::{EventKind, ObjectRecord, VersionEntry};
+use raft_types::records::{Content, EventKind, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, ETag, ObjectKey, VersionId};
 
 use super::context::Context;
@@ -43,12 +43,24 @@ pub(super) struct Change {
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     list: Vec<Change>,
+    /// The content of each version that was stored with a lock or given one.
+    locked: Vec<Content>,
     /// The operation behind them; `None` for a transfer, a recovery and a change of attributes.
     pub(super) cause: Option<EventKind>,
 }
 
 impl Changes {
     pub(super) fn object(&mut self, kind: ChangeKind, place: &Place<'_>, object: &ObjectRecord) {
+        let may_add_lock = matches!(
+            kind,
+            ChangeKind::Created | ChangeKind::Returned | ChangeKind::Retention | ChangeKind::LegalHold
+        );
+        let has_lock = object
+            .attributes()
+            .is_some_and(|attributes| attributes.legal_hold || attributes.retention.is_some());
+        if may_add_lock && has_lock {
+            self.locked.push(object.content.clone());
+        }
         self.push(Change {
             kind,
             bucket: place.bucket,
@@ -92,7 +104,10 @@ impl Changes {
 /// Records the changes of a command that has succeeded. This writes a few rows for each change. They do not count
 /// against the command's row limit, so that a rule cannot make a valid command too large.
 pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
-    let Changes { list, cause } = std::mem::take(&mut context.changes);
+    let Changes { list, locked, cause } = std::mem::take(&mut context.changes);
+    for content in &locked {
+        super::named_key::note_lock(context, content)?;
+    }
     for changes in list.chunk_by(|a, b| a.bucket == b.bucket) {
         let bucket = changes[0].bucket;
         super::feed::append(context, bucket, changes, cause)?;

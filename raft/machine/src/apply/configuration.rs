@@ -94,7 +94,6 @@ pub(super) fn change_object<T: ReadTables>(
     };
     let mut attributes = object.attributes().cloned().unwrap_or_default();
     let before = attributes.retention;
-    let was_held = attributes.legal_hold;
     let kind = match change {
         ObjectChange::Tags(_) => ChangeKind::Tags,
         ObjectChange::Acl(_) => ChangeKind::Acl,
@@ -111,11 +110,7 @@ pub(super) fn change_object<T: ReadTables>(
         ObjectChange::LegalHold(is_on) => attributes.legal_hold = is_on,
     }
     lock::check_replacement(context, before, attributes.retention, bypasses_governance)?;
-    let changes_lock = attributes.retention != before || attributes.legal_hold != was_held;
     object.set_attributes(attributes);
-    if changes_lock {
-        super::named_key::note_lock(context, &object)?;
-    }
     if object.encoded_len() > limits::OBJECT_RECORD {
         return Err(Rejection::RecordTooLarge.into());
     }

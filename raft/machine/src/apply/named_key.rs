@@ -12,7 +12,7 @@ use raft_types::named_key::{
     ChangeNamedKey, DEFAULT_KEY, Grantee, KeyName, MAX_GRANTS, MAX_KEYS, MAX_VERSIONS, MAX_WAIT, MIN_WAIT,
     NamedKeyChange, NamedKeyKey, NamedKeyRecord, NamedVersion, SECRETS, base_of,
 };
-use raft_types::records::{KeyRecord, KeyState, ObjectRecord};
+use raft_types::records::{Content, KeyRecord, KeyState};
 
 use super::bucket;
 use super::context::Context;
@@ -200,16 +200,12 @@ pub(super) fn check_secret<T: ReadTables>(
     Ok(())
 }
 
-/// Must follow every new lock. Invalidates a scan for locks that the destruction job has already made.
+/// Invalidates a scan for locks that the destruction job has already made.
 pub(super) fn note_lock<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
-    object: &ObjectRecord,
+    content: &Content,
 ) -> Result<(), Stop> {
-    let has_lock = object
-        .attributes()
-        .is_some_and(|attributes| attributes.legal_hold || attributes.retention.is_some());
-    if has_lock
-        && let Some(name) = named_keys::of_object(&*context.tx, object)?
+    if let Some(name) = named_keys::of_content(&*context.tx, content)?
         && let Some(mut record) = named_keys::get(&*context.tx, &name)?
         && record.state == Scheduled
     {

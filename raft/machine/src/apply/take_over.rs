@@ -152,7 +152,6 @@ fn fill<T: ReadTables>(
             context.changes.object(kind, place, &object);
         }
     }
-    super::named_key::note_lock(context, &object)?;
     versions::update(context, place, object)
 }
 

@@ -101,7 +101,6 @@ pub(super) fn put_current<T: ReadTables>(
     displace(context, place, existing)?;
     context.put(&place.current(), record);
     context.changes.object(ChangeKind::Created, place, record);
-    super::named_key::note_lock(context, record)?;
     class::enter(context, place.bucket, record.placement)?;
     context.references.label(record);
     let delta = context.deltas.bucket(place.bucket);
@@ -121,7 +120,6 @@ pub(super) fn put_beneath<T: ReadTables>(
         if record.encoded_len() > limits::OBJECT_RECORD {
             return Err(Rejection::RecordTooLarge.into());
         }
-        super::named_key::note_lock(context, record)?;
         class::enter(context, place.bucket, record.placement)?;
         context.references.label(record);
         let delta = context.deltas.bucket(place.bucket);

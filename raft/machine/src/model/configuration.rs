@@ -87,8 +87,12 @@ impl Model {
             ObjectChange::Retention(_) | ObjectChange::NoRetention => return Err(Rejection::Locked.into()),
         }
         let object = self.version_mut(command.bucket, &command.key, command.version)?;
+        let sets_lock = changes_lock && (attributes.legal_hold || attributes.retention.is_some());
         object.set_attributes(attributes);
         check_size(object)?;
+        if sets_lock {
+            self.note_lock(&before);
+        }
         Ok(Outcome::Done)
     }
 }

@@ -162,6 +162,16 @@ impl Model {
         }
     }
 
+    /// Setting a lock counts even if the version has the same one already.
+    pub(super) fn note_lock(&mut self, object: &ObjectRecord) {
+        let base = self.base_of_object(object);
+        for key in self.named_keys.values_mut() {
+            if key.state == Scheduled && Some(key.base) == base {
+                key.index = self.moment.index;
+            }
+        }
+    }
+
     fn locks_under(&self, base: u32) -> Vec<(VersionId, bool, Option<Retention>)> {
         let mut locks = Vec::new();
         for (.., object) in self.objects() {

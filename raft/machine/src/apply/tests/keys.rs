@@ -22,7 +22,7 @@ fn put(bucket: BucketId, version: u32) -> Command {
     })
 }
 
-fn activate(bucket: BucketId, version: u32) -> Command {
+pub(super) fn activate(bucket: BucketId, version: u32) -> Command {
     activate_without(bucket, version, Vec::new())
 }
 
@@ -41,7 +41,7 @@ fn prove(bucket: BucketId, version: u32) -> Command {
     })
 }
 
-fn keyring(machine: &Machine) -> Command {
+pub(super) fn keyring(machine: &Machine) -> Command {
     let revision = queries::revision(&machine.tables, raft_types::keys::Table::Keys).unwrap();
     Command::RecordKeyring(RecordKeyring {
         revision,
@@ -49,7 +49,7 @@ fn keyring(machine: &Machine) -> Command {
     })
 }
 
-fn sealed(machine: &mut Machine, version: u32) -> Written {
+pub(super) fn sealed(machine: &mut Machine, version: u32) -> Written {
     let mut written = machine.written(10);
     written.blobs[0].frame.suite = Suite::Aes256Gcm;
     written.blobs[0].frame.sealing = Some(Sealing {

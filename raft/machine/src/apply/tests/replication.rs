@@ -5,19 +5,21 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use raft_types::commands::{
     BindCluster, BucketTarget, ChangeObject, ConfigureBucket, DeleteBucket, ExpireObjects, ExpireTarget,
-    ObjectChange, SetVersioning,
+    ObjectChange, PutBucketKey, SetVersioning,
 };
 use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
 use raft_types::document::PutDocument;
-use raft_types::records::{BucketLock, Retention, RetentionMode, VersionName, Versioning};
+use raft_types::named_key::{KeyName, MIN_WAIT, NAMED_BIT, NamedKeyChange, NamedVersion, SECRETS};
+use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionName, Versioning};
 use raft_types::replication::{
     ListedVersion, MAX_AHEAD, Mark, Marks, Origin, Progress, ReplicaAttributes, ReplicaWrite,
     ReplicatedContent, ReplicationChange, SiteRecord,
 };
-use raft_types::{ClusterId, FeatureLevel, MillisUtc, VersionId};
+use raft_types::{ClusterId, FeatureLevel, KeyVersion, MillisUtc, VersionId};
 
 use super::fixture::{Machine, bind, key};
-use crate::{history, replication};
+use super::keys::{activate, keyring, sealed};
+use crate::{history, named_keys, replication};
 
 const KEY: &str = "key";
 
@@ -423,4 +425,52 @@ fn converge(steps: Vec<(usize, u8, usize)>) {
         }
         model.assert_matches(machine);
     }
+}
+
+#[test]
+fn replicated_locks_invalidate_the_scan_before_a_key_destruction() {
+    let (mut primary, mut standby) = pair();
+    let name = KeyName::new("k").unwrap();
+    let version = NAMED_BIT + 1;
+    let row = |bucket| PutBucketKey {
+        bucket,
+        version: KeyVersion(version),
+        wrapped: "wrapped".into(),
+        master: "m".to_owned(),
+    };
+    let first = NamedVersion {
+        secret: row(SECRETS),
+        transit_key: String::new(),
+        share: "".into(),
+        check: "".into(),
+    };
+    standby.done(NamedKeyChange::Create(first).command(&name));
+    standby.done(NamedKeyChange::AddBucketKey(row(standby.bucket)).command(&name));
+    standby.done(keyring(&standby));
+    standby.done(activate(standby.bucket, version));
+    standby.done(NamedKeyChange::Schedule(MIN_WAIT.as_millis() as u64).command(&name));
+    let index = |machine: &Machine| named_keys::get(&machine.tables, &name).unwrap().unwrap().index;
+
+    let [late, current, unlocked] = [(); 3].map(|()| put(&mut primary).replica);
+    for (replica, legal_hold) in [(current, true), (late, true), (unlocked, false)] {
+        let before = index(&standby);
+        let written = sealed(&mut standby, version);
+        let mut commit = standby.commit(KEY, written);
+        let attributes = ObjectAttributes {
+            legal_hold,
+            ..ObjectAttributes::default()
+        };
+        commit.object.headers.get_or_insert_default().attributes = legal_hold.then(|| Box::new(attributes));
+        let content = ReplicatedContent::Object(Box::new(commit));
+        let write = ReplicationChange::Write(ReplicaWrite { replica, content });
+        standby.committed(Command::replication(standby.bucket, write));
+        assert_eq!(index(&standby) > before, legal_hold);
+    }
+    let before = index(&standby);
+    send_attributes(
+        &mut standby,
+        &edit(&mut primary, ObjectChange::LegalHold(true)),
+        None,
+    );
+    assert!(index(&standby) > before);
 }
