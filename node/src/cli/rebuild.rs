@@ -13,6 +13,7 @@ use node_recovery::rebuild::{
 };
 use node_recovery::revocations::LaterStates;
 use raft_machine::queries;
+use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
 
@@ -48,6 +49,10 @@ pub(super) struct RebuildArgs {
     /// Do not read this configured backend, because it is lost or new. Can be repeated.
     #[arg(long, value_name = "BACKEND")]
     without: Vec<BackendName>,
+    /// Continue if this named key cannot be unwrapped. Its writes after the backup are left out, and deleted when the
+    /// quarantine ends. Can be repeated.
+    #[arg(long, value_name = "KEY")]
+    without_key: Vec<KeyName>,
     /// Leave out the write with this id, as shown by `holdfast admin backups rebuild list`. Can be repeated.
     #[arg(long, value_name = "WRITE")]
     skip: Vec<BlobId>,
@@ -79,6 +84,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
     let choices = Choices {
         without: arguments.without.into_iter().collect(),
+        without_keys: arguments.without_key.into_iter().collect(),
         keyring_of: arguments.keyring_of,
         owners: arguments.owner.into_iter().collect(),
         skip: arguments.skip.into_iter().collect(),

@@ -59,23 +59,32 @@ pub(super) fn note_incomplete_keyring(draft: &mut Draft) -> Result<(), RebuildEr
 }
 
 /// Unwraps all keys in the state, and activates those that were still waiting for proofs at the time of the backup.
-pub(super) fn unlock(draft: &mut Draft, master: LoadMaster<'_>) -> Result<Keyring, RebuildError> {
+pub(super) fn unlock(
+    draft: &mut Draft,
+    master: LoadMaster<'_>,
+    choices: &Choices,
+) -> Result<Keyring, RebuildError> {
     let contents = keys_of(&draft.view())?;
     adopt_keys(draft, &contents)?;
     let master = master(&contents)?;
     let keyring = Keyring::unlock(&contents, master.as_slice());
     let keyring = keyring.map_err(|error| RebuildError::Keys(chain(&error)))?;
-    for why in named_keys::unavailable(&contents, &keyring) {
-        let detail =
-            format!("{why}, and rebuild again before accepting, or its writes after the backup are lost");
-        named_keys::note(draft, FindingKind::Unreadable, detail)?;
-    }
     let locked = keyring.states().find(|(_, state)| match state {
         KeyState::Ready => false,
         KeyState::Locked(parent) => !parent.is_named(),
         KeyState::Damaged => true,
     });
-    locked.map_or(Ok(keyring), |(key, _)| Err(RebuildError::Locked(key)))
+    if let Some((key, _)) = locked {
+        return Err(RebuildError::Locked(key));
+    }
+    for name in named_keys::unavailable(&contents, &keyring) {
+        if !choices.without_keys.iter().any(|lost| lost.as_str() == name) {
+            return Err(RebuildError::NamedKey(name));
+        }
+        let detail = format!("--without-key {name}: its writes after the backup are left out");
+        named_keys::note(draft, FindingKind::Unreadable, detail)?;
+    }
+    Ok(keyring)
 }
 
 /// Finds or creates the bucket with this name. An unencrypted blob has no key that binds it to a bucket id.

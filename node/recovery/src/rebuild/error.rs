@@ -79,6 +79,11 @@ pub enum RebuildError {
     Master(#[from] ProviderError),
     #[error("the configured master key cannot unwrap bucket key {0}")]
     Locked(node_crypto::KeyRef),
+    #[error(
+        "named key {0} cannot be unwrapped: check encryption.vault and its Transit key, and rerun the command. If the \
+         key is permanently lost, pass `--without-key {0}`, which discards its writes after the backup"
+    )]
+    NamedKey(String),
     #[error("the settings of the backup cannot be used: {0}")]
     Settings(String),
     #[error("the keys cannot be used: {0}")]

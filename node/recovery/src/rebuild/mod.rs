@@ -49,6 +49,7 @@ use node_storage::replicas::StoragePolicy;
 use raft::{Beginning, CopyAbout, NewLife, Store, View};
 use raft_machine::queries;
 use raft_types::commands::BeginRebuild;
+use raft_types::named_key::KeyName;
 use raft_types::records::{RebuildRecord, SettingsRecord};
 use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 pub use remains::Remains;
@@ -69,6 +70,8 @@ pub type Amend<'a> = &'a dyn Fn(&mut Draft) -> Result<(), RebuildError>;
 pub struct Choices {
     /// Backends that are not read.
     pub without: BTreeSet<BackendName>,
+    /// Named keys whose writes after the backup are left out if the key cannot be unwrapped.
+    pub without_keys: BTreeSet<KeyName>,
     /// Incarnation whose keyring is used instead of the newest.
     pub keyring_of: Option<u32>,
     /// Owners of buckets that no backup knows.
@@ -212,7 +215,7 @@ impl Rebuild<'_> {
         if let Some(earlier) = &earlier {
             undelete::prepare(draft, &catalog, &earlier.view)?;
         }
-        let keyring = buckets::unlock(draft, self.master)?;
+        let keyring = buckets::unlock(draft, self.master, self.choices)?;
         let scan = Scan {
             rebuild: self,
             keyring: &keyring,

@@ -135,7 +135,7 @@ pub(super) fn adopt(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), 
     Ok(())
 }
 
-/// A message for each named key whose bucket keys are locked.
+/// The name of each named key whose bucket keys are locked.
 pub(crate) fn unavailable(contents: &KeyringContents, keyring: &Keyring) -> Vec<String> {
     let locked = keyring.states().filter_map(|(_, state)| match state {
         KeyState::Locked(parent) if parent.is_named() => Some(parent),
@@ -146,9 +146,7 @@ pub(crate) fn unavailable(contents: &KeyringContents, keyring: &Keyring) -> Vec<
         .masters
         .iter()
         .filter(|entry| locked.contains(&entry.version));
-    entries
-        .map(|entry| format!("named key {} cannot be unwrapped; check the master key, encryption.vault and its Transit key", entry.provider))
-        .collect()
+    entries.map(|entry| entry.provider.clone()).collect()
 }
 
 pub(super) fn note(draft: &mut Draft, kind: FindingKind, detail: String) -> Result<(), RebuildError> {

@@ -326,8 +326,10 @@ fn locked_keys(
     });
     let keyring =
         Keyring::unlock(&contents, masters.as_slice()).map_err(|error| RebuildError::Keys(chain(&error)))?;
-    for warning in named_keys::unavailable(&contents, &keyring) {
-        (report.warn)(warning);
+    for name in named_keys::unavailable(&contents, &keyring) {
+        (report.warn)(format!(
+            "named key {name} cannot be unwrapped; check the master key, encryption.vault and its Transit key"
+        ));
     }
     let ready: BTreeSet<_> = keyring
         .states()
