@@ -190,6 +190,7 @@ async fn check_users(metadata: &Metadata, users: FileUsers) -> Result<(), NameEr
     }
     record_early_grantees(metadata).await?;
     let view = metadata.local();
+    check_key_grants(&view, &users)?;
     match tokio::task::spawn_blocking(move || inherited_right(&view, users)).await?? {
         None => Ok(()),
         Some((name, right)) => Err(NameError::Taken(format!(
@@ -198,6 +199,27 @@ async fn check_users(metadata: &Metadata, users: FileUsers) -> Result<(), NameEr
              is stopped, start it without this user first"
         ))),
     }
+}
+
+/// Releasing a name does not hand over its grants on named keys.
+fn check_key_grants(view: &View, users: &FileUsers) -> Result<(), NameError> {
+    for (key, record) in named_keys::all(view)? {
+        for (name, access_key) in record
+            .users
+            .iter()
+            .filter_map(|user| users.get_key_value(user.as_str()))
+        {
+            let former = queries::former_name(view, NameKind::User, name)?;
+            let holder = former.as_ref().map_or(name, |former| &former.holder);
+            if access_key.as_ref() != Some(holder) {
+                return Err(NameError::Taken(format!(
+                    "an earlier user {name} has a grant on the named key {key}. Choose another name, or run `holdfast \
+                     admin keys named revoke {key} --user {name}`. If the node is stopped, start it without this user first"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Once per cluster, records every name in an object's ACL, because users were deleted without a record before level 6.
@@ -243,18 +265,6 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
                     queries::bucket(view, id)?.map_or("the deleted but restorable bucket", |_| "bucket");
                 return Ok(Some((name.clone(), format!("{right} {kind} {}", bucket.name))));
             }
-        }
-    }
-    for (key, record) in named_keys::all(view)? {
-        if let Some(user) = record
-            .users
-            .iter()
-            .find(|user| was_used.contains_key(user.as_str()))
-        {
-            return Ok(Some((
-                user.to_string(),
-                format!("it has a grant on the named key {key}"),
-            )));
         }
     }
     let is_complete = are_grantees_recorded(view)?;

@@ -242,7 +242,7 @@ impl Link {
         for listed in page.versions {
             let tracked = replication::tracked(view, self.bucket, listed.version, listed.replica.modified)?;
             let pending = replication::pending_version(view, self.bucket, listed.version)?;
-            let entry = replication::entry(view, self.bucket, &listed.key, listed.version)?;
+            let entry = super::send::read_entry(view, self.bucket, &listed.key, listed.version)?;
             // A change of the rules does not turn their backlog into existing versions.
             let is_existing = listed.version < self.since && pending.is_none();
             let is_selected =

@@ -4,7 +4,7 @@ use api_s3::documents::replication::ReplicationRule;
 use node_backend::plain::{NewVersion, Part};
 use raft_machine::{Fault, ReadTables, named_keys, queries, replication};
 use raft_types::named_key::NamedKeyState;
-use raft_types::records::{ObjectAttributes, ObjectRecord, VersionEntry};
+use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
     MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
     TrackedRecord,
@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::link::UNVERSIONED;
 use super::plain::SUPERSEDED;
 use super::{Error, Link, Scope};
-use crate::keys::named::{self, NamedKeyError};
+use crate::keys::named;
 use crate::metadata::RequestView;
 use crate::objects::{export, state_fault};
 
@@ -85,7 +85,7 @@ impl Link {
         let bucket = self.bucket;
         let found = view.decide(key, move |view, key| {
             let read = || -> Result<_, Fault> {
-                let Some(entry) = replication::entry(view.tables(), bucket, key, version)? else {
+                let Some(entry) = read_entry(view.tables(), bucket, key, version)? else {
                     return Ok(None);
                 };
                 let tracked = replication::tracked(view.tables(), bucket, version, entry.modified())?;
@@ -177,19 +177,42 @@ impl Link {
     }
 }
 
+/// Reads an entry, and adds the named key of its blobs, which the metadata of a rebuilt version may lack.
+pub(super) fn read_entry(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    version: VersionId,
+) -> Result<Option<VersionEntry>, Fault> {
+    let mut entry = replication::entry(tables, bucket, key, version)?;
+    if let Some(VersionEntry::Object(object)) = &mut entry
+        && reserved::get(&object.metadata, reserved::KMS_KEY).is_none()
+        && let Some(name) = named_keys::of_object(tables, object)?
+    {
+        object.metadata.push(MetadataPair {
+            name: reserved::KMS_KEY.to_owned(),
+            value: name.to_string(),
+        });
+    }
+    Ok(entry)
+}
+
 /// Tenants set the rules, so replication reads with the grants of the bucket and its owner.
 fn check_key(tables: &impl ReadTables, bucket: BucketId, object: &ObjectRecord) -> Result<(), Error> {
     let Some(name) = named_keys::of_object(tables, object)? else {
         return Ok(());
     };
+    // Before the grant, which a destroyed key can never get.
+    if named_keys::get(tables, &name)?.is_some_and(|key| key.state == NamedKeyState::Destroyed) {
+        return Err(Error::new(Scope::Version, DESTROYED_KEY));
+    }
     let record = queries::bucket(tables, bucket)?;
     let owner = record.as_ref().map(|record| record.owner.as_str());
-    named::authorize(tables, &name, owner, bucket).map_err(|error| match error {
-        NamedKeyError::State(_, NamedKeyState::Destroyed) => Error::new(Scope::Version, DESTROYED_KEY),
-        other => Error::new(
+    named::authorize(tables, &name, owner, bucket).map_err(|error| {
+        Error::new(
             Scope::Version,
-            format!("the bucket's owner cannot read it: {other}"),
-        ),
+            format!("the bucket's owner cannot read it: {error}"),
+        )
     })
 }
 
