@@ -69,7 +69,7 @@ pub struct MasterKeys {
     pub(super) metadata: Metadata,
     pub(super) identity: Identity,
     pub domain: DomainId,
-    pub(super) sources: ArcSwap<MasterSources>,
+    pub(crate) sources: ArcSwap<MasterSources>,
     /// The keys that a service has decrypted, with its name.
     fetched: Mutex<Vec<(String, MasterKey)>>,
     index: Mutex<KeyIndex>,

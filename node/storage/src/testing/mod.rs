@@ -25,6 +25,7 @@ mod oracle;
 mod outages;
 mod requests;
 mod targets;
+mod vault;
 mod wire;
 mod world;
 
@@ -32,6 +33,7 @@ pub(crate) use body::Feeder;
 pub use body::TestBody;
 pub(crate) use requests::key_of;
 pub use requests::{collect, conditions};
+pub use vault::FakeVault;
 pub use wire::Fate;
 pub(crate) use wire::Wire;
 pub(crate) use world::{CHUNK, TestBackend, caller_named};

@@ -3,13 +3,14 @@
 use api_s3::port::{
     BucketName, ByteRange, ChecksumAlgorithm, ChecksumType, CompleteUpload, CompletedObject, CompletedPart,
     CopyObject, CopySource, CreateBucket, CreateUpload, DeleteObject, DeletedObject, ETagMatch, Error,
-    FindObject, ObjectGateway, ObjectKey, ObjectMetadata, PartNumber, PutObject, StoredObject, StoredPart,
-    UploadId, UploadPart, UploadRef, Versioning, WriteConditions,
+    FindObject, KmsEncryption, ObjectGateway, ObjectKey, ObjectMetadata, PartNumber, PutObject, StoredObject,
+    StoredPart, UploadId, UploadPart, UploadRef, Versioning, WriteConditions,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
 use raft_types::commands::{AddReplica, ExpireTarget, SetClass};
 use raft_types::current::{Command, Outcome};
+use raft_types::named_key::{Grantee, KeyName};
 use raft_types::records::{BlobRecord, BucketRecord, Content, Replica, ReplicaState, StorageClass};
 use raft_types::{BlobId, BucketId, PhysicalKey};
 
@@ -118,6 +119,26 @@ impl World {
         self.gateway
             .delete_bucket(self.view().await, self.caller(), bucket())
             .await
+    }
+
+    /// PUT with SSE-KMS, by a user who has a grant on the named key and does not own the bucket.
+    pub async fn put_under(&self, name: &KeyName, key: &str, bytes: &Bytes) {
+        let guest = Grantee::User("guest".parse().unwrap());
+        self.keys.grant_named(name, guest, true).await.unwrap();
+        let caller = caller_named("guest");
+        let mut context = caller.context().clone();
+        context.kms = Some(KmsEncryption {
+            key_id: Some(name.to_string()),
+            context: None,
+        });
+        let request = put_object(key, WriteConditions::default());
+        let put = self.gateway.put_object(
+            self.view().await,
+            caller.with_context(context),
+            request,
+            TestBody::of(bytes),
+        );
+        Box::pin(put).await.unwrap();
     }
 
     /// PUT.

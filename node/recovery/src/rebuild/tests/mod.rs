@@ -3,6 +3,7 @@
 mod faults;
 mod history;
 mod keyrings;
+mod named_keys;
 mod removal;
 mod replication;
 pub(crate) mod shards;

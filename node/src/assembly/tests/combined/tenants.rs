@@ -97,6 +97,19 @@ fn new_user_inherits_nothing_until_the_name_is_released() {
 }
 
 #[test]
+fn new_user_inherits_no_named_key() {
+    let mut world = World::new(super::named_keys::NAMED);
+    world.tenant("a", "");
+    world.admin("keys named create k");
+    world.admin("keys named grant k --user a");
+    world.admin("users delete a --yes");
+    world.admin("users release a");
+    assert!(world.admin_refusal("users create a").contains("named key k"));
+    world.admin("keys named revoke k --user a");
+    world.tenant("a", "");
+}
+
+#[test]
 fn new_user_inherits_no_acl_from_history() {
     let mut world = World::new(PAST);
     world.send("PUT /team", &[], b"").ok();

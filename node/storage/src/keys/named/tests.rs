@@ -1,55 +1,16 @@
 //! Tests of key ids, grants and keys in Vault. The combined test covers objects, jobs and recoveries.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
-use node_crypto::keys::{KeyState, Keyring, MasterKey};
+use node_crypto::keys::{KeyState, Keyring};
 use raft_types::BucketId;
 use raft_types::named_key::{Grantee, KeyName, MIN_WAIT};
 
 use super::{NamedKeyError, authorize, parse_key_id};
-use crate::keys::{KeyService, MasterSources};
 use crate::testing::{World, bytes};
 
 const BUCKET: BucketId = BucketId(1);
-
-#[derive(Clone, Default)]
-struct FakeVault {
-    is_down: Arc<AtomicBool>,
-}
-
-impl KeyService for FakeVault {
-    fn name(&self) -> &str {
-        "fake"
-    }
-
-    fn interval(&self) -> Duration {
-        MIN_WAIT
-    }
-
-    fn encrypt<'a>(&'a self, key: &'a MasterKey) -> BoxFuture<'a, Result<Vec<u8>, String>> {
-        Box::pin(async move { Ok(key.expose().to_vec()) })
-    }
-
-    fn decrypt<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<MasterKey, String>> {
-        Box::pin(async move {
-            if self.is_down.load(Ordering::Relaxed) {
-                return Err("down".to_owned());
-            }
-            Ok(MasterKey::new(sealed.try_into().unwrap()).unwrap())
-        })
-    }
-
-    fn maintain<'a>(&'a self, _: &'a [u8]) -> BoxFuture<'a, Result<bool, String>> {
-        Box::pin(async { Ok(false) })
-    }
-
-    fn with_key(&self, _: &str) -> Result<Arc<dyn KeyService>, String> {
-        Ok(Arc::new(self.clone()))
-    }
-}
 
 #[test]
 fn key_ids_resolve_to_names() {
@@ -86,10 +47,7 @@ async fn only_grantees_use_a_key_or_learn_its_state() {
 async fn a_vault_outage_fails_only_its_key_after_an_hour() {
     let world = World::new().await;
     let keys = &world.keys;
-    let vault = FakeVault::default();
-    let mut sources = MasterSources::clone(&keys.masters.sources.load_full());
-    sources.service = Some(Arc::new(vault.clone()));
-    keys.reconfigure(sources).unwrap();
+    let vault = world.add_vault();
     let name = KeyName::new("k").unwrap();
     keys.create_named(&name, Some("transit")).await.unwrap();
 

@@ -12,6 +12,7 @@ use raft_machine::{RecoveryHold, queries, replication};
 use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::document::PutDocument;
+use raft_types::named_key::{Grantee, KeyName};
 use raft_types::records::{CustomerKeyCheck, MetadataPair, ObjectAttributes, ObjectRecord};
 use raft_types::replication::{
     PeerRequest, REPLICA_HEADER, Replica, ReplicaWrite, ReplicatedContent, ReplicationChange, Revisions, Role,
@@ -438,5 +439,29 @@ async fn older_marker_of_a_peer_is_no_replica() {
     source.step().await;
     let requests = source.there.state.lock().peer_requests.clone();
     assert!(matches!(requests[..], [PeerRequest::Marker(_)]));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn named_key_must_be_granted_and_enabled() {
+    let source = Source::new().await;
+    let keys = &source.world.keys;
+    let name = KeyName::new("k").unwrap();
+    keys.create_named(&name, None).await.unwrap();
+    source.world.put_under(&name, "a", &bytes(1, 1)).await;
+    source.step().await;
+    assert_eq!(source.backlog(), (1, 1));
+    assert!(source.verify().await.differences[0].what.contains("cannot read"));
+
+    keys.grant_named(&name, Grantee::Bucket(source.bucket), true)
+        .await
+        .unwrap();
+    keys.enable_named(&name, false).await.unwrap();
+    source.step().await;
+    assert_eq!(source.backlog(), (1, 1));
+
+    keys.enable_named(&name, true).await.unwrap();
+    source.step().await;
+    assert_eq!(source.there.sizes("a"), [1]);
     source.world.shutdown().await;
 }

@@ -1,0 +1,58 @@
+//! A Vault for named keys that can be taken down.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use node_crypto::keys::MasterKey;
+use raft_types::named_key::MIN_WAIT;
+
+use super::world::World;
+use crate::keys::{KeyService, MasterSources};
+
+#[derive(Clone, Debug, Default)]
+pub struct FakeVault {
+    pub is_down: Arc<AtomicBool>,
+}
+
+impl KeyService for FakeVault {
+    fn name(&self) -> &str {
+        "fake"
+    }
+
+    fn interval(&self) -> Duration {
+        MIN_WAIT
+    }
+
+    fn encrypt<'a>(&'a self, key: &'a MasterKey) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move { Ok(key.expose().to_vec()) })
+    }
+
+    fn decrypt<'a>(&'a self, sealed: &'a [u8]) -> BoxFuture<'a, Result<MasterKey, String>> {
+        Box::pin(async move {
+            if self.is_down.load(Ordering::Relaxed) {
+                return Err("down".to_owned());
+            }
+            Ok(MasterKey::new(sealed.try_into().unwrap()).unwrap())
+        })
+    }
+
+    fn maintain<'a>(&'a self, _: &'a [u8]) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    fn with_key(&self, _: &str) -> Result<Arc<dyn KeyService>, String> {
+        Ok(Arc::new(self.clone()))
+    }
+}
+
+impl World {
+    pub fn add_vault(&self) -> FakeVault {
+        let vault = FakeVault::default();
+        let mut sources = MasterSources::clone(&self.keys.masters.sources.load_full());
+        sources.service = Some(Arc::new(vault.clone()));
+        self.keys.reconfigure(sources).unwrap();
+        vault
+    }
+}
