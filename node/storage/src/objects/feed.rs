@@ -151,11 +151,11 @@ impl Gateway {
     /// The state could not be read.
     pub fn deliveries(&self, tables: &View, bucket: BucketId) -> Result<Vec<DeliveryStatus>, Error> {
         let record = feed::record(tables, bucket).map_err(state_fault)?;
-        let Some((record, stored)) = record.zip(self.rules.get::<NotificationRules>(tables, bucket)?) else {
+        let Some((record, rules)) = record.zip(self.rules.get::<NotificationRules>(tables, bucket)?) else {
             return Ok(Vec::new());
         };
         let mut statuses = Vec::new();
-        for target in stored.rules.targets() {
+        for target in rules.targets() {
             let cursor = record.cursor(target).cloned().unwrap_or_default();
             let next = cursor.next.max(record.first);
             let oldest = feed::event(tables, bucket, next).map_err(state_fault)?;

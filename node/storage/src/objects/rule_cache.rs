@@ -41,13 +41,6 @@ impl Document for Website {
     const PARSE: fn(&str) -> Result<Self, Invalid> = Self::parse;
 }
 
-#[derive(Debug, Clone)]
-pub(crate) struct Stored<T> {
-    pub(crate) rules: Arc<T>,
-    /// The position of the command that stored them.
-    pub(crate) since: VersionId,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct RuleCache(RwLock<Entries>);
 
@@ -63,7 +56,7 @@ impl RuleCache {
         &self,
         tables: &impl ReadTables,
         bucket: BucketId,
-    ) -> Result<Option<Stored<T>>, Error> {
+    ) -> Result<Option<Arc<T>>, Error> {
         let record = queries::document(tables, bucket, T::KIND).map_err(state_fault)?;
         let Some(DocumentRecord { text, since }) = record else {
             return Ok(None);
@@ -71,7 +64,7 @@ impl RuleCache {
         let key = (bucket, TypeId::of::<T>(), since);
         let cached = self.0.read().parsed.get(&key).cloned();
         if let Some(rules) = cached.and_then(|rules| rules.downcast::<T>().ok()) {
-            return Ok(Some(Stored { rules, since }));
+            return Ok(Some(rules));
         }
         let rules = T::PARSE(&text).map(Arc::new).map_err(|error| {
             tracing::error!(?bucket, kind = ?T::KIND, %error, "a stored document of the bucket is invalid");
@@ -83,6 +76,6 @@ impl RuleCache {
         }
         entries.bytes += text.len();
         entries.parsed.insert(key, Arc::<T>::clone(&rules));
-        Ok(Some(Stored { rules, since }))
+        Ok(Some(rules))
     }
 }

@@ -98,7 +98,7 @@ impl Gateway {
     ) -> Result<String, Error> {
         let new = NotificationRules::parse(text)?;
         let old = self.rules.get::<NotificationRules>(tables, guarded.bucket.id)?;
-        let old = old.map(|stored| stored.rules).unwrap_or_default();
+        let old = old.unwrap_or_default();
         let granted = self.targets.event_targets(&guarded.bucket.record);
         for rule in &new.rules {
             self.require_on_prefix(caller, guarded, LISTS, &rule.prefix)?;

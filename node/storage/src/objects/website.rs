@@ -48,7 +48,7 @@ impl Gateway {
         if is_blocked || self.policy().blocks_public_access() {
             return Err(blocked());
         }
-        Ok(translate::port_bucket_name(&record.name).map(|name| (name, website.rules)))
+        Ok(translate::port_bucket_name(&record.name).map(|name| (name, website)))
     }
 
     pub(super) async fn do_find_page(

@@ -106,7 +106,7 @@ impl Worker {
         let start = due.max(record.first);
         let (rules, rules_end) = match feed::former_rules(&view, self.bucket, start)? {
             Some((end, former)) => (Arc::new(NotificationRules::parse(&former.text)?), end),
-            None => (current.rules, record.next),
+            None => (current, record.next),
         };
         let delivered = record.delivered(&self.target);
         // A target that is down would never record its drops, so the first batch of a retry only does that.
