@@ -138,6 +138,11 @@ async fn verify_notices_a_version_removed_from_minio() {
     assert_eq!(found["differences"][0]["key"], "new-parts");
     site.run("verify store --repair").expect(0);
     assert_eq!(contents(&here).await, contents(&there).await);
+
+    here.put("/store/folder/", "").await.expect(200);
+    here.delete("/store/never-written").await.expect(204);
+    site.run("verify store").expect(0);
+    there.head("/store/folder/").await.expect(200);
     site.cluster.assert_no_orphans().await;
 }
 

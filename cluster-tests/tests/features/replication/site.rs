@@ -186,7 +186,13 @@ async fn describe(s3: &Client, path: &str, version: &str) -> String {
         .expect(200)
         .elements("Tag");
     let object = s3.send(Method::GET, path, &query[1..], &[], "").await.expect(200);
-    let headers = ["etag", "x-amz-meta-phase", "x-amz-object-lock-mode"].map(|name| object.header(name));
+    let headers = [
+        "etag",
+        "content-type",
+        "x-amz-meta-phase",
+        "x-amz-object-lock-mode",
+    ]
+    .map(|name| object.header(name));
     let until = object.header("x-amz-object-lock-retain-until-date");
     let until = until.map(|date| date.parse::<jiff::Timestamp>().unwrap());
     let is_held = object.header("x-amz-object-lock-legal-hold") == Some("ON");

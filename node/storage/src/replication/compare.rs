@@ -28,7 +28,7 @@ impl Link {
             .there
             .last()
             .filter(|top| replicas.iter().flatten().all(|replica| replica.id != top.id));
-        for (index, (local, replica)) in key.here.iter().zip(replicas).enumerate() {
+        for (index, (local, replica)) in key.here.iter().zip(&replicas).enumerate() {
             let version = local.listed.version;
             let steps = if let Some(replica) = replica {
                 Vec::from_iter(when_present(local, replica))
@@ -38,7 +38,11 @@ impl Link {
                 let is_late = Some(index) < newest_there
                     || unknown_top
                         .is_some_and(|top| self.is_superseded(version, local.listed.replica.modified, top));
-                self.when_absent(local, is_late && self.peer.is_none())
+                if is_late && self.may_lack(key, &replicas, index) {
+                    vec![Progress::Skipped]
+                } else {
+                    self.when_absent(local, is_late && self.peer.is_none())
+                }
             };
             let seen = local.tracked.revisions;
             marks.extend(steps.into_iter().map(|progress| Mark {

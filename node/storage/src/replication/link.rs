@@ -19,7 +19,7 @@ use super::Error;
 use crate::objects::{Gateway, retried};
 use crate::targets::Destination;
 
-pub(super) const UNVERSIONED: &str = "the destination keeps no versions; enable versioning on it";
+const UNVERSIONED: &str = "the destination keeps no versions; enable versioning on it";
 const NOT_GRANTED: &str =
     "no target grants the rule's destination; see `holdfast admin settings targets list`";
 const SET_UP_PAIR: &str = "run `holdfast admin buckets replication setup` at both sites";

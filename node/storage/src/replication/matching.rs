@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::Link;
 use super::listing::{Content, Histories, Local, Remote, content_of};
+use super::plain::is_folder;
 
 impl Link {
     /// The replica of each local version: by origin or recorded id, and else by content, because a rebuild loses both.
@@ -52,6 +53,20 @@ impl Link {
             }
         }
         replicas
+    }
+
+    /// Whether a plain destination may lack a version. MinIO stores no marker that hides nothing, and no old folders.
+    pub(super) fn may_lack(&self, key: &Histories, replicas: &[Option<&Remote>], index: usize) -> bool {
+        if self.peer.is_some() {
+            return false;
+        }
+        let listed = &key.here[index].listed;
+        let is_marker = listed.replica.etag.is_none();
+        if index + 1 == key.here.len() {
+            return is_marker && key.there.last().is_none_or(|top| top.content.is_none());
+        }
+        let hides_nothing = index == 0 || replicas[index - 1].is_none();
+        (is_marker && hides_nothing) || is_folder(&key.key, listed.size)
     }
 
     /// Whether the recorded remote ids are those of this instance of the peer.

@@ -18,6 +18,11 @@ pub(super) const SUPERSEDED: &str = "the destination has a newer version, which 
                                      version, after copying it onto its key if it should be current";
 const BEHIND: &str = "it waits for an older version of its key, which has failed";
 
+/// MinIO keeps only the current version of a folder, as the null version.
+pub(super) fn is_folder(key: &ObjectKey, size: u64) -> bool {
+    size == 0 && key.as_str().ends_with('/')
+}
+
 impl Link {
     pub(super) async fn send_to_plain(&self, item: &Item, rule: &ReplicationRule) -> Result<Progress, Error> {
         if let Some(id) = &item.tracked.remote {
@@ -68,7 +73,9 @@ impl Link {
             return Ok(None);
         };
         let is_same = match (&item.entry, &top.content) {
-            (VersionEntry::Object(object), Some((_, size))) if *size == object.size && top.id != "null" => {
+            (VersionEntry::Object(object), Some((_, size)))
+                if *size == object.size && (top.id != "null" || is_folder(&item.key, *size)) =>
+            {
                 let there = self.store.describe(item.key.as_str(), Some(&top.id)).await?;
                 export::is_current(&there.head, &export::details_of(object)?.head)
             }

@@ -12,14 +12,15 @@ use raft_types::replication::{
 use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::link::UNVERSIONED;
-use super::plain::SUPERSEDED;
+use super::plain::{SUPERSEDED, is_folder};
 use super::{Error, Link, Scope};
 use crate::keys::named;
 use crate::metadata::RequestView;
 use crate::objects::{export, state_fault};
 
 const DESTROYED_KEY: &str = "its named key is destroyed";
+const UNVERSIONED_KEY: &str =
+    "the destination keeps no versions of this key; enable that, or filter the key out";
 
 /// Whether a retry cannot change this failure. It does not hold up later versions of its key.
 pub(crate) fn is_final(failure: &str) -> bool {
@@ -172,8 +173,15 @@ impl Link {
                 .export_version(item.view.clone(), source, store, version, throttle)
         };
         let id = Box::pin(self.gateway.parts.backends.pace().run(upload)).await?;
-        id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null"))
-            .ok_or_else(|| Error::bucket(UNVERSIONED))
+        if let Some(id) = id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null")) {
+            return Ok(id);
+        }
+        // A store can exempt single keys from versioning, which must not hold up the others.
+        self.check_versioning().await?;
+        if is_folder(&item.key, object.size) {
+            return Ok("null".to_owned());
+        }
+        Err(Error::new(Scope::Version, UNVERSIONED_KEY))
     }
 }
 
@@ -250,8 +258,12 @@ pub(super) async fn new_version(
     let headers = headers
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?.to_owned())));
+    let mut details = export::details_of(object)?;
+    // Clients get this type for an object without one. The SDK would send another.
+    let content_type = details.head.headers.entry("content-type".to_owned());
+    content_type.or_insert_with(|| "binary/octet-stream".to_owned());
     Ok(NewVersion {
-        details: export::details_of(object)?,
+        details,
         parts,
         object_headers: headers.collect(),
         request_headers: Vec::new(),

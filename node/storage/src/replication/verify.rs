@@ -65,6 +65,9 @@ impl Link {
                     Some(Some(failure)) => result.add_difference(local, failure),
                     Some(None) => result.pending += 1,
                     None if replicas[index].is_none() && !is_expected => result.unselected += 1,
+                    None if replicas[index].is_none() && self.may_lack(&key, &replicas, index) => {
+                        result.matched += 1;
+                    }
                     None => {
                         let top = key.there.last().filter(|_| index + 1 == key.here.len());
                         match self.difference(local, replicas[index], top).await? {

@@ -48,6 +48,8 @@ pub(super) struct State {
     pub(super) reads: usize,
     pub(super) is_suspended: bool,
     pub(super) replicates_to: Option<String>,
+    /// Keeps no versions of keys that end with a slash, and adds no marker to a missing key.
+    pub(super) is_minio: bool,
     pub(super) lists_backwards: bool,
     pub(super) loses_responses: bool,
     pub(super) refused_size: Option<u64>,
@@ -83,10 +85,17 @@ impl Destination {
         if state.refused_size == Some(head.size) {
             return Err(self.error(ErrorKind::Denied));
         }
+        let is_unversioned = state.is_minio && key.ends_with('/');
+        if is_unversioned {
+            state.keys.remove(key);
+        }
+        if state.is_minio && head.etag.is_none() && !state.keys.contains_key(key) {
+            return Ok(None);
+        }
         let versions = state.keys.entry(key.to_owned()).or_default();
-        let id = versions.len().to_string();
+        let id = (!is_unversioned).then(|| versions.len().to_string());
         let mut listed = Version::default();
-        listed.id = Some(id.clone());
+        listed.id.clone_from(&id);
         listed.is_delete_marker = head.etag.is_none();
         listed.size = head.size;
         listed.tag.clone_from(&head.etag);
@@ -95,7 +104,7 @@ impl Destination {
         if state.loses_responses {
             return Err(self.error(ErrorKind::Unavailable));
         }
-        Ok(Some(id))
+        Ok(id)
     }
 }
 
