@@ -8533,6 +8533,9 @@ pub struct ReplicationDetail {
     pub here: ::core::option::Option<ReplicationGaps>,
     #[prost(string, optional, tag = "5")]
     pub promotion_risk: ::core::option::Option<::prost::alloc::string::String>,
+    /// The replicated time of this state. No pending version was queued later.
+    #[prost(uint64, tag = "6")]
+    pub clock_ms: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -8622,6 +8625,9 @@ pub struct ReplicationComparison {
     pub differences: ::prost::alloc::vec::Vec<UnreplicatedVersion>,
     #[prost(string, optional, tag = "7")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// When the oldest pending version was queued, in replicated time.
+    #[prost(uint64, optional, tag = "8")]
+    pub pending_since_ms: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod replication_client {

@@ -85,6 +85,7 @@ async fn two_clusters_converge_through_faults_and_a_fail_over() {
 
     let demoted = a.run("demote store").expect(1);
     assert!(demoted.out.contains("\"stranded\""), "{demoted:?}");
+    assert!(!demoted.out.contains("both sides"), "{demoted:?}");
     at_a.put("/store/refused", "x").await.expect(409);
     b.until_succeeds("verify store").await;
 
@@ -119,8 +120,9 @@ async fn verify_notices_a_version_removed_from_minio() {
     write_all_kinds(&here, "existing").await;
     site.send_to(minio.address(), RealServer::ACCESS_KEY, "a-wrong-secret")
         .expect(1);
-    site.send_to(minio.address(), RealServer::ACCESS_KEY, RealServer::SECRET_KEY)
-        .expect(0);
+    let corrected = site.send_to(minio.address(), RealServer::ACCESS_KEY, RealServer::SECRET_KEY);
+    assert!(!corrected.expect(0).out.contains("problem in"));
+    assert!(site.run("promote store").expect(1).words.contains("not paired"));
     site.run("verify store").expect(0);
     write_all_kinds(&here, "new").await;
     change_attributes(&here, "existing").await;
@@ -167,7 +169,7 @@ async fn restored_source_does_not_overwrite_a_newer_target() {
     a.restore(&backup).await;
     let at_a = a.cluster.client(0);
     assert_eq!(at_a.get("/store/key").await.text(), "old");
-    a.run("status store").expect(1);
+    assert!(a.run("status store").expect(1).out.contains("jobs held"));
     a.admin("jobs held --resume replicate-buckets --yes").expect(0);
     let found = a.run("verify store").expect(1);
     assert!(found.out.contains("another version is current"), "{found:?}");

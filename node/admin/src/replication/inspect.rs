@@ -100,6 +100,12 @@ async fn holds(service: &AdminService) -> Result<Vec<(Option<String>, String)>, 
         Some((bucket, reason)) => (Some(bucket.to_owned()), line(reason)),
         None => (None, line(text)),
     };
+    let held = service.held_jobs(&service.metadata.local())?;
+    if held.contains_key(JobId::ReplicateBuckets.name()) {
+        let why =
+            "nothing is sent since a recovery; resume `replicate-buckets` with `holdfast admin jobs held`";
+        return Ok(vec![(None, why.to_owned())]);
+    }
     let holds = service.held_by(&[JobId::ReplicateBuckets]).await?;
     Ok(holds.iter().map(|hold| parse(&hold.reason)).collect())
 }
@@ -130,6 +136,15 @@ pub(super) async fn open(service: &AdminService, id: BucketId) -> Result<Link, E
 }
 
 pub(super) async fn detail(service: &AdminService, id: BucketId) -> Result<ReplicationDetail, Error> {
+    describe(service, id, true).await
+}
+
+/// Without `quotes_job`, leaves out the job's last error, which a new setup has outdated.
+pub(super) async fn describe(
+    service: &AdminService,
+    id: BucketId,
+    quotes_job: bool,
+) -> Result<ReplicationDetail, Error> {
     let link = open(service, id).await;
     let peer = link.as_ref().ok().and_then(|link| link.peer.clone());
     let gateway = service.gateway.clone();
@@ -152,9 +167,10 @@ pub(super) async fn detail(service: &AdminService, id: BucketId) -> Result<Repli
         Err(_) => return Ok(detail),
     }
     // The job's last error for this bucket may be outdated, but it can explain a backlog.
+    let quotes_job = quotes_job && detail.other_role.as_deref() != Some("primary");
     for (only, reason) in holds(service).await? {
         let is_unexplained = summary.problems.is_empty() && (summary.pending > 0 || summary.is_comparing);
-        if only.is_none_or(|name| name == summary.bucket && is_unexplained) {
+        if only.is_none_or(|name| quotes_job && name == summary.bucket && is_unexplained) {
             summary.problems.push(reason);
         }
     }
@@ -170,6 +186,7 @@ fn stored_detail(
 ) -> Result<(ReplicationDetail, bool), Error> {
     let site = replication::site(view, id).map_err(fault)?.unwrap_or_default();
     let mut detail = ReplicationDetail::default();
+    detail.clock_ms = queries::clock(view).map_err(fault)?.0;
     let own = detail.summary.insert(summary(gateway, view, id)?);
     // The job may not have noticed yet that the other side was restored.
     let compared = site.compared.as_ref().and_then(|last| last.instance.as_ref());
@@ -192,7 +209,7 @@ fn stored_detail(
         add_gaps(here, &gaps.map_err(gateway_failed)?);
     }
     let is_fed = !site.is_standby() || has_fresh_report(view, id).map_err(fault)?;
-    detail.promotion_risk = promotion_risk(peer, is_fed).map(str::to_owned);
+    detail.promotion_risk = site.role.and(promotion_risk(peer, is_fed)).map(str::to_owned);
     Ok((detail, site.has_rule))
 }
 
@@ -247,6 +264,7 @@ pub(super) async fn verify(
     let mut page = ReplicationComparison::default();
     page.matched = found.matched;
     page.pending = found.pending;
+    page.pending_since_ms = found.pending_since.map(|since| since.0);
     page.unselected = found.unselected;
     page.only_there = found.only_there;
     page.different = found.different;

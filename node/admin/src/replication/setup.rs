@@ -91,7 +91,7 @@ pub(super) async fn run(
                 "{why}. The rule is stored; run `setup` again, or `remove`"
             ))
         })?;
-        result.detail = Some(inspect::detail(service, id).boxed().await?);
+        result.detail = Some(inspect::describe(service, id, false).boxed().await?);
     }
     Ok(result)
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use api_admin::AdminClient;
 use api_admin::proto::replication_client::ReplicationClient;
-use api_admin::proto::{ListReplicationRequest, ReplicatedBucket, ReplicationDetail, ReplicationRequest};
+use api_admin::proto::{
+    ListReplicationRequest, ReplicatedBucket, ReplicationComparison, ReplicationDetail, ReplicationRequest,
+};
 use clap::{Args, Subcommand};
 use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
@@ -122,21 +124,45 @@ impl Operator {
         check_health(detail.summary.as_slice())
     }
 
-    async fn verify(&mut self, mut request: ReplicationRequest, repair: bool) -> Result<(), AdminError> {
+    async fn verify(&mut self, request: ReplicationRequest, repair: bool) -> Result<(), AdminError> {
         if repair {
             self.client.repair_replication(request.clone()).await?;
         }
         // A busy bucket always has a backlog, so wait only for what is queued now or by a running comparison.
-        let mut queued = None;
-        let mut has_caught_up = false;
+        let began = Instant::now();
+        let mut queued: Option<(Instant, u64)> = None;
         let catch_up = |detail: &ReplicationDetail| {
             let own = summary(detail);
-            queued = (!own.is_comparing).then(|| queued.unwrap_or_else(Instant::now));
+            let now = (Instant::now(), detail.clock_ms);
+            queued = (!own.is_comparing).then_some(queued.unwrap_or(now));
             let lag = Duration::from_millis(own.lag_ms) + POLL;
-            has_caught_up = queued.is_some_and(|queued| own.pending == own.failed || lag < queued.elapsed());
-            has_caught_up
+            queued.is_some_and(|(time, _)| own.pending == own.failed || lag < time.elapsed())
         };
         self.wait(&request, catch_up).await?;
+        // The lag comes from a sample. Only the comparison sees every pending version.
+        let cutoff = queued.map_or(u64::MAX, |(_, clock_ms)| clock_ms);
+        let is_complete =
+            |total: &ReplicationComparison| total.pending_since_ms.is_none_or(|since| since > cutoff);
+        let mut total = self.compare(request.clone()).await?;
+        while !is_complete(&total) && began.elapsed() < self.timeout {
+            sleep(POLL).await;
+            total = self.compare(request.clone()).await?;
+        }
+        self.form.write(&total, show::comparison)?;
+        ensure(
+            is_complete(&total),
+            "versions are pending; see `status`, or raise --timeout",
+        )?;
+        ensure(
+            total.different == 0,
+            "the sides differ; --repair sends missing versions",
+        )
+    }
+
+    async fn compare(
+        &mut self,
+        mut request: ReplicationRequest,
+    ) -> Result<ReplicationComparison, AdminError> {
         let mut total = self
             .client
             .verify_replication(request.clone())
@@ -147,6 +173,11 @@ impl Operator {
             let page = retried(async || self.client.verify_replication(request.clone()).await).await?;
             total.matched += page.matched;
             total.pending += page.pending;
+            total.pending_since_ms = total
+                .pending_since_ms
+                .into_iter()
+                .chain(page.pending_since_ms)
+                .min();
             total.unselected += page.unselected;
             total.only_there += page.only_there;
             total.different += page.different;
@@ -154,16 +185,7 @@ impl Operator {
             total.differences.truncate(MAX_DIFFERENCES);
             total.next = page.next;
         }
-        self.form.write(&total, show::comparison)?;
-        let is_complete = has_caught_up || total.pending == 0;
-        ensure(
-            is_complete,
-            "versions are pending; see `status`, or raise --timeout",
-        )?;
-        ensure(
-            total.different == 0,
-            "the sides differ; --repair sends missing versions",
-        )
+        Ok(total)
     }
 
     async fn promote(&mut self, mut request: ReplicationRequest, force: bool) -> Result<(), AdminError> {

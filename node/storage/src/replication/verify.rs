@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use raft_machine::{queries, replication};
-use raft_types::ObjectKey;
 use raft_types::records::{MetadataPair, VersionName};
+use raft_types::{MillisUtc, ObjectKey};
 
 use super::listing::{Local, Remote, Walk, content_of};
 use super::plain::retention_change;
@@ -19,6 +19,8 @@ pub struct Verification {
     pub matched: u64,
     /// Queued, or changed during the comparison.
     pub pending: u64,
+    /// When the oldest of them was queued.
+    pub pending_since: Option<MillisUtc>,
     pub unselected: u64,
     /// These are expected, because permanent deletes are not sent.
     pub only_there: u64,
@@ -61,9 +63,16 @@ impl Link {
             result.only_there += key.there.len().saturating_sub(paired) as u64;
             for (index, local) in key.here.iter().enumerate() {
                 let is_expected = local.is_selected && !(self.site.is_standby() && self.peer_has_had(local));
-                match local.pending.as_ref().map(|row| row.failure.as_deref()) {
-                    Some(Some(failure)) => result.add_difference(local, failure),
-                    Some(None) => result.pending += 1,
+                match local
+                    .pending
+                    .as_ref()
+                    .map(|row| (row.failure.as_deref(), row.since))
+                {
+                    Some((Some(failure), _)) => result.add_difference(local, failure),
+                    Some((None, since)) => {
+                        result.pending += 1;
+                        result.pending_since = Some(result.pending_since.unwrap_or(since).min(since));
+                    }
                     None if replicas[index].is_none() && !is_expected => result.unselected += 1,
                     None if replicas[index].is_none() && self.may_lack(&key, &replicas, index) => {
                         result.matched += 1;

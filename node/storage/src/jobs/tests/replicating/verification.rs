@@ -1,5 +1,7 @@
 //! What counts as arrived.
 
+use raft_machine::queries;
+
 use super::Source;
 use crate::testing::bytes;
 
@@ -27,5 +29,19 @@ async fn unversioned_folders_and_dropped_markers_verify() {
     let found = source.verify().await;
     let keys = Vec::from_iter(found.differences.iter().map(|one| one.key.as_str()));
     assert_eq!(keys, ["content/", "hidden", "kept/"]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn oldest_pending_version_is_found_behind_newer_rows() {
+    let source = Source::new().await;
+    source.write("a", &[1]).await;
+    source.step().await;
+    assert_eq!(source.verify().await.pending_since, None);
+    source.write("b", &[1]).await;
+    let cutoff = queries::clock(&source.world.metadata.local()).unwrap();
+    source.tag("a", "requeued").await;
+    source.write("c", &[1]).await;
+    assert!(source.verify().await.pending_since.unwrap() <= cutoff);
     source.world.shutdown().await;
 }
