@@ -16,6 +16,7 @@ use raft::View;
 use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, Edit, SetBucketOwner};
 use raft_types::current::{Command, Feature};
+use raft_types::document::KINDS;
 use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
 use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
@@ -66,6 +67,15 @@ impl Tenants for Administrator {
             .edit_bucket(&seen, Edit::Owner(SetBucketOwner::new(id, owner.clone())))
             .await?;
         audit!(WARN, "admin.bucket_owner", %admin, bucket = %bucket.name, previous_owner = %bucket.owner, %owner, "admin changed the owner of a bucket");
+        for &(kind, _) in KINDS {
+            let before = queries::document(&seen, id, kind).map_err(fault)?;
+            let after = queries::document(&service.metadata.local(), id, kind).map_err(fault)?;
+            if before.is_some() && after.is_none() {
+                let warning =
+                    format!("the bucket's {kind:?} rules were removed; to keep sending, store them again");
+                node_cluster::warnings::add([warning.to_lowercase()]);
+            }
+        }
         Ok(Response::new(request))
     }
 

@@ -29,7 +29,7 @@ pub(crate) enum BucketsCommand {
     /// Publish buckets as static websites, and assign their host names.
     #[command(subcommand)]
     Website(WebsiteCommand),
-    /// Give a bucket to another user. Its policy and its grants to others stay.
+    /// Give a bucket to another user. Its policy and its grants to others stay; rules that send data are removed.
     SetOwner {
         /// Name of the bucket.
         bucket: String,
@@ -59,7 +59,7 @@ impl BucketsCommand {
                 let done = TenantsClient::new(node.channel())
                     .set_bucket_owner(request)
                     .await?;
-                form.write(done.get_ref(), |done| {
+                form.write(&node_cluster::warnings::print(done), |done| {
                     format!("bucket {} belongs to {}", done.bucket, done.owner)
                 })
             }

@@ -1,6 +1,7 @@
 //! The `Targets` service.
 
 use api_admin::proto::targets_server::Targets;
+use api_admin::proto::tenants_server::Tenants;
 use api_admin::proto::{AddTargetRequest, TargetName};
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::port::Versioning;
@@ -94,4 +95,21 @@ async fn removal_names_the_stopped_replication() {
     let missing = admin.remove_target(request(name)).await.unwrap_err();
     assert_eq!(missing.code(), Code::NotFound);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn new_owner_inherits_no_rules() {
+    for kind in [DocumentKind::Notification, DocumentKind::Replication] {
+        let (world, admin) = Box::pin(cluster(kind, "rules".to_owned())).await;
+        let change = serde_json::from_value(json!({"bucket": "bucket", "owner": "operator"})).unwrap();
+        let (result, warnings) = collect(admin.set_bucket_owner(request(change))).await;
+        result.unwrap();
+        assert!(warnings[0].contains("rules were removed"), "{warnings:?}");
+        assert!(
+            queries::documents_of_kind(&world.metadata.local(), kind)
+                .unwrap()
+                .is_empty()
+        );
+        world.finish().await;
+    }
 }

@@ -178,10 +178,11 @@ pub(super) fn set_owner<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     context.require(Feature::Tenants)?;
     let SetBucketOwner { bucket, owner, .. } = command;
-    let record = BucketRecord {
-        owner,
-        ..open(context, bucket)?
-    };
+    let old = open(context, bucket)?;
+    if old.owner != owner {
+        super::document::delete_rules(context, bucket)?;
+    }
+    let record = BucketRecord { owner, ..old };
     context.put(&BucketKey { bucket }, &record);
     context.changed(Table::Buckets);
     Ok(Outcome::Done)

@@ -8,7 +8,7 @@ use super::bucket;
 use super::context::Context;
 use super::stop::Stop;
 use crate::port::ReadTables;
-use crate::queries;
+use crate::{queries, replication};
 
 pub(super) fn put<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -46,6 +46,21 @@ pub(super) fn delete_all<T: ReadTables>(
 ) -> Result<(), Stop> {
     for &(kind, _) in KINDS {
         if context.get(&DocumentKey { kind, bucket })?.is_some() {
+            replace(context, bucket, kind, String::new())?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the rules that would send a new owner's data where the previous owner chose.
+pub(super) fn delete_rules<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+) -> Result<(), Stop> {
+    for kind in [DocumentKind::Notification, DocumentKind::Replication] {
+        // A standby gets its owner after the setup, and takes no writes until an admin promotes it.
+        let is_kept = kind == DocumentKind::Replication && replication::is_standby(&*context.tx, bucket)?;
+        if !is_kept && context.get(&DocumentKey { kind, bucket })?.is_some() {
             replace(context, bucket, kind, String::new())?;
         }
     }

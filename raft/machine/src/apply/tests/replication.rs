@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use raft_types::commands::{
     BindCluster, BucketTarget, ChangeObject, ConfigureBucket, DeleteBucket, ExpireObjects, ExpireTarget,
-    ObjectChange, PutBucketKey, SetVersioning,
+    ObjectChange, PutBucketKey, SetBucketOwner, SetVersioning,
 };
 use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
 use raft_types::document::PutDocument;
@@ -473,4 +473,18 @@ fn replicated_locks_invalidate_the_scan_before_a_key_destruction() {
         None,
     );
     assert!(index(&standby) > before);
+}
+
+#[test]
+fn only_a_standby_keeps_its_rule_under_another_owner() {
+    let (mut source, mut standby) = pair();
+    let keeps_rule = |machine: &mut Machine| {
+        let change = SetBucketOwner::new(machine.bucket, "heir".parse().unwrap());
+        machine.done(Command::SetBucketOwner(change));
+        site(machine).has_rule
+    };
+    assert!(keeps_rule(&mut standby));
+    assert!(!keeps_rule(&mut source));
+    source.done(rule(&source, "rule"));
+    assert!(keeps_rule(&mut source), "the owner is the same");
 }
