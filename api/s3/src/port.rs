@@ -420,6 +420,12 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         ready(Err(Error::NotImplemented))
     }
 
+    /// Fails if the named key of a version that was found cannot be used.
+    #[doc(hidden)]
+    fn check_named_key(&self, _handle: &Self::Handle) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// The `x-amz-replication-status` of a version that was found.
     #[doc(hidden)]
     fn replication_status(&self, _handle: &Self::Handle) -> Option<&'static str> {

@@ -9,7 +9,7 @@ use api_admin::proto::{
     CreateNamedKeyRequest, DestroyNamedKeyRequest, GrantNamedKeyRequest, ListNamedKeysRequest, NamedKey,
     NamedKeyReport, NamedKeyRequest,
 };
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use node_common::human::{list_or, printable};
 use node_config::parse_duration;
 
@@ -62,11 +62,12 @@ pub(crate) struct Key {
 }
 
 #[derive(Args)]
+#[command(group(ArgGroup::new("grantee").required(true).args(["user", "bucket"])))]
 pub(crate) struct Grant {
     /// The key.
     name: String,
     /// A user, in every bucket that it can access.
-    #[arg(long, required_unless_present = "bucket", conflicts_with = "bucket")]
+    #[arg(long)]
     user: Option<String>,
     /// A bucket, for every client that can access it.
     #[arg(long)]
@@ -121,7 +122,7 @@ impl NamedKeysCommand {
                 let mut request = DestroyNamedKeyRequest::default();
                 request.wait_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
                 eprintln!(
-                    "{}\n\nEverything under this key becomes unreadable at once. You can cancel that for {}.",
+                    "{}\n\nEverything under this key would become unreadable at once, with {} to cancel that.",
                     printable(&show_report(report.get_ref())),
                     span(request.wait_ms)
                 );

@@ -140,7 +140,7 @@ fn details(health: &Health) -> String {
                 disk.path.clone(),
             ]);
         }
-        out = format!("\n{}\n", text(&disks));
+        out += &format!("\n{}\n", text(&disks));
     }
     if !health.links.is_empty() {
         out += &format!("\n{}\n", round_trips(&health.links));
@@ -172,4 +172,17 @@ fn details(health: &Health) -> String {
         out.push_str("\nno recovery kit yet; write one with `holdfast admin backups recovery-kit FILE`\n");
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disks_do_not_hide_a_pending_key_destruction() {
+        let mut health = Health::default();
+        health.disks.resize_with(1, Default::default);
+        health.key_destructions.resize_with(1, Default::default);
+        assert!(details(&health).contains("will be destroyed"));
+    }
 }

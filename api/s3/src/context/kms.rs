@@ -1,6 +1,6 @@
 //! The SSE-KMS parameters of a request or an object.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use raft_types::named_key::DEFAULT_KEY;
 
@@ -39,21 +39,21 @@ pub(crate) fn key_name(id: &str) -> &str {
 /// share the value, and the default discards it.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default)]
-pub struct KmsReport(Option<Arc<OnceLock<KmsEncryption>>>);
+pub struct KmsReport(Option<Arc<Mutex<Option<KmsEncryption>>>>);
 
 impl KmsReport {
     pub(crate) fn wanted() -> Self {
         Self(Some(Arc::default()))
     }
 
-    /// Records the key. The first one stays.
+    /// Records the key. A retry can replace it.
     pub fn set(&self, used: Option<KmsEncryption>) {
-        if let (Some(cell), Some(used)) = (&self.0, used) {
-            cell.get_or_init(|| used);
+        if let Some(Ok(mut cell)) = self.0.as_deref().map(Mutex::lock) {
+            *cell = used;
         }
     }
 
-    pub(crate) fn get(&self) -> Option<&KmsEncryption> {
-        self.0.as_ref()?.get()
+    pub(crate) fn get(&self) -> Option<KmsEncryption> {
+        self.0.as_ref()?.lock().ok()?.clone()
     }
 }

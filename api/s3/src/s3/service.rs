@@ -330,7 +330,7 @@ impl<G: ObjectGateway> Inner<G> {
                     record.unauthenticated = Some(MISSING_CREDENTIALS);
                 }
             })?;
-        write_kms(&mut reply.headers, kms_report.get());
+        write_kms(&mut reply.headers, kms_report.get().as_ref());
         echo_customer_key(&headers, &mut reply.headers);
         Ok(reply)
     }

@@ -217,6 +217,7 @@ async fn a_named_key_is_managed_and_outlasts_a_sealed_vault() {
     };
     named("create acme --transit-key tenant").expect(0);
     put().await.expect(403);
+    assert!(named("grant acme").words.contains("--bucket"));
     named("grant acme --bucket one").expect(0);
     put().await.expect(200);
     named("rotate acme").expect(0);
@@ -245,6 +246,7 @@ async fn a_named_key_is_managed_and_outlasts_a_sealed_vault() {
 
     vault.run("operator seal");
     assert_eq!(client.get("/one/secret").await.expect(200).text(), "secret");
+    assert!(!cluster.node(0).log().contains(r#"Some(\"one\")"#));
     named("revoke acme --bucket one").expect(0);
     client.get("/one/secret").await.expect(403);
     cluster.assert_no_orphans().await;

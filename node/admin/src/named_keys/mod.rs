@@ -1,5 +1,6 @@
 //! The `NamedKeys` service of `api/proto/named_keys.proto`.
 
+mod backups;
 mod report;
 
 use std::time::Duration;
@@ -17,7 +18,7 @@ use node_storage::keys::named::NamedKeyError;
 use raft::View;
 use raft_machine::named_keys;
 use raft_types::current::Feature;
-use raft_types::named_key::{Grantee, KeyName, NamedKeyRecord};
+use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, NamedKeyRecord};
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
@@ -49,12 +50,16 @@ impl NamedKeys for Administrator {
         let service = self.service()?;
         let name = prepare(service, &request.get_ref().name).await?;
         let view = service.metadata.local();
+        let record = find(&view, &name)?;
+        let backups = match name.as_str() {
+            DEFAULT_KEY => Vec::new(),
+            _ => backups::describe(service, &record).await?,
+        };
         // The scan can outlast the time limit of a query.
-        let scan = tokio::task::spawn_blocking(move || {
-            report::full(&view, &name, &find(&view, &name)?).map_err(fault)
-        });
-        let report = scan.await.map_err(|error| Error::Internal(error.to_string()))?;
-        Ok(Response::new(report?))
+        let scan = tokio::task::spawn_blocking(move || report::full(&view, &name, &record).map_err(fault));
+        let mut report = scan.await.map_err(|error| Error::Internal(error.to_string()))??;
+        report.recovery.extend(backups);
+        Ok(Response::new(report))
     }
 
     async fn create_named_key(&self, request: Request<CreateNamedKeyRequest>) -> Changed {
@@ -68,7 +73,7 @@ impl NamedKeys for Administrator {
             .create_named(&name, transit_key)
             .await
             .map_err(failed)?;
-        audit!(INFO, "admin.named_key.create", %admin, key = %name, ?transit_key, "admin created a named key");
+        audit!(INFO, "admin.named_key.create", %admin, key = %name, transit_key, "admin created a named key");
         changed(service, name).await
     }
 
@@ -81,7 +86,7 @@ impl NamedKeys for Administrator {
             let granted = service.keys.grant_named(&name, grantee, !request.revoke);
             granted.await.map_err(failed)?;
         }
-        audit!(INFO, "admin.named_key.grant", %admin, key = %name, user = ?request.user, bucket = ?request.bucket, revoked = request.revoke, "admin changed the grants of a named key");
+        audit!(INFO, "admin.named_key.grant", %admin, key = %name, user = request.user.as_deref(), bucket = request.bucket.as_deref(), revoked = request.revoke, "admin changed the grants of a named key");
         changed(service, name).await
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod archive;
 mod budget;
 pub mod fetch;
 mod head;
+pub mod inventory;
 mod open;
 pub mod position;
 mod prologue;

@@ -109,7 +109,8 @@ impl Gateway {
                 source.info.metadata.reserved(KMS_KEY) == kms.as_ref().map(KmsEncryption::key_name);
             let metadata = request.metadata.as_mut().unwrap_or(&mut source.info.metadata);
             metadata.set_kms(kms.as_ref());
-            let kms = metadata.kms();
+            // A slow copy sends its response headers before it ends.
+            caller.context().kms_report.set(metadata.kms());
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
                 source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);
@@ -139,10 +140,7 @@ impl Gateway {
                     .await
             };
             match copied {
-                Ok(Some(copied)) => {
-                    caller.context().kms_report.set(kms);
-                    return Ok(copied);
-                }
+                Ok(Some(copied)) => return Ok(copied),
                 Ok(None) => {}
                 Err(Error::PreconditionFailed(_) | Error::NoSuchKey { .. }) if pins_source => {}
                 Err(error) => return Err(error),

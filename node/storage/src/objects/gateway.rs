@@ -531,6 +531,10 @@ impl ObjectGateway for Gateway {
         self.do_replicate(view, caller, bucket, request).await
     }
 
+    fn check_named_key(&self, handle: &ObjectHandle) -> Result<(), Error> {
+        handle.check_key()
+    }
+
     fn replication_status(&self, handle: &ObjectHandle) -> Option<&'static str> {
         handle.replication
     }

@@ -76,6 +76,7 @@ fn refusal(bucket: BucketId, error: NamedKeyError) -> Error {
             return Error::refused(ErrorCode::InvalidRequest, message);
         }
         NamedKeyError::State(..) => ErrorCode::InvalidRequest,
+        NamedKeyError::Anonymous => ErrorCode::AccessDenied,
         NamedKeyError::NoMaster => ErrorCode::NotImplemented,
         _ => ErrorCode::ServiceUnavailable,
     };
@@ -99,9 +100,10 @@ impl Gateway {
         bucket: BucketId,
         name: &KeyName,
     ) -> Result<(), NamedKeyError> {
-        let user = caller
-            .filter(|caller| !caller.is_anonymous())
-            .map(|caller| &**caller.user());
+        if caller.is_some_and(Caller::is_anonymous) {
+            return Err(NamedKeyError::Anonymous);
+        }
+        let user = caller.map(|caller| &**caller.user());
         let is_operator = |caller: &Caller| self.policy().is_operator(caller.access_key());
         match named::authorize(tables, name, user, bucket) {
             Err(NamedKeyError::NotGranted(_)) if caller.is_none_or(is_operator) => {
@@ -111,7 +113,8 @@ impl Gateway {
         }
     }
 
-    /// Why content under this key cannot be read, if it cannot.
+    /// Why content under this key cannot be read, if it cannot. Fails for an anonymous caller, which must not get
+    /// the headers either.
     pub(super) fn read_refusal(
         &self,
         tables: &impl ReadTables,
@@ -124,6 +127,7 @@ impl Gateway {
         match authorized.and_then(|()| self.parts.keys.check_available(name)) {
             Ok(()) => Ok(None),
             Err(NamedKeyError::Fault(fault)) => Err(state_fault(fault)),
+            Err(error @ NamedKeyError::Anonymous) => Err(refusal(bucket, error)),
             Err(error) => Ok(Some(refusal(bucket, error))),
         }
     }

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use api_s3::documents::Permission;
 use api_s3::documents::website::Website;
 use api_s3::port::{BucketName, Caller, Error, FindObject, Found};
-use api_s3::s3::ErrorCode;
 use raft_machine::{ReadTables, queries};
 use raft_types::current::Feature;
-use raft_types::reserved;
 
 use super::configuration::{blocked, has_admin_block, not_finalized};
 use super::errors::state_fault;
@@ -59,10 +57,6 @@ impl Gateway {
     ) -> Result<Found<ObjectHandle>, Error> {
         let found = self.do_find_object(view.clone(), caller.clone(), request.clone(), None);
         match found.await {
-            Ok(found) if found.info.metadata.reserved(reserved::KMS_KEY).is_some() => {
-                let message = "A website does not serve SSE-KMS objects.";
-                return Err(Error::refused(ErrorCode::AccessDenied, message));
-            }
             Err(Error::AccessDenied) => {}
             other => return other,
         }

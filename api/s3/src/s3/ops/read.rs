@@ -57,9 +57,13 @@ async fn with_content<G: ObjectGateway>(
     mut reply: Reply<G::ReadBody>,
     opened: Opened<G>,
 ) -> Result<Reply<G::ReadBody>, S3Error> {
-    let Some((handle, range)) = opened.filter(|(_, range)| range.length > 0) else {
+    let Some((handle, range)) = opened else {
         return Ok(reply);
     };
+    if range.length == 0 {
+        gateway.check_named_key(&handle)?;
+        return Ok(reply);
+    }
     let stream = gateway.read_object(handle, range).await?;
     reply.content = Content::Stream {
         stream,

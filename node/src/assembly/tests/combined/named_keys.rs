@@ -198,3 +198,26 @@ fn a_restore_learns_from_the_keyring_and_holds_the_destruction() {
     assert_eq!(destroyed.record(&world).state, Destroyed);
     assert_eq!(cancelled.record(&world).state, Disabled);
 }
+
+#[test]
+fn the_report_names_backups_from_before_the_destruction() {
+    let (mut world, tenant) = with_tenant();
+    world.settle();
+    back_up_to_file(&mut world);
+    tenant.destroy(&world);
+    let show = format!("keys named show {}", tenant.key);
+    let report = world.admin(&show).to_string();
+    for known in ["automatic backup", "The backup file of"] {
+        assert!(report.contains(known), "{report}");
+    }
+    for _ in 0..2 {
+        world.advance(5 * DAY);
+        world.admin("jobs run backup");
+        world.settle();
+    }
+    back_up_to_file(&mut world);
+    let report = world.admin(&show).to_string();
+    for gone in ["automatic backup", "The backup file of"] {
+        assert!(!report.contains(gone), "{report}");
+    }
+}

@@ -22,13 +22,15 @@ pub enum NamedKeyError {
     NotFound(KeyName),
     #[error("key {0} is granted to neither this user nor this bucket")]
     NotGranted(KeyName),
+    #[error("an anonymous request cannot use a key; sign the request")]
+    Anonymous,
     #[error("key {} is {}", .0, .1.name())]
     State(KeyName, NamedKeyState),
     #[error("key {0} cannot be unwrapped on this node now; `holdfast admin status` shows why")]
     Unavailable(KeyName),
     #[error("key {0} exists or has existed; choose another name")]
     Exists(KeyName),
-    #[error("key {0} cannot be destroyed until the retentions and legal holds of {1} versions have ended")]
+    #[error("key {0} cannot be destroyed while retentions or legal holds lock {1} of its object versions")]
     Locked(KeyName, u64),
     #[error("{0}")]
     Vault(String),

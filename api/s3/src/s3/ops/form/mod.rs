@@ -154,7 +154,7 @@ where
     if let Some(checksum) = &stored.checksum {
         write_checksum(&mut reply.headers, checksum);
     }
-    write_kms(&mut reply.headers, kms_report.get());
+    write_kms(&mut reply.headers, kms_report.get().as_ref());
     echo_customer_key(&headers, &mut reply.headers);
     Ok(reply)
 }

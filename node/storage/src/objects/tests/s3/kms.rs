@@ -6,7 +6,7 @@ use raft_types::PrincipalName;
 use raft_types::named_key::{Grantee, KeyName};
 use serde_json::json;
 
-use super::support::ask::{Answer, Ask, BOB};
+use super::support::ask::{Answer, Ask, BOB, send};
 use super::support::xml::values;
 use super::support::{House, config};
 
@@ -152,11 +152,17 @@ async fn an_upload_keeps_the_default_key_of_its_creation() {
 async fn a_disabled_key_fails_only_its_own_content() {
     let house = with_keys().await;
     expect_key(&house, under("red", put()), Some("red")).await;
+    expect_key(&house, under("red", Ask::put("/books/empty", "")), Some("red")).await;
     let keys = &house.gateway.world().gateway.parts.keys;
     keys.enable_named(&KeyName::new("red").unwrap(), false)
         .await
         .unwrap();
-    for ask in [Ask::get("/books/k"), copy("/books/copy"), under("red", put())] {
+    for ask in [
+        Ask::get("/books/k"),
+        Ask::get("/books/empty"),
+        copy("/books/copy"),
+        under("red", put()),
+    ] {
         let refused = ask.ask(&house).await;
         refused.expect_error(400, "InvalidRequest");
         assert!(refused.text().contains("disabled"));
@@ -190,4 +196,37 @@ async fn a_policy_denies_every_spelling_and_replaces_no_grant() {
         .by(&house, BOB)
         .await
         .expect_error(403, "AccessDenied");
+}
+
+#[tokio::test]
+async fn anonymous_requests_use_no_key() {
+    let house = with_keys().await;
+    let policy = json!({"Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": "arn:aws:s3:::books/*"},
+    ]});
+    Ask::put("/books?policy", policy.to_string())
+        .ask(&house)
+        .await
+        .expect(204);
+    set_default("default").ask(&house).await.expect(200);
+    for ask in [put().header(SSE, "AES256"), Ask::get("/books/k")] {
+        send(&house.service, ask.unsigned()).await.expect(200);
+    }
+    expect_key(&house, put(), Some("default")).await;
+    let created = expect_key(&house, Ask::post("/books/k?uploads", ""), Some("default")).await;
+    let part = format!(
+        "/books/k?partNumber=1&uploadId={}",
+        values(created.text(), "UploadId")[0]
+    );
+    for ask in [
+        Ask::get("/books/k"),
+        Ask::head("/books/k"),
+        copy("/books/copy").header(SSE, "AES256"),
+        put(),
+        under("default", put()),
+        Ask::post("/books/k?uploads", ""),
+        Ask::put(&part, "part"),
+    ] {
+        send(&house.service, ask.unsigned()).await.expect(403);
+    }
 }

@@ -115,6 +115,10 @@ impl ObjectGateway for TestGateway {
         self.world().gateway.object_details(handle)
     }
 
+    fn check_named_key(&self, handle: &Self::Handle) -> Result<(), Error> {
+        self.world().gateway.check_named_key(handle)
+    }
+
     fn replication_status(&self, handle: &Self::Handle) -> Option<&'static str> {
         self.world().gateway.replication_status(handle)
     }
