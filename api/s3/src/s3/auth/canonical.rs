@@ -28,6 +28,8 @@ pub(super) enum Spelling {
     Normal,
     /// As it was sent.
     Sent,
+    /// As it was sent, without sorting the values of a repeated parameter. minio-go signs this way.
+    Unsorted,
 }
 
 /// The spellings to try, the usual one first.
@@ -74,12 +76,14 @@ impl CanonicalRequest<'_> {
             let (name, value) = given.sent;
             given.name != name || given.value != value
         });
+        let has_repeats = !self.query.parameters().is_sorted_by(|a, b| a.name < b.name);
         SPELLINGS
             .into_iter()
             .skip(1)
             .filter(move |(path, query)| {
                 (path_differs || *path == Spelling::Normal) && (query_differs || *query == Spelling::Normal)
             })
+            .chain(has_repeats.then_some((Spelling::Normal, Spelling::Unsorted)))
             .map(|(path, query)| self.hash_spelled(path, query))
     }
 
@@ -101,7 +105,7 @@ impl CanonicalRequest<'_> {
         sink.put(b"\n");
         sink.put(match path {
             Spelling::Normal => self.path.as_bytes(),
-            Spelling::Sent => self.parts.uri.path().as_bytes(),
+            Spelling::Sent | Spelling::Unsorted => self.parts.uri.path().as_bytes(),
         });
         sink.put(b"\n");
         self.write_query(sink, query);
@@ -138,6 +142,12 @@ impl CanonicalRequest<'_> {
                 let mut sent: Vec<_> = signed.map(|given| given.sent).collect();
                 sent.sort_unstable();
                 sent.into_iter().for_each(|(name, value)| put(name, value));
+            }
+            Spelling::Unsorted => {
+                let sent = self.parts.uri.query().unwrap_or_default().split('&');
+                sent.map(|given| given.split_once('=').unwrap_or((given, "")))
+                    .filter(|(name, _)| *name != SIGNATURE)
+                    .for_each(|(name, value)| put(name, value));
             }
         }
     }

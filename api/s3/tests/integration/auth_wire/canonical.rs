@@ -129,6 +129,24 @@ fn a_query_is_sorted_and_spelled_one_way() {
 }
 
 #[test]
+fn repeated_values_may_be_signed_unsorted() {
+    let draft = Draft::new("GET", "/bucket")
+        .query("events", "a")
+        .query("events", "b");
+    let (request, unused) = draft.clone().sign_header();
+    let canonical = draft
+        .header("x-amz-date", crate::auth_signer::DATE)
+        .header("x-amz-content-sha256", crate::auth_signer::EMPTY_SHA256)
+        .canonical()
+        .replace("a&events=b", "b&events=a");
+    let request = request
+        .replace(&unused, &crate::auth_signer::sign(&canonical))
+        .replace("a&events=b", "b&events=a");
+    assert_eq!(verify(&request), Ok(()));
+    assert!(verify(&request.replace("events=a", "events=a&events=c")).is_err());
+}
+
+#[test]
 fn a_query_that_was_signed_as_it_was_sent_is_verified() {
     // Some clients sort what they send and encode nothing again.
     for sent in ["prefix=a/b", "prefix=a+b&max-keys=2", "a=%2f", "b=:&a=@"] {
