@@ -57,6 +57,15 @@ fn notification_rules_select_by_target_event_and_key() {
 }
 
 #[test]
+fn post_selects_the_events_of_forms() {
+    let rules = notification(&TOPIC.replace("ObjectTagging:*", "ObjectCreated:Post")).unwrap();
+    assert!(rules.to_xml().contains("s3:ObjectCreated:Post"));
+    let mut events = EventName::ALL.to_vec();
+    events.retain(|event| rules.rule_for("bus", *event, "a&b/c.png").is_some());
+    assert_eq!(events, [EventName::Put, EventName::CompleteMultipartUpload]);
+}
+
+#[test]
 fn refused_notification_rules_name_the_cause() {
     for (rules, cause) in [
         (TOPIC.replace("ObjectTagging", "ObjectAccessed"), "never sent"),

@@ -36,12 +36,14 @@ events! {
 }
 
 impl EventName {
-    /// Whether `pattern` is its name, the wildcard of its group, or its name in MinIO.
+    /// Whether `pattern` is its name, the wildcard of its group, or an alias.
     pub fn is_selected_by(self, pattern: &str) -> bool {
         if let Some(group) = pattern.strip_suffix(":*") {
             return self.name().rsplit_once(':').is_some_and(|(own, _)| own == group);
         }
         match pattern {
+            // A form is stored as either, depending on its size.
+            "s3:ObjectCreated:Post" => matches!(self, Self::Put | Self::CompleteMultipartUpload),
             "s3:ObjectCreated:PutTagging" => self == Self::TaggingPut,
             "s3:ObjectCreated:DeleteTagging" => self == Self::TaggingDelete,
             "s3:ObjectCreated:PutRetention" => self == Self::RetentionPut,

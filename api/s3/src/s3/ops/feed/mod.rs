@@ -23,8 +23,19 @@ pub(crate) use reader::Waiters;
 
 const DEFAULT_WAIT_SECONDS: u32 = 20;
 const MAX_WAIT_SECONDS: u32 = 60;
+/// Likely mistakes for `after`. Ignoring one would skip events without an error.
+const MISNAMED_CURSORS: [&str; 5] = ["cursor", "Cursor", "continuation-token", "marker", "start-after"];
 
 pub(super) async fn get_changes<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {
+    for name in MISNAMED_CURSORS {
+        if let Some(value) = call.query.get(name) {
+            return Err(S3Error::invalid_argument(
+                name,
+                value,
+                "Pass the cursor as `after`.",
+            ));
+        }
+    }
     let wait = parameter::number(call.query, "wait")?.unwrap_or(DEFAULT_WAIT_SECONDS);
     let deadline = Instant::now() + Duration::from_secs(wait.min(MAX_WAIT_SECONDS).into());
     let limit = parameter::limit(call.query, "max-keys", parameter::MAX_PAGE)?.max(1);

@@ -105,6 +105,13 @@ async fn reader_sees_only_what_it_may_list() {
 }
 
 #[tokio::test]
+async fn misnamed_cursor_is_refused() {
+    let house = House::with_books();
+    let answer = Ask::get("/books?changes&cursor=x").ask(&house).await;
+    answer.expect_error(400, "InvalidArgument");
+}
+
+#[tokio::test]
 async fn cursor_ends_with_its_bucket() {
     let house = House::with_books();
     let target = format!("/books?changes&{}", after(&page(&house, ALICE, "wait=0").await));
