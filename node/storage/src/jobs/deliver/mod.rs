@@ -131,9 +131,26 @@ impl Deliver {
         let lag = oldest.map_or(0, |oldest| now().0.saturating_sub(oldest.0));
         metrics::gauge!(names::EVENTS_LAG).set(lag as f64 / 1e3);
         let status = &shared.local_status;
-        status.set_lasting_problem("event targets", all().find_map(Delivery::failure_problem));
-        status.set_problem("dropped events", all().find_map(Delivery::drop_problem));
+        status.set_lasting_problem("event targets", summary(all(), Delivery::failure_problem));
+        status.set_problem("dropped events", summary(all(), Delivery::drop_problem));
     }
+}
+
+/// The first problem in full, and the targets of the others.
+fn summary<'a>(
+    deliveries: impl Iterator<Item = &'a Delivery>,
+    problem: fn(&Delivery) -> Option<String>,
+) -> Option<String> {
+    let mut affected = deliveries.filter(|delivery| problem(delivery).is_some());
+    let first = problem(affected.next()?)?;
+    let mut targets: Vec<_> = affected.map(|other| other.status.target.as_str()).collect();
+    let count = targets.len();
+    if count == 0 {
+        return Some(first);
+    }
+    targets.sort_unstable();
+    targets.dedup();
+    Some(format!("{first} (and {count} more, for {})", targets.join(", ")))
 }
 
 fn load(gateway: &Gateway, view: &View, bucket: BucketId) -> Result<Vec<Delivery>, JobError> {
@@ -200,5 +217,32 @@ impl Delivery {
             "{} events of bucket {} were dropped because target {} fell too far behind; its consumer must list the bucket",
             self.status.dropped, self.bucket_name, self.status.target
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_names_every_failing_target() {
+        let all = ["healthy", "a", "c", "b", "c"].map(|target| Delivery {
+            bucket_name: "photos".parse().unwrap(),
+            status: DeliveryStatus {
+                target: target.to_owned(),
+                pending: 1,
+                oldest: None,
+                dropped: 0,
+                dropped_at: None,
+            },
+            attempts: Attempts {
+                failure: (target != "healthy").then(|| (Instant::now(), "refused".to_owned())),
+                ..Attempts::default()
+            },
+        });
+        let of_first = |count| summary(all.iter().take(count), Delivery::failure_problem);
+        assert_eq!(of_first(1), None);
+        assert!(of_first(2).unwrap().ends_with("target a: refused"));
+        assert!(of_first(5).unwrap().ends_with("(and 3 more, for b, c)"));
     }
 }
