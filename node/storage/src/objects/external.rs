@@ -11,7 +11,7 @@ use node_backend::plain::{Head, PlainStore};
 use node_backend::{ErrorKind, Operation, Reply};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObject, TransferChange};
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{Content, MetadataPair, ObjectRecord, StorageClass, TransferSpec};
 use raft_types::{BackendName, BucketId, ETag, MillisUtc, ObjectKey, Record, TransferId, limits, reserved};
@@ -62,12 +62,13 @@ impl Source {
             Err(error) if error.is_not_found() => return Ok(None),
             head => head?,
         };
-        self.in_default_class(found_original(key, head)?).map(Some)
+        self.adapted(found_original(key, head)?).map(Some)
     }
 
-    /// Gives an original the bucket's default storage class.
-    pub(super) fn in_default_class(&self, mut found: FoundOriginal) -> Result<FoundOriginal, RewriteError> {
+    /// Gives an original the bucket's default storage class, and only metadata that every node knows.
+    pub(super) fn adapted(&self, mut found: FoundOriginal) -> Result<FoundOriginal, RewriteError> {
         let parts = &self.gateway.parts;
+        drop_unsupported(&parts.metadata.local(), &mut found.object.metadata)?;
         let policy = parts.backends.policy();
         if !policy.classes.defined.is_empty()
             && let Some(bucket) = queries::bucket(&parts.metadata.local(), self.bucket)?
@@ -119,6 +120,14 @@ impl Source {
             )
             .await?)
     }
+}
+
+/// An earlier release would take a website redirect for user metadata.
+fn drop_unsupported(tables: &impl ReadTables, metadata: &mut Vec<MetadataPair>) -> Result<(), Fault> {
+    if !queries::has_feature(tables, Feature::Websites)? {
+        metadata.retain(|pair| pair.name != reserved::WEBSITE_REDIRECT);
+    }
+    Ok(())
 }
 
 pub(super) fn found_original(key: &ObjectKey, head: Head) -> Result<FoundOriginal, RewriteError> {
@@ -247,5 +256,28 @@ impl External {
             range.length,
             memory,
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_machine::MemoryTables;
+
+    use super::*;
+    use crate::testing::World;
+
+    #[tokio::test]
+    async fn a_redirect_needs_its_feature() {
+        let pairs = ["color", reserved::WEBSITE_REDIRECT].map(|name| MetadataPair {
+            name: name.to_owned(),
+            value: "/a".to_owned(),
+        });
+        let mut metadata = pairs.to_vec();
+        let world = World::new().await;
+        drop_unsupported(&world.metadata.local(), &mut metadata).unwrap();
+        assert_eq!(metadata, pairs);
+        drop_unsupported(&MemoryTables::default(), &mut metadata).unwrap();
+        assert_eq!(metadata, pairs[..1]);
+        world.finish().await;
     }
 }

@@ -107,7 +107,7 @@ impl Source {
         }
         let opened = self.open_original(key, id).await?;
         let head = &opened.details.head;
-        let mut found = self.in_default_class(found_original(key, head.clone())?)?;
+        let mut found = self.adapted(found_original(key, head.clone())?)?;
         found.modified = listed_time.unwrap_or(found.modified);
         if state.external.is_some() && !state.has_tag(head) {
             let found = vec![found.clone()];
