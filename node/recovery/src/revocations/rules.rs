@@ -1,4 +1,4 @@
-//! A bucket keeps the rules and the website that both states have. Its replication role is that of the later state.
+//! A bucket keeps the rules, website and hosts that both states have. Its replication role is that of the later state.
 
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation};
@@ -21,6 +21,13 @@ pub(crate) fn carry(
     let (revoked, warnings) = (&mut report.revoked, &mut report.warnings);
     let view = draft.view();
     let step = |revocation| RecoveryStep::Revoke(Box::new(revocation));
+    for (host, bucket) in queries::website_hosts(&view)? {
+        if queries::website_host(later, host.clone())? != Some(bucket) {
+            let what = format!("the earlier assignment of website host {host}");
+            draft.apply(step(Revocation::Host(host)), &what)?;
+            revoked.insert(what);
+        }
+    }
     for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
         let name = &record.name;
         let exists = queries::bucket(later, bucket)?.is_some_and(|later| later.created == record.created);

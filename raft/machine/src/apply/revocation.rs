@@ -11,6 +11,7 @@ use raft_types::records::{
     UserRecord, VersionEntry,
 };
 use raft_types::replication::{Role, SiteKey};
+use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, PrincipalName, TokenId};
 
 use super::context::Context;
@@ -41,6 +42,9 @@ pub enum Revocation {
     /// Replaces a bucket's replication role and user.
     #[doc(hidden)]
     Role(BucketId, Option<Role>, Option<PrincipalName>),
+    /// Frees a website's host name.
+    #[doc(hidden)]
+    Host(String),
 }
 
 pub(super) fn apply<T: ReadTables>(
@@ -95,6 +99,7 @@ pub(super) fn apply<T: ReadTables>(
             site.user = user;
             context.put(&SiteKey { bucket }, &site);
         }
+        Revocation::Host(host) => context.delete(&WebsiteHostKey { host }),
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),
     }

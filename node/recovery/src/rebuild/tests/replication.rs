@@ -2,6 +2,7 @@
 
 use raft_types::document::{KINDS, PutDocument};
 use raft_types::replication::{Origin, Replica, ReplicationChange, Revisions};
+use raft_types::website::AssignHost;
 use raft_types::{BucketId, ClusterId, MillisUtc, VersionId};
 
 use super::*;
@@ -64,9 +65,18 @@ async fn a_late_replica_stays_beneath() {
 async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
     let mut site = standby().await;
     put_documents(&site.old, "rule").await;
+    let assign = |host: &str, bucket| {
+        Command::AssignHost(Box::new(AssignHost {
+            host: host.to_owned(),
+            bucket,
+        }))
+    };
+    execute(&site.old, assign("kept.test", Some(BUCKET))).await;
+    execute(&site.old, assign("freed.test", Some(BUCKET))).await;
     site.back_up().await;
     let fork = site.old.metadata.local().applied_index() + 1;
     put_documents(&site.old, "").await;
+    execute(&site.old, assign("freed.test", None)).await;
     execute(
         &site.old,
         Command::replication(BUCKET, ReplicationChange::Promote),
@@ -84,7 +94,9 @@ async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
     let mut draft = Draft::new(staging);
     let mut report = AccessReport::default();
     rules::carry(&mut draft, &site.old.metadata.local(), fork, &mut report).unwrap();
-    assert_eq!(report.revoked.len(), KINDS.len() + 1);
+    assert_eq!(report.revoked.len(), KINDS.len() + 2);
+    let hosts = queries::website_hosts(&draft.view()).unwrap();
+    assert_eq!(hosts, [("kept.test".to_owned(), BUCKET)]);
     assert!(!raft_machine::replication::is_standby(&draft.view(), BUCKET).unwrap());
     for &(kind, _) in KINDS {
         assert_eq!(queries::document(&draft.view(), BUCKET, kind).unwrap(), None);
