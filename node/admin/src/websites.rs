@@ -64,18 +64,33 @@ impl Websites for Administrator {
             None => None,
         };
         let host = request.host.to_ascii_lowercase();
-        let command = service.query(move |tables| assignment(tables, host, bucket));
+        let domain = service.config.lock().cluster.file.website_domain.clone();
+        let domain = domain.map(|domain| domain.to_ascii_lowercase());
+        let command = service.query(move |tables| assignment(tables, host, bucket, domain.as_deref()));
         service.change_bucket(command.await?).await?;
         audit!(INFO, "admin.website_host", %admin, host = %request.host, bucket = request.bucket.as_deref(), "admin assigned or freed a host name");
         Ok(Response::new(request))
     }
 }
 
-fn assignment(tables: &View, host: String, bucket: Option<BucketId>) -> Result<Command, Error> {
+fn assignment(
+    tables: &View,
+    host: String,
+    bucket: Option<BucketId>,
+    domain: Option<&str>,
+) -> Result<Command, Error> {
     require(tables, Feature::Websites)?;
     if !node_config::is_host_name(&host) {
         let rule = "give a host name such as www.example.com, without scheme, port or `*`";
         return Err(Error::Invalid(rule.to_owned()));
+    }
+    if let Some(label) = domain.and_then(|domain| host.strip_suffix(domain)?.strip_suffix('.'))
+        && let Ok(name) = label.parse::<raft_types::BucketName>()
+        && let Some((named, _)) = queries::bucket_by_name(tables, &name).map_err(fault)?
+        && bucket.is_some_and(|bucket| bucket != named)
+    {
+        let problem = format!("{host} is the address of bucket {name}; choose another host");
+        return Err(Error::Refused(problem));
     }
     let hosts = queries::website_hosts(tables).map_err(fault)?;
     let holder = hosts.iter().find(|(known, _)| *known == host);

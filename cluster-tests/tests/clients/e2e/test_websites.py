@@ -63,3 +63,10 @@ def test_custom_host_redirect_and_cors(cluster, visit, s3, bucket, site):
     rule = {"AllowedOrigins": [origin], "AllowedMethods": ["GET"], "AllowedHeaders": ["x-app"]}
     s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [rule]})
     assert page.evaluate(fetch, site + "health") == SITE["health"]
+
+
+def test_host_of_another_bucket_is_refused(cluster, s3, bucket):
+    s3.create_bucket(Bucket="neighbor")
+    refused = cluster.try_admin("buckets", "website", "host", "neighbor.localhost", bucket)
+    s3.delete_bucket(Bucket="neighbor")
+    assert "is the address of bucket neighbor" in refused.stderr

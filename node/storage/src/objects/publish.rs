@@ -69,6 +69,10 @@ impl Gateway {
         if block.block_public_policy || block.restrict_public_buckets {
             return Err(blocked());
         }
+        if error.is_some_and(|key| key.starts_with('/')) {
+            let message = "Give the error document's key without a leading slash, such as 404.html.";
+            return Err(Error::refused(ErrorCode::InvalidArgument, message));
+        }
         let stored = view.decide(guarded.bucket.id, |view, id| {
             let document = queries::document(view.tables(), *id, WEBSITE).map_err(state_fault)?;
             let declaration = queries::declaration(view.tables(), *id).map_err(state_fault)?;

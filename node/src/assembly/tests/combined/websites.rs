@@ -86,6 +86,7 @@ fn serves_pages_and_redirects() {
          <Redirect><ReplaceKeyPrefixWith>#/</ReplaceKeyPrefixWith>\
          <HttpRedirectCode>307</HttpRedirectCode></Redirect></RoutingRule></RoutingRules>",
     );
+    assert!(refusal(&mut world, &PUBLISH.replace("404", "/404")).contains("leading slash"));
     for private in ["GET /", "GET /a%20b", "GET /moved", "GET /missing"] {
         assert_eq!(visit(&world, private, &[]).status, 403, "{private}");
     }
