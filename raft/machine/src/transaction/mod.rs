@@ -39,6 +39,7 @@ const HOT: &[Table] = &[
     Table::Reservations,
     Table::Keys,
     Table::Feeds,
+    Table::Sites,
 ];
 
 /// Limit of rows carried to the next transaction. Beyond it the cache starts empty.
