@@ -57,14 +57,14 @@ pub(crate) enum NamedKeysCommand {
 
 #[derive(Args)]
 pub(crate) struct Key {
-    /// The key.
+    /// The name of the key.
     name: String,
 }
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("grantee").required(true).args(["user", "bucket"])))]
 pub(crate) struct Grant {
-    /// The key.
+    /// The name of the key.
     name: String,
     /// A user, in every bucket that it can access.
     #[arg(long)]

@@ -73,11 +73,11 @@ impl Write {
         })
     }
 
-    /// Uses the default key of SSE-KMS.
-    fn with_kms(mut self) -> Self {
+    /// Uses the default key of SSE-KMS, which needs encryption.
+    fn with_kms(mut self, world: &World) -> Option<Self> {
         self.headers.retain(|header| !CUSTOMER_KEY.contains(header));
         self.headers.push(super::named_keys::KMS);
-        self
+        (world.config["encryption"]["enabled"] == true).then_some(self)
     }
 
     fn path(&self) -> String {
@@ -145,19 +145,19 @@ pub(super) fn upload_in_parts(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn put_with_kms(world: &mut World) -> Option<()> {
-    let write = Write::new(world)?.with_kms();
+    let write = Write::new(world)?.with_kms(world)?;
     let body = world.new_body();
     put_body(world, write, &body)
 }
 
 pub(super) fn copy_with_kms(world: &mut World) -> Option<()> {
     let (source, body) = any_source(world)?;
-    let write = Write::new(world)?.with_kms();
+    let write = Write::new(world)?.with_kms(world)?;
     copy_from(world, write, &source, body)
 }
 
 pub(super) fn upload_with_kms(world: &mut World) -> Option<()> {
-    let write = Write::new(world)?.with_kms();
+    let write = Write::new(world)?.with_kms(world)?;
     upload(world, write)
 }
 

@@ -91,6 +91,9 @@ pub(super) fn rotate_default_key(world: &mut World) -> Option<()> {
 
 /// Destroys a key in a bucket whose other objects must not notice.
 pub(super) fn shred(world: &mut World) -> Option<()> {
+    if world.config["encryption"]["enabled"] == false {
+        return None;
+    }
     let bucket = world.any_bucket()?;
     heal(world);
     let tenant = Tenant::new(world, &bucket);

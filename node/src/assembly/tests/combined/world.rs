@@ -116,7 +116,7 @@ impl World {
             "backends": [world.new_backend(), world.new_backend()],
             "remotes": [{"name": "remote", "path": world.new_folder("remote")}],
             "users": [{"name": OWNER, "access_key_id": OWNER, "secret_access_key": SECRET, "allowed_buckets": ["*"]}],
-            "encryption": {"enabled": seed & 1 > 0, "master_key": world.new_master_key()},
+            "encryption": {"enabled": seed & (1 | super::named_keys::NAMED) > 0, "master_key": world.new_master_key()},
             "replication": {"factor": 1},
             "rebalance": {"strategy": "spread"},
             "garbage": {"min_age": "0s"},
