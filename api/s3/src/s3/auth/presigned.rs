@@ -68,8 +68,8 @@ fn validity(text: &str) -> Result<i64, AuthError> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(AuthError::QueryMalformed("X-Amz-Expires should be a number"));
     }
-    if digits.len() < text.len() || digits.bytes().all(|byte| byte == b'0') {
-        return Err(AuthError::QueryMalformed("X-Amz-Expires must be positive"));
+    if digits.len() < text.len() {
+        return Err(AuthError::QueryMalformed("X-Amz-Expires must be non-negative"));
     }
     digits.parse().ok().filter(|seconds| *seconds <= MAX_EXPIRES).ok_or(AuthError::QueryMalformed(
         "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be less \

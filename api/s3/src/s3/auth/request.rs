@@ -328,7 +328,8 @@ fn presigned<'r>(
     if date.seconds().saturating_sub(server) > ALLOWED_SKEW {
         return Err(AuthError::NotYetValid);
     }
-    if server > expires {
+    // A validity of zero seconds admits nothing, even if the signer's clock is ahead.
+    if server > expires || expires == date.seconds() {
         return Err(AuthError::Expired { expires, server });
     }
     let in_header = header::single(&parts.headers, "x-amz-content-sha256")?.map(String::from_utf8_lossy);

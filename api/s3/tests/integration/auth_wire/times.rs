@@ -58,6 +58,18 @@ fn a_presigned_request_is_good_until_it_expires() {
 }
 
 #[test]
+fn a_validity_of_zero_is_always_expired() {
+    for expires in ["0", "000"] {
+        let sent = Draft::new("GET", "/b/k").presign(expires);
+        for time in [now() - seconds(900), now(), now() + seconds(1)] {
+            let error = verify_at(&sent, time).expect_err("expired");
+            assert_eq!(error.code(), ErrorCode::AccessDenied);
+            assert_eq!(error.reason(), "expired");
+        }
+    }
+}
+
+#[test]
 fn a_presigned_request_is_good_for_one_second_to_seven_days() {
     for expires in ["1", "604800", "0060"] {
         assert_eq!(
@@ -74,8 +86,6 @@ fn a_presigned_request_is_good_for_one_second_to_seven_days() {
         Ok(())
     );
     let wrong = [
-        "0",
-        "000",
         "-1",
         "-0",
         "604801",
