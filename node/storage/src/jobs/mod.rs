@@ -330,7 +330,6 @@ impl Jobs {
         jobs.spawn(keep_lock_clock::KeepLockClock);
         jobs.spawn(keep_session::KeepSession(lost));
         jobs.spawn(notify::Notify::default());
-        jobs.spawn(deliver::Deliver::default());
         jobs.spawn(named_keys::RenewShares::default());
         jobs.spawn(prove_keys::ProveKeys::default());
         jobs.spawn(skip_unreachable::SkipUnreachable::default());
@@ -352,6 +351,7 @@ impl Jobs {
         jobs.add(|_| collect::Collect);
         jobs.add(|_| convert::Convert::<true>::default());
         jobs.add(|_| convert::Convert::<false>::default());
+        jobs.add(|_| deliver::Deliver::default());
         jobs.add(|_| drain::Drain);
         jobs.add(|_| history::History::default());
         jobs.add(|_| trim_feeds::TrimFeeds);

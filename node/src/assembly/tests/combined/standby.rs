@@ -264,7 +264,7 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// The standby also returns what was permanently deleted here, or undone by a restore.
+/// The standby returns its own write, and after a recovery whatever is missing here.
 fn accept_returned(world: &mut World, bucket: &str) {
     let mut seen = world.observe();
     for (name, version) in world.model.versions() {
