@@ -308,10 +308,13 @@ async fn sec_8_a_header_that_means_something_is_signed() {
 #[tokio::test]
 async fn sec_9_a_presigned_request_is_good_for_what_it_says() {
     let house = house();
-    for expires in ["0", "-1", "604801", "99999999999999999999", "x", ""] {
+    for expires in ["-1", "604801", "99999999999999999999", "x", ""] {
         let answer = send(&house.service, Ask::get("/books/k").presign(ALICE, expires)).await;
         answer.expect_error(400, "AuthorizationQueryParametersError");
     }
+    send(&house.service, Ask::get("/books/k").presign(ALICE, "0"))
+        .await
+        .expect_error(403, "AccessDenied");
     let old = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(120);
     send(&house.service, Ask::get("/books/k").at(old).presign(ALICE, "60"))
         .await
