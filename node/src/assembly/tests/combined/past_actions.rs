@@ -124,6 +124,9 @@ fn return_to(world: &mut World, bucket: &str, mut request: Value, contents: &Con
     let done = world.restore_objects(request).unwrap();
     let seen = world.observe();
     assert_eq!(seen.buckets[bucket].contents(CLIENT_KEYS), *contents, "{done:?}");
+    // A restore treats suspended versioning as enabled.
+    let versioning = world.model.buckets[bucket].versioning.clone();
+    world.model.bucket(bucket).versioning = versioning.replace("Suspended", "Enabled");
     for changed in done.first_keys {
         let mut name = Name {
             bucket: bucket.to_owned(),
@@ -142,6 +145,7 @@ fn return_to(world: &mut World, bucket: &str, mut request: Value, contents: &Con
             world.backup_file = None;
         }
     }
+    world.model.bucket(bucket).versioning = versioning;
     if done.restored + done.replaced > 0 {
         world.coverage.events.insert(Event::Undeleted);
     }
