@@ -31,6 +31,7 @@ scenarios! {
     restored_exports_overwrite_nothing: (2, "undo_export"),
     restored_uploads_stay_open: (2, "undo_completion"),
     restored_settings_keep_replicas: (2, "put undo_factor"),
+    lost_imports_stay_listed: (2, "import commit_imports wait undo_factor wait"),
     intact_chunks_are_merged: (1, "change_factor put put put put put put put put corrupt_both_replicas", Merged),
     three_nodes_recover: (19, "put upload_in_parts drill undo_export"),
     packed_shards_are_rebuilt_and_replaced: (25, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Packed, Reconstructed),

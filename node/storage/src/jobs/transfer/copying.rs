@@ -5,9 +5,15 @@ use raft_machine::queries::{self, KeyWriter, ListEntry, ListStart};
 use raft_types::ObjectKey;
 use raft_types::commands::{ObjectKeys, TransferChange};
 use raft_types::limits::TRANSFER_KEYS;
+use raft_types::records::ObjectRecord;
 
 use super::run::{CHANGED, Run, Step, object_key};
 use crate::objects::{RewriteError, TakenOver};
+
+const LOST_IN_RESTORE: RewriteError = RewriteError::Impossible(
+    "its original is missing, and may have been deleted before the cluster was restored; put the original back, or \
+     upload or delete the object with an S3 client",
+);
 
 impl Run {
     /// Repeats deletions, copies external content into blobs and deletes originals, as far as the transfer asks for it.
@@ -116,6 +122,9 @@ impl Run {
                 }
                 Ok(false) => {}
                 Err(RewriteError::Store(error)) if error.is_not_found() && self.is_gone(key).await? => {
+                    if self.may_have_deleted_original(&object)? {
+                        return Err(LOST_IN_RESTORE);
+                    }
                     self.forget(vec![key.as_str().to_owned()], TransferChange::Remove)
                         .await?;
                     return Err(RewriteError::Impossible(
@@ -125,6 +134,14 @@ impl Run {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// An earlier incarnation may have committed the import, and deleted the original after a copy that this one does
+    /// not know. Such a version is lost, and must stay listed: a client that mirrors the bucket would repeat a removal.
+    fn may_have_deleted_original(&self, object: &ObjectRecord) -> Result<bool, RewriteError> {
+        let identity = queries::identity(&self.shared.metadata.local())?;
+        let is_earlier = identity.is_some_and(|now| object.version.incarnation < now.incarnation.counter);
+        Ok(is_earlier && self.row.spec.backend.is_some())
     }
 
     /// Writes the current versions to the store.
