@@ -145,7 +145,8 @@ impl Leaving {
         let losses = all_losses(node, Some(self.name.clone())).await?;
         form.write(&losses, |losses| show_losses(losses))?;
         eprintln!(
-            "holdfast: without backend {}, {} objects and uploads are permanently lost",
+            "holdfast: without backend {}, {} objects and uploads have no healthy replica, and are permanently lost \
+             unless repair can salvage them",
             self.name,
             losses.len()
         );

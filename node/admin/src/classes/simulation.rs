@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use api_admin::proto::{BackendPreview, MovePreview};
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_common::human::{bytes, span};
-use node_planner::repair::{Goals, Hold, Preview, preview};
+use node_planner::repair::{Goals, Hold, Preview, may_salvage, preview};
 use node_storage::jobs::goals;
 use node_storage::replicas::{Backends, StoragePolicy};
 use raft::View;
@@ -41,6 +41,8 @@ pub(crate) struct Simulation<'a> {
     holds: BTreeMap<Hold, u64>,
     /// Blobs that their sound replicas and shards cannot recover.
     lost: u64,
+    /// Those of the lost blobs that repair will try to salvage.
+    salvageable: u64,
     /// Blobs that survive fewer failures after the move.
     weakened: u64,
     result: MovePreview,
@@ -56,6 +58,7 @@ impl<'a> Simulation<'a> {
             tallies: BTreeMap::new(),
             holds: BTreeMap::new(),
             lost: 0,
+            salvageable: 0,
             abandoned: None,
             weakened: 0,
             result: MovePreview::default(),
@@ -135,6 +138,7 @@ impl<'a> Simulation<'a> {
         // The planner's preview assumes that every suspect replica turns out to be sound.
         if record.redundancy() == 0 {
             self.lost += 1;
+            self.salvageable += u64::from(may_salvage(&record.replicas));
             return;
         }
         let planned = preview(self.goals.of(record), record);
@@ -226,6 +230,13 @@ impl<'a> Simulation<'a> {
                 "{} blobs have no sound replica and too few sound shards, so they cannot move and are not counted \
                  as moving; `holdfast admin backends lost` lists their objects",
                 scaled(self.lost)
+            ));
+        }
+        if self.salvageable > 0 {
+            self.result.warnings.push(format!(
+                "repair will try to salvage {} of those blobs from removed or damaged replicas, so their objects may \
+                 survive",
+                scaled(self.salvageable)
             ));
         }
         if self.weakened > 0 {

@@ -30,5 +30,6 @@ pub use page::{Batch, Lane, Page, pending_backends, plan_batch, plan_page, plan_
 pub use policy::{Policies, Policy};
 pub use preview::{Preview, preview};
 pub use rebalance::{Balance, Load, Move};
+pub use salvage::may_salvage;
 pub use step::{Obstacle, Step, next_step};
 pub use suspicions::{SUSPICION_WINDOW_MILLIS, Suspicions};

@@ -22,10 +22,20 @@ pub(super) fn salvage(
     let mut untried = record.replicas.clone();
     untried
         .retain(|file| policy.is_source(file.backend) && !findings.unsalvageable.contains(&file.address()));
-    let sources = whole_replicas(&untried).or_else(|| enough_shards(&untried))?;
+    let sources = sources(&untried)?;
     let stored = record.content.as_ref()?.stored;
     let target = Copies::new(policy, record, findings, stored).target(pending)?;
     Some(Action::Salvage { sources, target })
+}
+
+/// Whether repair will try to salvage a blob of which only these files remain, none of them sufficient and healthy.
+#[doc(hidden)]
+pub fn may_salvage(files: &[Replica]) -> bool {
+    sources(files).is_some()
+}
+
+fn sources(files: &[Replica]) -> Option<Vec<Replica>> {
+    whole_replicas(files).or_else(|| enough_shards(files))
 }
 
 /// A replica that is being removed may be intact, and several corrupt ones may have every chunk between them.

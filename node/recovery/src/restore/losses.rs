@@ -7,6 +7,7 @@ use node_backend::plain::ScanQuery;
 use node_cluster::attachment::stores::{open_backend, open_remote};
 use node_config::Config;
 use node_crypto::keys::{KeyState, Keyring};
+use node_planner::repair::may_salvage;
 use node_server::lifecycle::chain;
 use node_storage::lock_text::lock_of;
 use node_storage::rows;
@@ -15,7 +16,7 @@ use raft_machine::history;
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_types::keys::TransferKey;
 use raft_types::records::{
-    Content, ObjectRecord, Replica, ReplicaState, TransferSpec, VersionEntry, VersionName,
+    BlobRecord, Content, ObjectRecord, Replica, ReplicaState, TransferSpec, VersionEntry, VersionName,
 };
 use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
 
@@ -258,7 +259,11 @@ impl Check<'_> {
                 .content
                 .as_ref()
                 .and_then(|content| Some((content.bucket.0, content.frame.sealing.as_ref()?.key_version.0)));
-            if !row.has_copy() {
+            if !row.is_recoverable(is_present) && self.may_salvage(blob, &row)? {
+                return Ok(Some(
+                    "only removed or damaged replicas were found, which repair will try to salvage",
+                ));
+            } else if !row.has_copy() {
                 let has_shards = row.replicas.iter().any(is_present);
                 return Ok(Some(if has_shards {
                     "too few of its shards were found"
@@ -274,6 +279,13 @@ impl Check<'_> {
             }
         }
         Ok(None)
+    }
+
+    fn may_salvage(&self, blob: BlobId, row: &BlobRecord) -> Result<bool, RebuildError> {
+        let found = self.catalog.listed(blob)?;
+        let mut files = row.replicas.clone();
+        files.retain(|file| found.contains(&file.address()));
+        Ok(may_salvage(&files))
     }
 }
 

@@ -13,8 +13,6 @@ use serde_json::json;
 
 use super::audit::stored_attempts;
 use super::coverage::{Event, is_encoded};
-use super::model::Name;
-use super::operators::{finish_removal, prepare_removal};
 use super::world::{Fault, World};
 
 pub(super) fn restart(world: &mut World) -> Option<()> {
@@ -65,47 +63,6 @@ fn limit(world: &mut World, key: &'static str) -> Option<()> {
     world.backends()[index][key] = json!("80KiB");
     world.fault = Some(Fault::Limit(index, key));
     world.reload();
-    Some(())
-}
-
-/// Loses a backend's data. The removal must list exactly what is lost.
-pub(super) fn empty_backend(world: &mut World) -> Option<()> {
-    let name = prepare_removal(world);
-    world.settle();
-    world.node = None;
-    fs::remove_dir_all(world.path(&name)).unwrap();
-    world.new_folder(&name);
-    world.start();
-    let report = world.admin(&format!("backends remove {name} --accept-loss --yes --detach"));
-    let losses = report.as_array().unwrap();
-    for loss in losses {
-        let text = |field: &str| loss[field].as_str().map(str::to_owned);
-        // The id of a removed version is followed by a note.
-        let Some(id) = text("version").filter(|id| !id.ends_with(')')) else {
-            continue;
-        };
-        let name = Name {
-            bucket: text("bucket")?,
-            key: text("key")?,
-            id,
-        };
-        let version = world.model.get(&name).unwrap();
-        assert!(
-            world.may_lose(version) || version.is_lost(),
-            "{name:?} had one replica"
-        );
-        world.model.lose(&name);
-    }
-    finish_removal(world, &name);
-    world.model = world.with_snapshot_losses(world.model.clone(), |lost, body| {
-        let had_one_replica = world.config["replication"]["factor"] == 1 || world.cold_bodies.contains(body);
-        had_one_replica
-            && losses
-                .iter()
-                .any(|loss| loss["bucket"] == lost.bucket && loss["key"] == lost.key)
-    });
-    world.past_cut = world.now();
-    world.backup_file = None;
     Some(())
 }
 

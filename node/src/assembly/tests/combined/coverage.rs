@@ -21,7 +21,7 @@ pub(super) enum Event {
     Reconstructed,
     /// The collector kept a removed replica that was due, because a salvage needed it.
     Spared,
-    /// A blob with too few intact shards got all of them back.
+    /// Repair recovered a blob that had no healthy replica and too few intact shards.
     Salvaged,
     /// An intact replica was assembled from corrupt ones.
     Merged,

@@ -7,6 +7,7 @@
 //! To add a feature, write an action that uses it and updates `World::model`, and list it in [`ACTIONS`]. An action
 //! that does not apply returns `None`, so any subset of a history can run.
 
+mod abandonment;
 mod accidents;
 mod audit;
 mod backup_checks;
@@ -97,7 +98,7 @@ const ACTIONS: &[Action] = actions! {
     1 accidents::take_backend_away,
     1 accidents::fill_backend,
     1 accidents::spend_budget,
-    1 accidents::empty_backend,
+    1 abandonment::empty_backend,
     2 accidents::corrupt_replica,
     2 recoveries::restore,
     2 recoveries::restore_after_crash,

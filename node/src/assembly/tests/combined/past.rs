@@ -1,6 +1,5 @@
 //! Bucket history and snapshots: what the oracle reads and expects of them.
 
-use api_admin::AdminClient;
 use api_admin::proto::history_client::HistoryClient;
 use api_admin::proto::{RestoreObjectsRequest, RestoreProgress, RestoreRequest};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
@@ -8,7 +7,6 @@ use raft_machine::{history, queries};
 use raft_types::history::HistoryRecord;
 use raft_types::{BucketId, MillisUtc};
 use serde_json::{Value, json};
-use tokio::net::UnixStream;
 
 use super::model::{Contents, Name, Snapshots, State};
 use super::node::elements;
@@ -89,14 +87,7 @@ impl World {
     pub(super) fn restore_objects(&mut self, request: Value) -> Result<RestoreProgress, String> {
         self.note(&request.to_string());
         let request: RestoreRequest = serde_json::from_value(request).unwrap();
-        let socket = self.path("data/admin.sock");
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
-        let outcome = runtime.block_on(async {
-            let stream = UnixStream::connect(socket).await.unwrap();
-            let node = AdminClient::over(stream).await.unwrap();
+        let outcome = self.call_admin(async |node| {
             let mut client = HistoryClient::new(node.channel());
             let mut page = RestoreObjectsRequest::default();
             page.plan = Some(client.plan_restore(request).await.unwrap().into_inner());

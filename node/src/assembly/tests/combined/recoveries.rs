@@ -141,7 +141,7 @@ impl World {
         self.model = self.with_inferred_classes(state);
     }
 
-    fn begin_incarnation(&mut self) {
+    pub(super) fn begin_incarnation(&mut self) {
         self.start();
         check_invariants(self);
         if raft_machine::queries::rebuild_pending(&self.node().view()).unwrap() {

@@ -9,10 +9,11 @@ use raft_machine::invariants::World as Rows;
 use raft_machine::queries;
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, ReplicaState};
+use serde_json::json;
 
 use super::accidents::{heal, run_scrub, shard_files};
 use super::audit::check_invariants;
-use super::classes::CODED;
+use super::classes::{CLASSES, CODED};
 use super::clients::put_coded_text;
 use super::coverage::{Event, is_encoded};
 use super::operators::wait_a_month;
@@ -47,6 +48,28 @@ pub(super) fn salvage_from_blocks(world: &mut World) -> Option<()> {
     corrupt_data_shards(world, blob, [0, 1]);
     expect_salvage(world, blob);
     Some(())
+}
+
+#[test]
+fn restore_announces_a_salvage() {
+    let mut world = World::new(CLASSES + 1);
+    let blob = put_and_encode(&mut world).unwrap();
+    let mut shards = row(&world, blob).replicas;
+    shards.retain(|file| file.shard.is_some());
+    let files = shards.iter().flat_map(|shard| shard_files(&world, blob, shard));
+    let files: Vec<_> = files.collect();
+    world.lose_metadata();
+    for path in files {
+        replica::remove(&path);
+    }
+
+    let report = world.offline("restore").unwrap_err();
+    assert!(report.contains("which repair will try to salvage"), "{report}");
+    world.offline("restore --accept-loss").unwrap();
+    world.begin_incarnation();
+    world.settle();
+    assert_eq!(world.admin("backends lost"), json!([]));
+    world.check();
 }
 
 /// Returns a new, encoded blob whose replicas are not collected yet.

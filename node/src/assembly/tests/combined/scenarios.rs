@@ -32,6 +32,7 @@ scenarios! {
     restored_uploads_stay_open: (2, "undo_completion"),
     restored_settings_keep_replicas: (2, "put undo_factor"),
     lost_imports_stay_listed: (2, "import commit_imports wait undo_factor wait"),
+    announced_salvage_follows_a_loss: (0, "toggle_versioning put:1 put:4 put:5 put:6 put:7 add_backend back_up_to_file rebalance:1 empty_backend:6", Salvaged),
     intact_chunks_are_merged: (1, "change_factor put put put put put put put put corrupt_both_replicas", Merged),
     three_nodes_recover: (19, "put upload_in_parts drill undo_export"),
     packed_shards_are_rebuilt_and_replaced: (25, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Packed, Reconstructed),

@@ -6,12 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_admin::AdminClient;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fastrand::Rng;
 use raft::{Clock, FakeClock};
 use raft_types::MillisUtc;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::net::UnixStream;
 
 use super::classes::{CLASSES, COLD};
 use super::cluster::{NAMES, THREE_NODES, new_address};
@@ -275,6 +277,18 @@ impl World {
     pub(super) fn admin(&mut self, words: &str) -> Value {
         let output = crate::cli::captured::run(&self.admin_line(words)).unwrap();
         serde_json::from_str(&output).unwrap_or_default()
+    }
+
+    /// Uses the admin API, for what the command line does not write to standard output.
+    pub(super) fn call_admin<T>(&self, call: impl AsyncFnOnce(AdminClient) -> T) -> T {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        runtime.block_on(async {
+            let stream = UnixStream::connect(self.path("data/admin.sock")).await.unwrap();
+            call(AdminClient::over(stream).await.unwrap()).await
+        })
     }
 
     /// Runs a command that waits for a job.
