@@ -77,8 +77,8 @@ async fn node_disks_pack_only_after_finalizing() {
         ));
         return;
     }
-    let cluster = Cluster::prepare(3, "").await;
-    // The earlier version does not know that section.
+    // The earlier versions do not know `history`, and the older of them does not know `integrity.scrubber_period`.
+    let cluster = Cluster::prepare(3, "integrity: {enabled: true}\n").await;
     cluster.disable_history();
     let trial = upgrade(test, cluster).await;
     for number in 0..trial.cluster.size() {
