@@ -331,7 +331,7 @@ impl Gateway {
         let Shown {
             encryption,
             looked_at: known,
-        } = sealed::shown(view.tables(), bucket, &object.content, object.size)?;
+        } = sealed::of_version(view.tables(), bucket, &object)?;
         let mut external = External::of(self, view.tables(), (id, &key, &object)).map_err(state_fault)?;
         if let Some(external) = &mut external {
             external.imports_changes = at.is_none();

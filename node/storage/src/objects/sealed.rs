@@ -5,7 +5,8 @@
 
 use api_s3::port::{Encryption, Error, PartNumber};
 use raft_machine::{ReadTables, queries};
-use raft_types::records::{BlobRecord, BucketRecord, Content, PartRecord, Suite};
+use raft_types::records::{BlobRecord, BucketRecord, Content, ObjectRecord, PartRecord, Suite};
+use raft_types::reserved::{self, KMS_KEY};
 use raft_types::{BlobId, BucketId, MillisUtc, UploadId};
 
 use super::errors::state_fault;
@@ -20,6 +21,25 @@ pub(super) struct Shown {
     pub(super) looked_at: Option<(BlobId, BlobRecord)>,
 }
 
+impl Shown {
+    const PLAIN: Self = Self {
+        encryption: Encryption::None,
+        looked_at: None,
+    };
+}
+
+/// Like [`shown`], for a version. One with a named key is encrypted even if its bucket has no key of its own.
+pub(super) fn of_version(
+    tables: &impl ReadTables,
+    bucket: &BucketRecord,
+    object: &ObjectRecord,
+) -> Result<Shown, Error> {
+    if reserved::get(&object.metadata, KMS_KEY).is_some() {
+        return of_first_blob(tables, &object.content, object.size);
+    }
+    shown(tables, bucket, &object.content, object.size)
+}
+
 /// What is shown of the encryption of `content`, of `size` bytes.
 ///
 /// # Errors
@@ -30,14 +50,15 @@ pub(super) fn shown(
     content: &Content,
     size: u64,
 ) -> Result<Shown, Error> {
-    let mut shown = Shown {
-        encryption: Encryption::None,
-        looked_at: None,
-    };
     // Nothing of it was ever encrypted.
     if bucket.key_version.is_none() {
-        return Ok(shown);
+        return Ok(Shown::PLAIN);
     }
+    of_first_blob(tables, content, size)
+}
+
+fn of_first_blob(tables: &impl ReadTables, content: &Content, size: u64) -> Result<Shown, Error> {
+    let mut shown = Shown::PLAIN;
     let first = match content {
         Content::Blob(blob) => Some(*blob),
         Content::Blobs(list) => list.pieces.first().map(|piece| piece.blob),

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::support::ask::{Answer, Ask, BOB, send};
 use super::support::xml::values;
 use super::support::{House, config};
+use crate::objects::sealed;
 
 const SSE: &str = "x-amz-server-side-encryption";
 const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
@@ -78,6 +79,23 @@ fn blob_key(house: &House, key: &str) -> Option<String> {
     named_keys::of_object(&view, &object)
         .unwrap()
         .map(|name| name.to_string())
+}
+
+/// Otherwise the key check and the read each look the blob up.
+#[tokio::test]
+async fn a_read_keeps_the_blob_row_in_a_bucket_that_has_only_named_keys() {
+    let house = with_keys().await;
+    expect_key(&house, under("red", put()), Some("red")).await;
+    let view = house.gateway.world().metadata.local();
+    let (id, bucket) = queries::bucket_by_name(&view, &"books".parse().unwrap())
+        .unwrap()
+        .unwrap();
+    assert_eq!(bucket.key_version, None);
+    let object = queries::current(&view, id, &"k".parse().unwrap())
+        .unwrap()
+        .unwrap();
+    let shown = sealed::of_version(&view, &bucket, &object).unwrap();
+    assert!(shown.looked_at.is_some());
 }
 
 #[tokio::test]
