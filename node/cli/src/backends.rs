@@ -127,8 +127,12 @@ impl BackendsCommand {
                 return Ok(backend.begin(node, BackendAction::Abandon).await?);
             }
             Self::Lost { without } => {
+                let is_preview = without.is_some();
                 let losses = all_losses(node, without).await?;
                 form.write(&losses, |losses| show_losses(losses))?;
+                if !is_preview {
+                    point_out_failing_backends(node).await?;
+                }
                 return point_out_locks(node, &losses).await;
             }
         }
@@ -211,6 +215,21 @@ async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<V
         next = page.next;
     }
     Ok(losses)
+}
+
+/// Only a preview leaves out the replicas that cannot be read now, because their backend may come back.
+async fn point_out_failing_backends(node: &mut AdminClient) -> Result<(), CallError> {
+    for backend in node.backends().await? {
+        if backend.stored_bytes > 0 && !backend.unusable_from.is_empty() {
+            eprintln!(
+                "holdfast: warning: backend {name} cannot be used from {nodes}, but this list counts on its replicas; \
+                 `holdfast admin backends lost --without {name}` lists what depends on them",
+                name = backend.name,
+                nodes = backend.unusable_from.join(", ")
+            );
+        }
+    }
+    Ok(())
 }
 
 async fn point_out_locks(node: &AdminClient, losses: &[Loss]) -> Result<(), AdminError> {

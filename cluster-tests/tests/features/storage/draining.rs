@@ -172,6 +172,9 @@ async fn a_node_that_lacks_the_key_of_a_backend_does_not_give_it_up() {
         list[0]["usable_from"] == json!(["n1", "n2"]) && list[0]["unusable_from"] == json!(["n3"])
     })
     .await;
+    let listed = admin(&cluster, 2, "backends lost").expect(0);
+    assert!(listed.words.contains("lost --without sound"), "{listed:?}");
+    assert!(!listed.words.contains("other"), "{listed:?}");
     let refused = admin(&cluster, 2, "backends remove sound --accept-loss --yes").expect(1);
     assert!(
         refused
