@@ -24,6 +24,7 @@ use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
 use crate::service::{backend_named, fault, no_outcome, require};
+use crate::transfers::OriginalPart;
 
 #[tonic::async_trait]
 impl Placement for Administrator {
@@ -80,7 +81,8 @@ impl Placement for Administrator {
             from,
         };
         let found = service.query(move |tables| {
-            let (.., object) = crate::objects::lookup(tables, &target)?;
+            let (bucket, key, object) = crate::objects::lookup(tables, &target)?;
+            let original = OriginalPart::of(tables, bucket, &key, &object, from)?;
             let spans = queries::resolve(
                 tables,
                 &object.content,
@@ -99,10 +101,15 @@ impl Placement for Administrator {
                 .map(|span| queries::blob(tables, span.blob))
                 .transpose()
                 .map_err(fault)?;
-            Ok((response, spans.first().map(|span| span.blob).zip(row.flatten())))
+            let blob = spans.first().map(|span| span.blob).zip(row.flatten());
+            Ok((response, blob, original))
         });
-        let (mut response, found) = found.await?;
+        let (mut response, found, original) = found.await?;
         service.audit_object(&admin, "VerifyObject", &bucket, &key);
+        if let Some(original) = original {
+            response.replicas.push(service.verify_original(&original).await);
+            response.next = original.next;
+        }
         if let Some((blob, row)) = found
             && let Some(content) = &row.content
         {

@@ -182,3 +182,43 @@ async fn a_node_without_a_quorum_serves_marked_reads_for_a_while() {
     cluster.leader().await;
     cluster.assert_no_orphans().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_reads_the_original_of_an_uncopied_import() {
+    let store = Store::fs("nas");
+    let cluster = Cluster::start_over(1, &[&store], "").await;
+    let folder = store.folder().join("files");
+    std::fs::create_dir(&folder).unwrap();
+    let files = [
+        ("kept", LENGTH),
+        ("empty", 0),
+        ("deleted", LENGTH),
+        ("changed", LENGTH),
+    ];
+    for (name, length) in files {
+        std::fs::write(folder.join(name), vec![7; length]).unwrap();
+    }
+    cluster.client(0).put("/bucket", "").await.expect(200);
+    admin(
+        &cluster,
+        0,
+        "import nas --bucket bucket --prefix files/ --strip-prefix",
+    )
+    .expect(0);
+    std::fs::remove_file(folder.join("deleted")).unwrap();
+    std::fs::write(folder.join("changed"), "shorter").unwrap();
+
+    for (name, code, result, cause) in [
+        ("kept", 0, "sound", ""),
+        ("empty", 0, "sound", ""),
+        ("deleted", 1, "damaged", "is missing"),
+        ("changed", 1, "damaged", "has changed"),
+    ] {
+        let command = format!("object verify bucket {name} --json");
+        let rows = admin(&cluster, 0, &command).expect(code).json();
+        assert_eq!(rows[0]["backend"], "nas", "{name}: {rows}");
+        assert_eq!(rows[0]["result"], result, "{name}: {rows}");
+        assert!(rows[0]["detail"].as_str().unwrap().contains(cause), "{rows}");
+    }
+    cluster.node(0).waive_audit("the audit sees only replicas");
+}

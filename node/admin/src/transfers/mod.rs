@@ -1,6 +1,7 @@
 //! The `Transfers` and `TransferRuns` services of `api/proto/transfers.proto` and `transfer_runs.proto`.
 
 mod describe;
+mod original;
 mod plan;
 mod preview;
 mod private_tmp;
@@ -21,6 +22,7 @@ use describe::{describe, status};
 use node_backend::plain::PlainStore;
 use node_common::audit;
 use node_server::lifecycle::chain;
+pub(crate) use original::OriginalPart;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, TransferChange};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
