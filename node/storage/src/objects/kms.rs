@@ -7,7 +7,7 @@ use api_s3::port::{Caller, Error, KmsEncryption, ObjectMetadata};
 use api_s3::s3::ErrorCode;
 use raft_machine::{Fault, ReadTables, named_keys, queries};
 use raft_types::BucketId;
-use raft_types::named_key::{KeyName, NamedKeyState};
+use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::records::{BlobRecord, BucketDocument, MetadataPair, ObjectRecord};
 use raft_types::reserved::{self, KMS_KEY};
 
@@ -83,9 +83,9 @@ fn refusal(bucket: BucketId, error: NamedKeyError) -> Error {
     Error::refused(code, format!("SSE-KMS: {error}"))
 }
 
-fn check_enabled(tables: &impl ReadTables, name: &KeyName) -> Result<(), NamedKeyError> {
+fn check_enabled(tables: &impl ReadTables, name: &KeyName) -> Result<NamedKeyRecord, NamedKeyError> {
     match named_keys::get(tables, name).map_err(NamedKeyError::Fault)? {
-        Some(key) if key.state == NamedKeyState::Enabled => Ok(()),
+        Some(key) if key.state == NamedKeyState::Enabled => Ok(key),
         Some(key) => Err(NamedKeyError::State(name.clone(), key.state)),
         None => Err(NamedKeyError::NotFound(name.clone())),
     }
@@ -99,7 +99,7 @@ impl Gateway {
         caller: Option<&Caller>,
         bucket: BucketId,
         name: &KeyName,
-    ) -> Result<(), NamedKeyError> {
+    ) -> Result<Option<NamedKeyRecord>, NamedKeyError> {
         if caller.is_some_and(Caller::is_anonymous) {
             return Err(NamedKeyError::Anonymous);
         }
@@ -107,7 +107,7 @@ impl Gateway {
         let is_operator = |caller: &Caller| self.policy().is_operator(caller.access_key());
         match named::authorize(tables, name, user, bucket) {
             Err(NamedKeyError::NotGranted(_)) if caller.is_none_or(is_operator) => {
-                check_enabled(tables, name)
+                check_enabled(tables, name).map(Some)
             }
             decided => decided,
         }
@@ -124,7 +124,9 @@ impl Gateway {
     ) -> Result<Option<Error>, Error> {
         let Some(name) = name else { return Ok(None) };
         let authorized = self.authorize_key(tables, caller, bucket, name);
-        match authorized.and_then(|()| self.parts.keys.check_available(name)) {
+        let checked = authorized
+            .and_then(|record| record.map_or(Ok(()), |record| self.parts.keys.check_share(name, &record)));
+        match checked {
             Ok(()) => Ok(None),
             Err(NamedKeyError::Fault(fault)) => Err(state_fault(fault)),
             Err(error @ NamedKeyError::Anonymous) => Err(refusal(bucket, error)),
@@ -158,7 +160,7 @@ impl Gateway {
             if name.as_str() != kms.key_name() {
                 return Err(NamedKeyError::InvalidName);
             }
-            self.authorize_key(tables, caller, bucket, &name)
+            self.authorize_key(tables, caller, bucket, &name).map(drop)
         });
         checked.map_err(|error| refusal(bucket, error))
     }

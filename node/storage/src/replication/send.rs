@@ -217,12 +217,14 @@ fn check_key(tables: &impl ReadTables, bucket: BucketId, object: &ObjectRecord) 
     }
     let record = queries::bucket(tables, bucket)?;
     let owner = record.as_ref().map(|record| record.owner.as_str());
-    named::authorize(tables, &name, owner, bucket).map_err(|error| {
-        Error::new(
-            Scope::Version,
-            format!("its named key cannot be used at this site: {error}"),
-        )
-    })
+    named::authorize(tables, &name, owner, bucket)
+        .map(drop)
+        .map_err(|error| {
+            Error::new(
+                Scope::Version,
+                format!("its named key cannot be used at this site: {error}"),
+            )
+        })
 }
 
 fn attributes(item: &Item, remote: Option<&str>) -> PeerRequest {

@@ -3,7 +3,7 @@
 use raft_machine::{ReadTables, named_keys, queries};
 use raft_types::BucketId;
 use raft_types::current::Feature;
-use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyState};
+use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyRecord, NamedKeyState};
 
 use super::error::NamedKeyError;
 
@@ -23,18 +23,19 @@ pub fn parse_key_id(id: Option<&str>) -> Result<KeyName, NamedKeyError> {
     KeyName::new(name).map_err(|_| NamedKeyError::InvalidName)
 }
 
-/// Checks the grant before the state, which other tenants must not learn.
+/// Checks the grant before the state, which other tenants must not learn. Returns the key's record, which the default
+/// key lacks before its first use.
 pub fn authorize(
     tables: &impl ReadTables,
     name: &KeyName,
     user: Option<&str>,
     bucket: BucketId,
-) -> Result<(), NamedKeyError> {
+) -> Result<Option<NamedKeyRecord>, NamedKeyError> {
     let is_default = name.as_str() == DEFAULT_KEY;
     let Some(record) = named_keys::get(tables, name)? else {
         require_level(tables)?;
         return if is_default {
-            Ok(())
+            Ok(None)
         } else {
             Err(NamedKeyError::NotFound(name.clone()))
         };
@@ -44,7 +45,7 @@ pub fn authorize(
         return Err(NamedKeyError::NotGranted(name.clone()));
     }
     match record.state {
-        NamedKeyState::Enabled => Ok(()),
+        NamedKeyState::Enabled => Ok(Some(record)),
         state => Err(NamedKeyError::State(name.clone(), state)),
     }
 }

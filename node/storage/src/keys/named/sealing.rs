@@ -15,9 +15,12 @@ use crate::keys::rotation::MAX_BUCKET_KEYS;
 use crate::keys::{BucketKeys, KeysError, WrappedBucketKey, named_entries};
 
 impl BucketKeys {
-    /// Fails if the key is destroyed, or this node lacks its share.
-    pub fn check_available(&self, name: &KeyName) -> Result<(), NamedKeyError> {
-        self.available(name).map(drop)
+    /// Fails if this node lacks the key's share.
+    pub fn check_share(&self, name: &KeyName, record: &NamedKeyRecord) -> Result<(), NamedKeyError> {
+        if !record.transit_key.is_empty() && !self.current().shares.contains_key(&record.base) {
+            return Err(NamedKeyError::Unavailable(name.clone()));
+        }
+        Ok(())
     }
 
     /// `None` for the default key before its first use.
@@ -26,9 +29,7 @@ impl BucketKeys {
             Err(NamedKeyError::NotFound(_)) if name.as_str() == DEFAULT_KEY => return Ok(None),
             result => result?,
         };
-        if !record.transit_key.is_empty() && !self.current().shares.contains_key(&record.base) {
-            return Err(NamedKeyError::Unavailable(name.clone()));
-        }
+        self.check_share(name, &record)?;
         Ok(Some(record))
     }
 
