@@ -5,8 +5,9 @@ use api_admin::proto::ReplicaVerification;
 use node_backend::ByteRange;
 use node_backend::plain::PlainStore;
 use node_server::lifecycle::chain;
-use raft_machine::{ReadTables, queries};
-use raft_types::records::{Content, ObjectRecord, TransferSpec};
+use node_storage::objects::OriginalLocation;
+use raft_machine::ReadTables;
+use raft_types::records::{ObjectRecord, TransferSpec};
 use raft_types::{BucketId, ObjectKey};
 
 use crate::service::{AdminService, fault};
@@ -18,8 +19,7 @@ const BYTES_PER_RESPONSE: u64 = 1 << 30;
 pub(crate) struct OriginalPart {
     spec: TransferSpec,
     store_key: String,
-    /// `None` if the original was overwritten after this version became noncurrent.
-    tag: Option<String>,
+    tag: String,
     range: Option<ByteRange>,
     /// Where the next part begins, unless this is the last.
     pub(crate) next: Option<u64>,
@@ -34,21 +34,15 @@ impl OriginalPart {
         object: &ObjectRecord,
         from: u64,
     ) -> Result<Option<Self>, Error> {
-        let Content::External(transfer) = object.content else {
+        let Some(original) = OriginalLocation::of(tables, bucket, key, object).map_err(fault)? else {
             return Ok(None);
         };
-        let row = queries::transfer(tables, bucket, transfer).map_err(fault)?;
-        let row = row.ok_or_else(|| Error::Internal("the object's transfer has no row".to_owned()))?;
-        let origin = queries::origin(tables, bucket, key.as_str()).map_err(fault)?;
-        let original = origin.as_ref().and_then(|origin| origin.of(transfer));
         let start = from.min(object.size);
         let end = object.size.min(start.saturating_add(BYTES_PER_RESPONSE));
         Ok(Some(Self {
-            store_key: row.spec.store_key(key.as_str()),
-            spec: row.spec,
-            tag: original
-                .filter(|original| original.is_adopted)
-                .map(|original| original.tag.clone()),
+            store_key: original.spec.store_key(key.as_str()),
+            spec: original.spec,
+            tag: original.tag,
             range: ByteRange::new(start, end - start),
             next: (end < object.size).then_some(end),
         }))
@@ -57,7 +51,7 @@ impl OriginalPart {
     /// Reads the part if the original is unchanged. Returns whether it is.
     async fn read(&self, store: &dyn PlainStore) -> node_backend::Result<bool> {
         let head = store.head_readable(&self.store_key).await?;
-        if self.tag.as_ref() != Some(&head.tag) {
+        if self.tag != head.tag {
             return Ok(false);
         }
         if let Some(range) = self.range {
@@ -75,10 +69,13 @@ impl AdminService {
             Ok(store) => match part.read(&*store).await {
                 Ok(true) => ("sound", String::new()),
                 Ok(false) => ("damaged", "it has changed since it was imported".to_owned()),
-                Err(error) if error.is_not_found() => (
-                    "damaged",
-                    "it is missing; put it back, or upload or delete the object".to_owned(),
-                ),
+                Err(error) if error.is_not_found() => match self.confirm_store(&part.spec, &*store).await {
+                    Ok(()) => (
+                        "damaged",
+                        "it is missing; put it back, or upload or delete the object".to_owned(),
+                    ),
+                    Err(why) => ("unreadable", why),
+                },
                 Err(error) => ("unreadable", chain(&error)),
             },
         };
@@ -88,5 +85,17 @@ impl AdminService {
             result: result.to_owned(),
             detail,
         }
+    }
+
+    /// An unmounted disk lacks every original, too. Only a backend has an identity to check.
+    async fn confirm_store(&self, spec: &TransferSpec, store: &dyn PlainStore) -> Result<(), String> {
+        let Some(backend) = spec.backend else {
+            return Ok(());
+        };
+        let backend = self
+            .backends
+            .get(backend)
+            .ok_or("this node cannot use the backend")?;
+        backend.confirm_store(store).await.map_err(|error| chain(&error))
     }
 }

@@ -170,6 +170,49 @@ pub(super) fn shown_etag(etag: Option<&str>, tag: &str) -> ETag {
         .unwrap_or_else(|| ETag::of_parts(Md5::digest(tag).into(), 1))
 }
 
+/// The store and the tag of an uncopied version's original.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OriginalLocation {
+    pub transfer: TransferId,
+    pub spec: TransferSpec,
+    /// Empty, which matches no tag, if the original was overwritten after this version became noncurrent.
+    pub tag: String,
+}
+
+impl OriginalLocation {
+    /// `None` unless the version's bytes are at the store of a transfer.
+    pub fn of(
+        tables: &impl ReadTables,
+        bucket: BucketId,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+    ) -> Result<Option<Self>, Fault> {
+        let Content::External(transfer) = object.content else {
+            return Ok(None);
+        };
+        let row = queries::transfer(tables, bucket, transfer)?;
+        let origin = queries::origin(tables, bucket, key.as_str())?;
+        let dangling = || Fault::Dangling {
+            table: Table::Origins,
+            id: format!("bucket {bucket}, transfer {transfer}"),
+        };
+        let (row, original) = row
+            .zip(origin.as_ref().and_then(|origin| origin.of(transfer)))
+            .ok_or_else(dangling)?;
+        let tag = if original.is_adopted {
+            original.tag.clone()
+        } else {
+            String::new()
+        };
+        Ok(Some(Self {
+            transfer,
+            spec: row.spec,
+            tag,
+        }))
+    }
+}
+
 /// Where the bytes of one version are.
 #[derive(Debug)]
 pub(super) struct External {
@@ -186,30 +229,17 @@ impl External {
         tables: &impl ReadTables,
         (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
     ) -> Result<Option<Box<Self>>, Fault> {
-        let Content::External(transfer) = object.content else {
+        let Some(OriginalLocation { transfer, spec, tag }) =
+            OriginalLocation::of(tables, bucket, key, object)?
+        else {
             return Ok(None);
-        };
-        let row = queries::transfer(tables, bucket, transfer)?;
-        let origin = queries::origin(tables, bucket, key.as_str())?;
-        let dangling = || Fault::Dangling {
-            table: Table::Origins,
-            id: format!("bucket {bucket}, transfer {transfer}"),
-        };
-        let (row, original) = row
-            .zip(origin.as_ref().and_then(|origin| origin.of(transfer)))
-            .ok_or_else(dangling)?;
-        // The original was overwritten after this version became noncurrent. No tag matches an empty one.
-        let tag = if original.is_adopted {
-            original.tag.clone()
-        } else {
-            String::new()
         };
         Ok(Some(Box::new(Self {
             source: Source {
                 gateway: gateway.clone(),
                 bucket,
                 transfer,
-                spec: row.spec,
+                spec,
             },
             key: key.clone(),
             tag,

@@ -83,7 +83,7 @@ pub use bucket_limits::MAX_BUCKETS;
 pub(crate) use errors::state_fault;
 pub use explain::{Explanation, SimulatedRequest};
 pub(crate) use external::Source;
-pub use external::Stores;
+pub use external::{OriginalLocation, Stores};
 pub use feed::DeliveryStatus;
 pub use footer::{Rewrite, WriteFacts, headers_of_footer, versioning_of_footer};
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};

@@ -18,7 +18,10 @@ impl AttachedBackend {
     }
 
     /// Like [`confirm_identity`](Self::confirm_identity), also for the store of its originals.
-    pub(crate) async fn confirm_store(&self, store: &dyn node_backend::plain::PlainStore) -> Result<()> {
+    ///
+    /// # Errors
+    /// An identity does not match, or a request failed.
+    pub async fn confirm_store(&self, store: &dyn node_backend::plain::PlainStore) -> Result<()> {
         self.confirm_identity().await?;
         match store
             .identity_at_path()
