@@ -1,7 +1,10 @@
 //! `backends lost`, and the replication problems reported by `status`.
 
+use std::collections::BTreeSet;
+
 use api_admin::port::{Error, ListLosses, Loss, LossPage, Problem};
 use api_admin::proto::VersionLocks;
+use node_storage::jobs::LOST_ORIGINAL;
 use raft_machine::queries::{self, Lookup, LostContent};
 use raft_machine::{Fault, ReadTables, history};
 use raft_types::records::{BackendRecord, BackendState, VersionName, WorkKind};
@@ -12,6 +15,8 @@ use crate::service::{AdminService, backend_named, by_node, fault, no_leader};
 
 /// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
 const ROWS_PER_RESPONSE: usize = 5_000;
+/// Begins the continuation tokens of the last part of the list, and is followed by an offset.
+const ORIGINALS_TOKEN: &str = "originals-";
 /// Work rows to scan: about a millisecond of reading, and more than the uploads in flight on a busy cluster.
 const WORK_LOOKED_AT: usize = 1_000;
 
@@ -127,8 +132,6 @@ fn page(
     request: &ListLosses,
     unreachable: &[BackendId],
 ) -> Result<LossPage, Error> {
-    let from = hex::decode(&request.from)
-        .map_err(|_| Error::Invalid("invalid continuation token for the list of losses".to_owned()))?;
     let rows = queries::backends(tables).map_err(fault)?.into_iter();
     // Two backends that are being abandoned together must not count on each other's replicas.
     let is_gone = if request.without.is_some() {
@@ -143,8 +146,12 @@ fn page(
     if let Some(name) = &request.without {
         gone.push(backend_named(tables, name)?.0);
     }
+    if let Some(from) = request.from.strip_prefix(ORIGINALS_TOKEN) {
+        return originals_page(tables, &gone, from.parse().map_err(|_| invalid_token())?);
+    }
+    let from = hex::decode(&request.from).map_err(|_| invalid_token())?;
     if gone.is_empty() && !has_work(tables, WorkKind::Lost)? && !has_work(tables, WorkKind::Suspect)? {
-        return Ok(LossPage::default());
+        return originals_page(tables, &gone, 0);
     }
     let page = queries::losses_with_history(tables, &gone, &from, ROWS_PER_RESPONSE).map_err(fault)?;
     let mut losses = Vec::new();
@@ -165,10 +172,50 @@ fn page(
             bytes: loss.bytes,
         });
     }
+    let next = match page.next {
+        Some(next) => Some(hex::encode(next)),
+        None if lost_originals(tables, &gone).map_err(fault)?.is_empty() => None,
+        None => Some(format!("{ORIGINALS_TOKEN}0")),
+    };
+    Ok(LossPage { losses, next })
+}
+
+fn invalid_token() -> Error {
+    Error::Invalid("invalid continuation token for the list of losses".to_owned())
+}
+
+fn originals_page(tables: &impl ReadTables, gone: &[BackendId], from: usize) -> Result<LossPage, Error> {
+    let all = lost_originals(tables, gone).map_err(fault)?;
+    let end = from.saturating_add(ROWS_PER_RESPONSE / 2);
     Ok(LossPage {
-        losses,
-        next: page.next.map(hex::encode),
+        next: (end < all.len()).then(|| format!("{ORIGINALS_TOKEN}{end}")),
+        losses: all.into_iter().take(end).skip(from).collect(),
     })
+}
+
+/// The uncopied objects that imports have skipped for a missing original. The main scan covers backends that are gone.
+fn lost_originals(tables: &impl ReadTables, gone: &[BackendId]) -> Result<Vec<Loss>, Fault> {
+    let mut losses = BTreeSet::new();
+    for (transfer, row) in queries::transfers(tables)? {
+        let is_attached = row.spec.backend.is_some_and(|backend| !gone.contains(&backend));
+        let Some(bucket) = queries::bucket(tables, transfer.bucket)?.filter(|_| is_attached) else {
+            continue;
+        };
+        for skipped in queries::skipped(tables, transfer.bucket, transfer.transfer, 0, usize::MAX)? {
+            if skipped.reason == LOST_ORIGINAL
+                && let Ok(key) = skipped.key.parse()
+                && let Some(object) = queries::external_version(tables, transfer.bucket, &key)?
+            {
+                losses.insert(Loss {
+                    bucket: bucket.name.to_string(),
+                    key: skipped.key,
+                    version: Some(VersionName::of(object.version, object.is_null).to_string()),
+                    bytes: object.size,
+                });
+            }
+        }
+    }
+    Ok(losses.into_iter().collect())
 }
 
 /// The version id. That of a removed version is followed by what holds it, in parentheses.

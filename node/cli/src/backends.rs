@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use api_admin::port::{BackendAction, ChangeBackend, Drain, Error, ListLosses, Loss};
 use api_admin::proto::cluster_client::ClusterClient;
-use api_admin::proto::{RedundancyChange, VersionLock, VersionLocks};
+use api_admin::proto::transfers_client::TransfersClient;
+use api_admin::proto::{ListTransfersRequest, RedundancyChange, VersionLock, VersionLocks};
 use api_admin::{AdminClient, CallError};
 use clap::{Args, Subcommand};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::show::UNKNOWN;
 use crate::table::{bytes, span, table, text};
@@ -133,6 +134,7 @@ impl BackendsCommand {
                 if !is_preview {
                     point_out_failing_backends(node).await?;
                 }
+                point_out_running_imports(node).await?;
                 return point_out_locks(node, &losses).await;
             }
         }
@@ -219,8 +221,12 @@ async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<V
 
 /// Only a preview leaves out the replicas that cannot be read now, because their backend may come back.
 async fn point_out_failing_backends(node: &mut AdminClient) -> Result<(), CallError> {
+    let drains = node.drains().await?;
     for backend in node.backends().await? {
-        if backend.stored_bytes > 0 && !backend.unusable_from.is_empty() {
+        let is_abandoned = drains
+            .iter()
+            .any(|drain| drain.abandons && drain.backend == backend.name);
+        if backend.stored_bytes > 0 && !backend.unusable_from.is_empty() && !is_abandoned {
             eprintln!(
                 "holdfast: warning: backend {name} cannot be used from {nodes}, but this list counts on its replicas; \
                  `holdfast admin backends lost --without {name}` lists what depends on them",
@@ -230,6 +236,31 @@ async fn point_out_failing_backends(node: &mut AdminClient) -> Result<(), CallEr
         }
     }
     Ok(())
+}
+
+/// Each run of an import begins with an empty list of skipped objects, and looks for missing originals last.
+async fn point_out_running_imports(node: &AdminClient) -> Result<(), AdminError> {
+    let mut client = TransfersClient::new(node.channel());
+    let transfers = match client.list_transfers(ListTransfersRequest {}).await {
+        Err(status) if is_unknown_call(&status) => return Ok(()),
+        response => response?.into_inner().transfers,
+    };
+    for transfer in transfers {
+        let is_running = matches!(transfer.state.as_str(), "listing" | "copying");
+        if transfer.kind == "import" && is_running && transfer.left_objects > 0 {
+            eprintln!(
+                "holdfast: warning: import {} of bucket {} is running; until it has finished, this list may lack \
+                 objects whose originals are missing",
+                transfer.id, transfer.bucket
+            );
+        }
+    }
+    Ok(())
+}
+
+/// A node of an earlier release also refuses the unknown calls of operators.
+fn is_unknown_call(status: &Status) -> bool {
+    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
 async fn point_out_locks(node: &AdminClient, losses: &[Loss]) -> Result<(), AdminError> {
@@ -243,8 +274,7 @@ async fn point_out_locks(node: &AdminClient, losses: &[Loss]) -> Result<(), Admi
             Some(named)
         }));
         let locked = match ClusterClient::new(node.channel()).find_locks(request).await {
-            // A node of release 0.2.0 does not know the call, and refuses unknown calls of operators.
-            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => break,
+            Err(status) if is_unknown_call(&status) => break,
             response => response?.into_inner(),
         };
         for VersionLock {

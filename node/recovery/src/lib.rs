@@ -6,6 +6,7 @@
 
 pub mod destination;
 pub mod incarnation;
+mod originals;
 pub mod rebuild;
 pub mod restore;
 pub mod revocations;

@@ -163,6 +163,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     };
     let hooks = offline::Hooks {
         progress: &show,
+        warn: &|message| spinner.suspend(|| warn(message)),
         amend: &amend,
     };
     let rebuilt = runtime.block_on(offline::rebuild(

@@ -127,6 +127,27 @@ async fn a_dead_backend_goes_only_with_consent_to_what_is_lost() {
     tokio::join!(give_up(&["--yes"], ""), give_up(&[], "yes\n"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_losses_does_not_count_on_an_abandoned_backend() {
+    let (dead, other) = (Store::s3("dead"), Store::fs("other"));
+    let cluster = Cluster::start_over(1, &[&dead, &other], "").await;
+    let s3 = cluster.client(0);
+    s3.put("/kept", "").await.expect(200);
+    s3.put("/kept/only-there", "gone").await.expect(200);
+    admin(&cluster, 0, "jobs pause drain").expect(0);
+    dead.down();
+    admin(&cluster, 0, "backends remove dead --accept-loss --yes --detach").expect(0);
+    s3.get("/kept/only-there").await.expect(503);
+    until_answer(&cluster, 0, "backends list", |list| {
+        list[0]["unusable_from"] == json!(["n1"]) && list[0]["replicas"] == 1
+    })
+    .await;
+    let listed = admin(&cluster, 0, "backends lost").expect(0);
+    assert!(listed.out.contains("only-there"), "{listed:?}");
+    assert!(!listed.words.contains("counts on"), "{listed:?}");
+    cluster.node(0).waive_audit("the removal is paused");
+}
+
 async fn give_up(flags: &[&str], typed: &str) {
     let (dead, other) = (Store::s3("dead"), Store::fs("other"));
     let mut cluster = Cluster::start_over(1, &[&dead, &other], "").await;

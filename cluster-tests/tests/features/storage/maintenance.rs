@@ -184,6 +184,26 @@ async fn a_node_without_a_quorum_serves_marked_reads_for_a_while() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_losses_warns_of_a_running_import() {
+    let store = Store::fs("nas");
+    let cluster = Cluster::start_over(1, &[&store], "").await;
+    std::fs::write(store.folder().join("file"), "x").unwrap();
+    cluster.client(0).put("/bucket", "").await.expect(200);
+    admin(&cluster, 0, "import nas --bucket bucket").expect(0);
+    let listed = admin(&cluster, 0, "backends lost").expect(0);
+    assert!(!listed.words.contains("is running"), "{listed:?}");
+
+    admin(&cluster, 0, "jobs pause transfer").expect(0);
+    admin(&cluster, 0, "import nas --bucket bucket --detach").expect(0);
+    let listed = admin(&cluster, 0, "backends lost").expect(0);
+    assert!(
+        listed.words.contains("import 1 of bucket bucket is running"),
+        "{listed:?}"
+    );
+    cluster.node(0).waive_audit("the audit sees only replicas");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn verify_reads_the_original_of_an_uncopied_import() {
     let store = Store::fs("nas");
     let cluster = Cluster::start_over(1, &[&store], "").await;

@@ -43,18 +43,20 @@ pub use buckets::keys_of;
 use catalog::Catalog;
 use draft::Draft;
 pub use error::RebuildError;
-use node_config::EncryptionMode;
+use node_config::{Config, EncryptionMode};
 use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
 use node_storage::replicas::StoragePolicy;
 use raft::{Beginning, CopyAbout, NewLife, Store, View};
 use raft_machine::queries;
 use raft_types::commands::BeginRebuild;
 use raft_types::named_key::KeyName;
-use raft_types::records::{RebuildRecord, SettingsRecord};
+use raft_types::records::{RebuildRecord, SettingsRecord, TransferRecord};
 use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 pub use remains::Remains;
 use scan::Scan;
 pub use source::Source;
+
+use crate::originals::ListedTransfers;
 
 /// Obtains the configured master keys for a keyring.
 pub type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<MasterKey>, ProviderError>;
@@ -128,6 +130,8 @@ pub struct Summary {
 /// The inputs of one rebuild.
 pub struct Rebuild<'a> {
     pub(crate) remains: &'a Remains,
+    /// Locates the originals of imports. Without it they are assumed to exist.
+    pub(crate) config: Option<&'a Config>,
     pub master: LoadMaster<'a>,
     pub encryption: EncryptionMode,
     /// The replication factor from the node's configuration file.
@@ -144,6 +148,7 @@ pub struct Rebuild<'a> {
     /// Where peers reach this node.
     pub address: String,
     pub progress: &'a dyn Fn(Progress),
+    pub(crate) warn: &'a dyn Fn(String),
     pub amend: Amend<'a>,
 }
 
@@ -233,7 +238,9 @@ impl Rebuild<'_> {
             .map(|earlier| undelete::run(&scan, draft, earlier))
             .transpose()?;
         writes::adopt_all(&scan, draft)?;
-        survivors::note_all(&backup, draft, self.remains)?;
+        let transfers = self.list_originals(draft, &catalog).await?;
+        transfers.record_missing(&catalog, draft)?;
+        survivors::note_all(&scan, &transfers, draft)?;
         let surplus = draft.blobs_with_more_replicas(factor, self.remains)?;
         // The settings of a backup can be changed only in a cluster that runs.
         if surplus > 0 && !keeps_settings && !self.choices.drop_surplus {
@@ -253,6 +260,19 @@ impl Rebuild<'_> {
             surplus,
             class_warning,
         })
+    }
+
+    /// Lists the originals on the backends that are read.
+    async fn list_originals(
+        &self,
+        draft: &Draft,
+        catalog: &Catalog,
+    ) -> Result<ListedTransfers, RebuildError> {
+        let Some(config) = self.config else {
+            return Ok(ListedTransfers::default());
+        };
+        let is_read = |row: &TransferRecord| row.spec.backend.is_some_and(|id| self.remains.reads(id));
+        ListedTransfers::list(config, &draft.view(), catalog, &is_read, self.warn).await
     }
 
     /// Removes the backends that are left out and not configured. A node does not start if its file omits one in use.

@@ -18,6 +18,7 @@ use crate::rebuild::{Choices, Progress, Rebuild, RebuildError, Rebuilt, Remains,
 /// The caller's part in a rebuild.
 pub struct Hooks<'a> {
     pub progress: &'a dyn Fn(Progress),
+    pub warn: &'a dyn Fn(String),
     pub amend: super::Amend<'a>,
 }
 
@@ -52,6 +53,7 @@ pub async fn rebuild(
     };
     let rebuild = Rebuild {
         remains: &remains,
+        config: Some(config),
         master: &master,
         encryption: cluster.encryption.mode,
         factor: cluster.largest_factor(),
@@ -66,6 +68,7 @@ pub async fn rebuild(
         choices,
         address: incarnation::beginning(local, None).address,
         progress: hooks.progress,
+        warn: hooks.warn,
         amend: hooks.amend,
     };
     let mut copy = backup.map(Restore::copy).transpose()?;

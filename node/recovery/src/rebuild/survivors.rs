@@ -3,19 +3,24 @@
 
 use node_storage::rows;
 use raft::View;
-use raft_machine::Fault;
 use raft_machine::queries::{self, VersionStart};
+use raft_types::keys::TransferKey;
 use raft_types::records::{Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName};
 use raft_types::{BucketId, BucketName, ObjectKey, UploadId};
 
 use super::backup::{Backup, have_replicas, is_readable};
+use super::catalog::Catalog;
 use super::draft::Draft;
+use super::scan::Scan;
 use super::{RebuildError, Remains};
+use crate::originals::ListedTransfers;
 
 /// The surviving objects and parts of one bucket.
 struct Survivors<'a> {
     backup: &'a Backup,
     remains: &'a Remains,
+    catalog: &'a Catalog,
+    transfers: &'a ListedTransfers,
     /// The state after all writes were adopted.
     view: &'a View,
     bucket: BucketId,
@@ -23,15 +28,21 @@ struct Survivors<'a> {
 }
 
 /// Adds a report entry for each object and part of the backup that no adopted write has replaced.
-pub(super) fn note_all(backup: &Backup, draft: &mut Draft, remains: &Remains) -> Result<(), RebuildError> {
+pub(super) fn note_all(
+    scan: &Scan<'_>,
+    transfers: &ListedTransfers,
+    draft: &mut Draft,
+) -> Result<(), RebuildError> {
     let view = draft.view();
     for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
-        if !backup.has_bucket(bucket)? {
+        if !scan.backup.has_bucket(bucket)? {
             continue;
         }
         let survivors = Survivors {
-            backup,
-            remains,
+            backup: scan.backup,
+            remains: scan.rebuild.remains,
+            catalog: scan.catalog,
+            transfers,
             view: &view,
             bucket,
             name: record.name,
@@ -54,7 +65,7 @@ impl Survivors<'_> {
             if let VersionEntry::Object(object) = entry
                 && object.version.incarnation <= self.backup.incarnation
             {
-                let kind = if self.has_data(&object)? {
+                let kind = if self.has_data(&key, &object)? {
                     FindingKind::Restored
                 } else {
                     FindingKind::Missing
@@ -76,14 +87,17 @@ impl Survivors<'_> {
         Ok(())
     }
 
-    fn has_data(&self, object: &ObjectRecord) -> Result<bool, Fault> {
+    fn has_data(&self, key: &ObjectKey, object: &ObjectRecord) -> Result<bool, RebuildError> {
         let is_read = |backend| self.remains.reads(backend);
-        match object.content {
-            Content::External(transfer) => Ok(queries::transfer(self.view, self.bucket, transfer)?
-                .and_then(|row| row.spec.backend)
-                .is_none_or(is_read)),
-            _ => is_readable(self.view, object, is_read),
-        }
+        let Content::External(transfer) = object.content else {
+            return Ok(is_readable(self.view, object, is_read)?);
+        };
+        let backend = queries::transfer(self.view, self.bucket, transfer)?.and_then(|row| row.spec.backend);
+        let transfer = TransferKey {
+            bucket: self.bucket,
+            transfer,
+        };
+        Ok(backend.is_none_or(is_read) && !self.transfers.lacks(self.catalog, &transfer, key)?)
     }
 
     fn note_uploads(&self, draft: &mut Draft) -> Result<(), RebuildError> {

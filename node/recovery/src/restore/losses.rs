@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use node_backend::plain::ScanQuery;
-use node_cluster::attachment::stores::{open_backend, open_remote};
 use node_config::Config;
 use node_crypto::keys::{KeyState, Keyring};
 use node_planner::repair::may_salvage;
@@ -16,14 +14,13 @@ use raft_machine::history;
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_types::keys::TransferKey;
 use raft_types::records::{
-    BlobRecord, Content, ObjectRecord, Replica, ReplicaState, TransferSpec, VersionEntry, VersionName,
+    BlobRecord, Content, ObjectRecord, Replica, ReplicaState, VersionEntry, VersionName,
 };
 use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
 
 use super::{Report, later_history};
 use crate::rebuild::backup::blobs_of;
 use crate::rebuild::catalog::Catalog;
-use crate::rebuild::source::retried;
 use crate::rebuild::{RebuildError, keys_of, named_keys};
 
 type Cause = &'static str;
@@ -88,24 +85,13 @@ struct Check<'a> {
     locked: BTreeSet<(u64, u32)>,
 }
 
-pub(super) async fn list(
+pub(super) fn list(
     config: &Config,
     view: &View,
     catalog: &Catalog,
     listed: &[BackendId],
     report: &Report<'_>,
 ) -> Result<Totals, RebuildError> {
-    for (key, row) in queries::transfers(view)?
-        .iter()
-        .filter(|(_, row)| row.external.objects > 0)
-    {
-        match list_originals(config, key, &row.spec, catalog).await {
-            Err(RebuildError::Backend { backend, why }) => {
-                (report.warn)(format!("cannot list the originals at {backend}: {why}"));
-            }
-            outcome => outcome?,
-        }
-    }
     let check = Check {
         view,
         catalog,
@@ -286,40 +272,6 @@ impl Check<'_> {
         let mut files = row.replicas.clone();
         files.retain(|file| found.contains(&file.address()));
         Ok(may_salvage(&files))
-    }
-}
-
-async fn list_originals(
-    config: &Config,
-    transfer: &TransferKey,
-    spec: &TransferSpec,
-    catalog: &Catalog,
-) -> Result<(), RebuildError> {
-    let name = &spec.store;
-    let store = match spec.backend {
-        Some(_) => {
-            retried(|| open_backend(name, &config.cluster, &config.node.backend_secrets, None)).await?
-        }
-        None => {
-            retried(|| open_remote(name, config.node.remotes.get(name).cloned(), &config.cluster)).await?
-        }
-    };
-    let sibling = match &spec.source_bucket {
-        Some(bucket) => retried(|| store.sibling(bucket)).await?,
-        None => None,
-    };
-    let store = sibling.unwrap_or(store);
-    let mut query = ScanQuery::new(spec.prefix.as_str(), "", 1000);
-    loop {
-        let page = retried(|| store.scan(&query)).await?;
-        for entry in page.entries {
-            let key = entry.key.strip_prefix(spec.prefixes().1).unwrap_or_default();
-            catalog.add_original(transfer, key, &entry.tag.unwrap_or_default())?;
-        }
-        match page.next {
-            Some(next) => query.cursor = next,
-            None => return Ok(()),
-        }
     }
 }
 

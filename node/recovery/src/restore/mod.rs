@@ -21,6 +21,7 @@ use raft_types::MillisUtc;
 use raft_types::records::ObjectRecord;
 
 use crate::incarnation::{Restore, beginning, newest_incarnation};
+use crate::originals::ListedTransfers;
 use crate::rebuild::RebuildError;
 use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
@@ -70,7 +71,10 @@ impl Staged {
             (report.warn)(format!("bucket {bucket}: {message}"));
         }
         Box::pin(update_named_keys(config, &sources, &mut draft, report)).await?;
-        let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report).await?;
+        let transfers =
+            ListedTransfers::list(config, &draft.view(), &catalog, &|_| true, report.warn).await?;
+        transfers.record_missing(&catalog, &mut draft)?;
+        let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report)?;
         Ok(Self {
             draft,
             totals,

@@ -77,6 +77,7 @@ pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
 pub use steps::Steps;
 pub use tick::next_tick;
+pub use transfer::LOST_ORIGINAL;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -6,9 +6,9 @@ use raft_types::commands::{
 };
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::ChangeHistory;
-use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table};
+use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table, TransferKey};
 use raft_types::named_key::{KeyName, NamedKeyRecord};
-use raft_types::records::{BucketLock, ObjectAttributes, Versioning};
+use raft_types::records::{BucketLock, ObjectAttributes, SkippedRecord, Versioning};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId};
 
 use super::context::Context;
@@ -67,6 +67,9 @@ pub enum RecoveryStep {
     /// Stores the record of a named key.
     #[doc(hidden)]
     NamedKey(KeyName, Box<NamedKeyRecord>),
+    /// Adds an object to those that a transfer has skipped.
+    #[doc(hidden)]
+    Skip(TransferKey, SkippedRecord),
 }
 
 /// Applies one step.
@@ -160,6 +163,7 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
         }
         RecoveryStep::History(command) => super::history::change(context, *command),
         RecoveryStep::NamedKey(name, record) => Ok(super::named_key::store(context, name, *record)),
+        RecoveryStep::Skip(key, skipped) => super::transfer::add_skipped(context, &key, skipped),
         RecoveryStep::SetClass(command) => class::set_class(context, &command),
         RecoveryStep::Release(command) => release::release(context, &command),
         RecoveryStep::ControlJob(command) => job::control(context, command),

@@ -7,8 +7,8 @@ use raft_types::commands::{ChangeTransfer, ExpireTarget, SaveTransfer, TransferC
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketKey, KeyRange, OriginKey, RowKey, SkippedKey, Table, TransferKey};
 use raft_types::records::{
-    BucketRecord, Content, ObjectRecord, OriginRecord, Original, Tally, TransferPhase, TransferProgress,
-    TransferRecord, TransferSpec, VersionName,
+    BucketRecord, Content, ObjectRecord, OriginRecord, Original, SkippedRecord, Tally, TransferPhase,
+    TransferProgress, TransferRecord, TransferSpec, VersionName,
 };
 use raft_types::{BucketId, MillisUtc, ObjectKey, TransferId, limits};
 
@@ -182,6 +182,22 @@ fn record_skipped<T: ReadTables>(
         context.put(&skipped_key, skipped);
     }
     Ok(())
+}
+
+pub(super) fn add_skipped<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    key: &TransferKey,
+    skipped: SkippedRecord,
+) -> Result<Outcome, Stop> {
+    let mut row = required(context.get(key)?, Rejection::NoSuchRow)?;
+    row.progress.skipped += 1;
+    let save = SaveTransfer {
+        progress: row.progress.clone(),
+        skipped: vec![skipped],
+    };
+    record_skipped(context, key, &save)?;
+    context.put(key, &row);
+    Ok(Outcome::Done)
 }
 
 fn needs_level_6(change: &TransferChange) -> bool {

@@ -117,6 +117,8 @@ impl Site {
         };
         let earlier = self.earlier.lock().unwrap().take();
         let rebuild = Rebuild {
+            config: None,
+            warn: &drop,
             amend: &|_| Ok(()),
             remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
             master: &master,

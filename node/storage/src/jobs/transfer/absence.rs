@@ -23,7 +23,7 @@ const NOT_RECOGNIZED: RewriteError = RewriteError::Impossible(
 /// What this task has seen of the store. After a resume it is incomplete, which never causes a deletion.
 #[derive(Default)]
 pub(super) struct ListedKeys {
-    /// Only filled with `--deletes`.
+    /// Only filled with `--deletes`, or to check originals.
     hashes: HashSet<u64>,
     /// Keys that were known before they were listed.
     landmarks: Vec<String>,
@@ -38,7 +38,7 @@ impl ListedKeys {
 impl Run {
     pub(super) fn note_listed(&self, key: &str) -> Result<(), RewriteError> {
         let mut listed = self.listed.lock();
-        if self.row.spec.deletes {
+        if self.row.spec.deletes || self.checks_originals {
             let hash = listed.hashes.hasher().hash_one(key);
             listed.hashes.insert(hash);
         }

@@ -5,15 +5,14 @@ use raft_machine::queries::{self, KeyWriter, ListEntry, ListStart};
 use raft_types::ObjectKey;
 use raft_types::commands::{ObjectKeys, TransferChange};
 use raft_types::limits::TRANSFER_KEYS;
-use raft_types::records::ObjectRecord;
+use raft_types::records::{BackendState, ObjectRecord};
 
 use super::run::{CHANGED, Run, Step, object_key};
 use crate::objects::{RewriteError, TakenOver};
 
-const LOST_IN_RESTORE: RewriteError = RewriteError::Impossible(
-    "its original is missing, and may have been deleted before the cluster was restored; put the original back, or \
-     upload or delete the object with an S3 client",
-);
+/// Why an object is skipped whose original is gone after a recovery. `backends lost` selects stored records by this text.
+pub const LOST_ORIGINAL: &str = "its original is missing, and may have been deleted before the cluster was restored; \
+     put the original back, or upload or delete the object with an S3 client";
 
 impl Run {
     /// Repeats deletions, copies external content into blobs and deletes originals, as far as the transfer asks for it.
@@ -22,7 +21,9 @@ impl Run {
         let stored = queries::transfer(&self.shared.metadata.local(), self.key.bucket, self.key.transfer)?;
         let has_external = stored.is_some_and(|stored| stored.external.objects > 0);
         let copies = has_external && super::wants_copies(&self.shared, &self.key, row)?;
-        if !(copies || row.spec.deletes || row.is_committed || row.is_cancelled) {
+        let checks =
+            self.checks_originals && super::backend_state(&self.shared, row)? != Some(BackendState::Removed);
+        if !(copies || checks || row.spec.deletes || row.is_committed || row.is_cancelled) {
             return Ok(());
         }
         let view = self.shared.metadata.local();
@@ -48,6 +49,8 @@ impl Run {
             let is_deleted = row.spec.deletes && self.repeat_deletion(&key).await?;
             if copies {
                 self.copy(&key).await?;
+            } else if checks {
+                self.check_original(&key).await?;
             }
             Ok(u64::from(is_deleted))
         });
@@ -123,7 +126,7 @@ impl Run {
                 Ok(false) => {}
                 Err(RewriteError::Store(error)) if error.is_not_found() && self.is_gone(key).await? => {
                     if self.may_have_deleted_original(&object)? {
-                        return Err(LOST_IN_RESTORE);
+                        return Err(RewriteError::Impossible(LOST_ORIGINAL));
                     }
                     self.forget(vec![key.as_str().to_owned()], TransferChange::Remove)
                         .await?;
@@ -134,6 +137,20 @@ impl Run {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Fails if the key is uncopied and has lost its original in a recovery.
+    async fn check_original(&self, key: &ObjectKey) -> Result<(), RewriteError> {
+        if self.listed.lock().contains(key.as_str()) {
+            return Ok(());
+        }
+        if let Some(object) = self.external(key)?
+            && self.may_have_deleted_original(&object)?
+            && self.is_gone(key).await?
+        {
+            return Err(RewriteError::Impossible(LOST_ORIGINAL));
+        }
+        Ok(())
     }
 
     /// An earlier incarnation may have committed the import, and deleted the original after a copy that this one does

@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, millis, now};
 use crate::jobs::next_tick;
+pub use copying::LOST_ORIGINAL;
 use run::Run;
 
 /// The least delay before a run is repeated for objects that it has skipped.

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 
 use super::super::operators::back_up_to_file;
-use super::super::world::DAY;
+use super::super::world::{DAY, World};
 use super::{LONG_AGO_MS, set_modified, with_bucket};
 
 const COMMIT: &str = "import commit --yes";
@@ -29,6 +29,74 @@ fn an_unmounted_disk_removes_nothing() {
     fs::rename(world.path("away"), world.path("disk1")).unwrap();
     world.start();
     assert_eq!(world.text_of("k"), "x");
+}
+
+#[test]
+fn verify_takes_no_unmounted_disk_for_a_deletion() {
+    let mut world = with_bucket();
+    world.write_file("disk1/k", "x");
+    world.transfer("import disk1").unwrap();
+    fs::rename(world.path("disk1"), world.path("away")).unwrap();
+    world.new_folder("disk1");
+    let report = world.admin("object verify data k");
+    assert_eq!(report[0]["result"], "unreadable", "{report}");
+}
+
+/// Recovers from a backup file that has two uncopied objects. The original of `gone` was deleted after the backup.
+fn recovered_without_an_original(command: &str) -> World {
+    let mut world = with_bucket();
+    world.write_file("disk1/kept", "x");
+    let path = world.write_file("disk1/gone", "y");
+    world.transfer("import disk1").unwrap();
+    back_up_to_file(&mut world).unwrap();
+    world.lose_metadata();
+    fs::remove_file(path).unwrap();
+    let line = format!("{command} {}", world.path("backup").display());
+    world.offline(&line).unwrap();
+    world.start();
+    world
+}
+
+#[track_caller]
+fn assert_loss_is_reported(world: &mut World) {
+    world.assert_skipped(1, "gone", "original is missing");
+    let status = world.admin("status").to_string();
+    assert!(status.contains("has skipped 1 objects"), "{status}");
+    let lost = world.admin("backends lost");
+    assert_eq!(lost.as_array().unwrap().len(), 1, "{lost}");
+    assert_eq!(lost[0]["key"], "gone");
+}
+
+#[test]
+fn a_lost_original_is_reported_until_it_is_back() {
+    let mut world = recovered_without_an_original("restore --accept-loss");
+    assert_loss_is_reported(&mut world);
+    world.admin("jobs held --resume --yes");
+    world.transfer("import disk1").unwrap_err();
+    assert_loss_is_reported(&mut world);
+    world.transfer(COMMIT).unwrap_err();
+    assert_loss_is_reported(&mut world);
+
+    world.write_file("disk1/gone", "y");
+    world.transfer("import disk1").unwrap();
+    assert_eq!(world.text_of("gone"), "y");
+    assert_eq!(world.admin("backends lost").to_string(), "[]");
+    assert!(!world.admin("status").to_string().contains("has skipped"));
+}
+
+#[test]
+fn a_rebuild_reports_a_lost_original() {
+    let mut world = recovered_without_an_original("rebuild --unencrypted adopt --backup");
+    for (kind, key, other) in [("missing", "gone", "kept"), ("restored", "kept", "gone")] {
+        let list = world
+            .admin_beside("report", &format!("rebuild list {kind}"))
+            .unwrap();
+        assert!(list.contains(key) && !list.contains(other), "{kind}: {list}");
+    }
+    world.admin("rebuild accept --yes");
+    assert_loss_is_reported(&mut world);
+    world.send("DELETE /data/gone", &[], b"").ok();
+    assert_eq!(world.admin("backends lost").to_string(), "[]");
 }
 
 #[test]
