@@ -6,7 +6,6 @@
 
 pub mod destination;
 pub mod incarnation;
-mod originals;
 pub mod rebuild;
 pub mod restore;
 pub mod revocations;

@@ -21,6 +21,7 @@ pub(crate) mod keyrings;
 pub mod later_writes;
 pub(crate) mod named_keys;
 pub mod offline;
+pub(crate) mod originals;
 mod remains;
 mod rewrites;
 mod salvage;
@@ -46,6 +47,7 @@ pub use error::RebuildError;
 use node_config::{Config, EncryptionMode};
 use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
 use node_storage::replicas::StoragePolicy;
+use originals::ListedTransfers;
 use raft::{Beginning, CopyAbout, NewLife, Store, View};
 use raft_machine::queries;
 use raft_types::commands::BeginRebuild;
@@ -55,8 +57,6 @@ use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
 pub use remains::Remains;
 use scan::Scan;
 pub use source::Source;
-
-use crate::originals::ListedTransfers;
 
 /// Obtains the configured master keys for a keyring.
 pub type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<MasterKey>, ProviderError>;

@@ -11,9 +11,9 @@ use raft_types::{BucketId, BucketName, ObjectKey, UploadId};
 use super::backup::{Backup, have_replicas, is_readable};
 use super::catalog::Catalog;
 use super::draft::Draft;
+use super::originals::ListedTransfers;
 use super::scan::Scan;
 use super::{RebuildError, Remains};
-use crate::originals::ListedTransfers;
 
 /// The surviving objects and parts of one bucket.
 struct Survivors<'a> {

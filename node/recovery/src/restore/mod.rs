@@ -21,13 +21,13 @@ use raft_types::MillisUtc;
 use raft_types::records::ObjectRecord;
 
 use crate::incarnation::{Restore, beginning, newest_incarnation};
-use crate::originals::ListedTransfers;
 use crate::rebuild::RebuildError;
 use crate::rebuild::backup::Backup;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::classes::{add_later_classes, repeat_transitions};
 use crate::rebuild::draft::Draft;
 use crate::rebuild::keyrings::newest_keyring;
+use crate::rebuild::originals::ListedTransfers;
 use crate::rebuild::{Source, history, named_keys};
 
 /// Receives findings as they are made.

@@ -14,10 +14,10 @@ use raft_types::ObjectKey;
 use raft_types::keys::TransferKey;
 use raft_types::records::{Content, SkippedRecord, TransferRecord, TransferSpec};
 
-use crate::rebuild::RebuildError;
-use crate::rebuild::catalog::Catalog;
-use crate::rebuild::draft::Draft;
-use crate::rebuild::source::retried;
+use super::RebuildError;
+use super::catalog::Catalog;
+use super::draft::Draft;
+use super::source::retried;
 
 /// The transfers whose originals are completely in the catalog.
 #[derive(Default)]
@@ -38,7 +38,9 @@ impl ListedTransfers {
                 continue;
             }
             match list_store(config, &key, &row.spec, catalog).await {
-                Ok(()) => drop(listed.insert(key)),
+                Ok(()) => {
+                    listed.insert(key);
+                }
                 Err(RebuildError::Backend { backend, why }) => {
                     warn(format!("cannot list the originals at {backend}: {why}"));
                 }
