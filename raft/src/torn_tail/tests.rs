@@ -24,7 +24,10 @@ struct Writer {
 impl Writer {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let db = DB::open(&options(Syncs::Marked), folder.path()).unwrap();
+        let mut options = options(Syncs::Marked);
+        // A compaction would change the files while they are copied.
+        options.set_disable_auto_compactions(true);
+        let db = DB::open(&options, folder.path()).unwrap();
         Self {
             folder,
             db,
@@ -91,8 +94,12 @@ fn noise(number: usize, size: usize) -> Vec<u8> {
 
 fn files_of(folder: &Path) -> Files {
     let names = files::names(folder).unwrap();
-    let read = |name: String| (name.clone(), std::fs::read(folder.join(name)).unwrap());
-    names.into_iter().map(read).collect()
+    let read = |name: String| match std::fs::read(folder.join(&name)) {
+        // RocksDB deletes an obsolete write-ahead log in the background, after the flush has returned.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound && name.ends_with(".log") => None,
+        bytes => Some((name, bytes.unwrap())),
+    };
+    names.into_iter().filter_map(read).collect()
 }
 
 fn wal_of(files: &mut Files) -> &mut Vec<u8> {
