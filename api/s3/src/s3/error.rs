@@ -346,7 +346,7 @@ impl S3Error {
         .header(HeaderName::from_static("x-amz-version-id"), version)
     }
 
-    fn retry_after(self, after: std::time::Duration) -> Self {
+    pub(crate) fn retry_after(self, after: std::time::Duration) -> Self {
         // Round up to whole seconds, because an early retry would fail again.
         let seconds = after.as_secs() + u64::from(after.subsec_nanos() > 0);
         self.header(header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))

@@ -9,8 +9,8 @@ use http::{HeaderMap, StatusCode};
 use super::attributes::write_details;
 use super::{Call, parameter, write_checksum, write_encryption, write_etag, write_version};
 use crate::port::{
-    ByteRange, ChecksumType, FindObject, Found, KmsEncryption, ObjectChecksum, ObjectGateway, ObjectInfo,
-    ReadConditions, ReadVerdict,
+    ByteRange, ChecksumType, Error, FindObject, Found, KmsEncryption, ObjectChecksum, ObjectGateway,
+    ObjectInfo, ReadConditions, ReadVerdict,
 };
 use crate::s3::code::ErrorCode;
 use crate::s3::error::{S3Error, precondition_failed};
@@ -64,12 +64,24 @@ async fn with_content<G: ObjectGateway>(
         gateway.check_named_key(&handle)?;
         return Ok(reply);
     }
-    let stream = gateway.read_object(handle, range).await?;
+    let stream = gateway.read_object(handle, range).await.map_err(unreadable)?;
     reply.content = Content::Stream {
         stream,
         remaining: range.length,
     };
     Ok(reply)
+}
+
+/// Distinguishes unreadable content from a cluster without a leader, which has the same error code.
+fn unreadable(error: Error) -> S3Error {
+    match error {
+        Error::Unavailable { retry_after } => {
+            let message = "The object exists, but its data cannot be read from any backend. Try again, or ask an \
+                           operator to run `holdfast admin buckets object verify`.";
+            S3Error::with_message(ErrorCode::ServiceUnavailable, message).retry_after(retry_after)
+        }
+        other => other.into(),
+    }
 }
 
 pub(super) async fn head_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {

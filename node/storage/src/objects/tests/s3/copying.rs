@@ -265,6 +265,11 @@ async fn an_unreadable_source_is_a_server_error_and_stores_nothing() {
         .await
         .expect_error(503, "ServiceUnavailable");
     assert_eq!(house.gateway.contents().len(), 1);
+
+    let read = Ask::get("/books/a").ask(&house).await;
+    read.expect_error(503, "ServiceUnavailable");
+    assert!(read.text().contains("data cannot be read"), "{}", read.text());
+    assert_eq!(read.header("retry-after"), Some("1"));
 }
 
 #[tokio::test]
