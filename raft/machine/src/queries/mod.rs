@@ -61,7 +61,7 @@ pub use reservations::{Occupancy, Room, occupancy, reservation};
 pub use sessions::{session, sessions, stored_outcome};
 pub use transfers::{
     KeyWriter, external_on, external_version, has_live_transfers, key_writer, origin, origins_after, skipped,
-    transfer, transfers, transfers_of,
+    skipped_in_any_run, transfer, transfers, transfers_of,
 };
 pub use uploads::{
     UploadEntry, UploadPage, UploadStart, UploadsQuery, completion, list_parts, list_uploads, part, upload,

@@ -163,3 +163,15 @@ pub fn skipped(
     keys.filter_map(|key| rows::get(tables, &key).transpose())
         .collect()
 }
+
+/// Like [`skipped`], with the records of earlier runs that no later run has overwritten.
+#[doc(hidden)]
+pub fn skipped_in_any_run(tables: &impl ReadTables, key: &TransferKey) -> Result<Vec<SkippedRecord>, Fault> {
+    let keys = (0..limits::SKIPPED_LISTED).map(|number| SkippedKey {
+        bucket: key.bucket,
+        transfer: key.transfer,
+        number,
+    });
+    keys.map_while(|key| rows::get(tables, &key).transpose())
+        .collect()
+}

@@ -38,7 +38,7 @@ impl ListedKeys {
 impl Run {
     pub(super) fn note_listed(&self, key: &str) -> Result<(), RewriteError> {
         let mut listed = self.listed.lock();
-        if self.row.spec.deletes || self.checks_originals {
+        if self.row.spec.deletes || self.original_check.includes(key) {
             let hash = listed.hashes.hasher().hash_one(key);
             listed.hashes.insert(hash);
         }

@@ -7,12 +7,9 @@ use raft_types::commands::{ObjectKeys, TransferChange};
 use raft_types::limits::TRANSFER_KEYS;
 use raft_types::records::{BackendState, ObjectRecord};
 
+use super::original_check::LOST_ORIGINAL;
 use super::run::{CHANGED, Run, Step, object_key};
 use crate::objects::{RewriteError, TakenOver};
-
-/// Why an object is skipped whose original is gone after a recovery. `backends lost` selects stored records by this text.
-pub const LOST_ORIGINAL: &str = "its original is missing, and may have been deleted before the cluster was restored; \
-     put the original back, or upload or delete the object with an S3 client";
 
 impl Run {
     /// Repeats deletions, copies external content into blobs and deletes originals, as far as the transfer asks for it.
@@ -21,8 +18,8 @@ impl Run {
         let stored = queries::transfer(&self.shared.metadata.local(), self.key.bucket, self.key.transfer)?;
         let has_external = stored.is_some_and(|stored| stored.external.objects > 0);
         let copies = has_external && super::wants_copies(&self.shared, &self.key, row)?;
-        let checks =
-            self.checks_originals && super::backend_state(&self.shared, row)? != Some(BackendState::Removed);
+        let checks = !self.original_check.is_empty()
+            && super::backend_state(&self.shared, row)? != Some(BackendState::Removed);
         if !(copies || checks || row.spec.deletes || row.is_committed || row.is_cancelled) {
             return Ok(());
         }
@@ -139,15 +136,12 @@ impl Run {
         }
     }
 
-    /// Fails if the key is uncopied and has lost its original in a recovery.
+    /// Fails if the key is uncopied and has lost its original.
     async fn check_original(&self, key: &ObjectKey) -> Result<(), RewriteError> {
-        if self.listed.lock().contains(key.as_str()) {
+        if !self.original_check.includes(key.as_str()) || self.listed.lock().contains(key.as_str()) {
             return Ok(());
         }
-        if let Some(object) = self.external(key)?
-            && self.may_have_deleted_original(&object)?
-            && self.is_gone(key).await?
-        {
+        if self.external(key)?.is_some() && self.is_gone(key).await? {
             return Err(RewriteError::Impossible(LOST_ORIGINAL));
         }
         Ok(())

@@ -4,6 +4,7 @@ mod absence;
 mod copying;
 mod history;
 mod listing;
+mod original_check;
 mod originals;
 mod retry;
 mod run;
@@ -22,7 +23,7 @@ use tokio::task::JoinSet;
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, millis, now};
 use crate::jobs::next_tick;
-pub use copying::LOST_ORIGINAL;
+pub use original_check::LOST_ORIGINAL;
 use run::Run;
 
 /// The least delay before a run is repeated for objects that it has skipped.

@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::absence::ListedKeys;
+use super::original_check::OriginalCheck;
 use crate::jobs::{JobId, Pass, Shared, now};
 use crate::objects::{RewriteError, Source, superseded};
 
@@ -41,8 +42,7 @@ pub(super) struct Run {
     pub(super) listed: Mutex<ListedKeys>,
     /// Whether an operator's command has started the run, which is neither scheduled nor resumed.
     pub(super) is_attended: bool,
-    /// Whether to look for uncopied objects whose originals an earlier incarnation has deleted.
-    pub(super) checks_originals: bool,
+    pub(super) original_check: OriginalCheck,
     /// Whether an original was kept for a reason that passes.
     pub(super) has_postponed: AtomicBool,
     revision: AtomicU64,
@@ -90,16 +90,6 @@ fn restarted(earlier: &TransferProgress, phase: TransferPhase) -> TransferProgre
     }
 }
 
-/// Without a listing the check costs a request per object, so a scheduled run then only confirms earlier findings.
-fn checks_originals(shared: &Shared, row: &TransferRecord, phase: TransferPhase) -> Result<bool, Fault> {
-    let identity = queries::identity(&shared.metadata.local())?;
-    let is_recovered = identity.is_some_and(|identity| identity.incarnation.counter.0 > 1);
-    let is_scheduled_copy = row.progress.phase == TransferPhase::Done && phase == TransferPhase::Copying;
-    let has_findings = row.progress.skipped > row.progress.skipped_in_listing;
-    let has_uncopied = row.spec.backend.is_some() && row.external.objects > 0;
-    Ok(is_recovered && has_uncopied && (has_findings || !is_scheduled_copy))
-}
-
 impl Run {
     /// Resumes the run in progress, or begins a scheduled one in `phase`.
     pub(super) fn new(
@@ -108,7 +98,7 @@ impl Run {
         mut row: TransferRecord,
         phase: TransferPhase,
     ) -> Result<Self, Fault> {
-        let checks_originals = checks_originals(shared, &row, phase)?;
+        let original_check = OriginalCheck::of(&shared.metadata.local(), key, &row, phase)?;
         let progress = &mut row.progress;
         let is_scheduled = progress.phase == TransferPhase::Done;
         let is_attended = !is_scheduled && progress.node.is_empty();
@@ -131,7 +121,7 @@ impl Run {
             pass: shared.begin_pass(JobId::Transfer, None),
             listed: Mutex::default(),
             is_attended,
-            checks_originals,
+            original_check,
             // An earlier task may have postponed something.
             has_postponed: AtomicBool::new(!is_scheduled && !is_attended),
             revision: AtomicU64::new(row.revision),

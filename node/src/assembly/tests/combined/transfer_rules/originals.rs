@@ -72,6 +72,20 @@ fn a_lost_original_is_reported_until_it_is_back() {
     let mut world = recovered_without_an_original("restore --accept-loss");
     assert_loss_is_reported(&mut world);
     world.admin("jobs held --resume --yes");
+    assert_runs_report_the_loss_until_it_ends(world);
+}
+
+#[test]
+fn an_original_deleted_by_another_program_is_reported() {
+    let mut world = with_bucket();
+    world.write_file("disk1/kept", "x");
+    let path = world.write_file("disk1/gone", "y");
+    world.transfer("import disk1").unwrap();
+    fs::remove_file(path).unwrap();
+    assert_runs_report_the_loss_until_it_ends(world);
+}
+
+fn assert_runs_report_the_loss_until_it_ends(mut world: World) {
     world.transfer("import disk1").unwrap_err();
     assert_loss_is_reported(&mut world);
     world.transfer(COMMIT).unwrap_err();
