@@ -36,6 +36,7 @@ pub(crate) fn card(view: &BucketView<'_>, _: &BucketSettings) -> Markup {
     };
     let fields = html! {
         p { "Anyone can then read every object in this bucket without a key." }
+        @if site.is_configured { p.hint { "If the policy already lets visitors read some objects, it stays as it is." } }
         (input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
         (input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
     };

@@ -1,7 +1,7 @@
 //! Publishes a bucket as a website: its configuration, and one statement of its policy.
 
 use api_s3::documents::website::Website;
-use api_s3::documents::{MAX_POLICY_BYTES, Permission};
+use api_s3::documents::{MAX_POLICY_BYTES, Permission, Policy};
 use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::queries;
@@ -52,7 +52,8 @@ fn having_seen(caller: &Caller, text: &str) -> Caller {
 }
 
 impl Gateway {
-    /// Sets a website's documents and lets everyone read its objects. A policy from the settings is left as it is.
+    /// Sets a website's documents and lets everyone read its objects. A policy from the settings is left as it is,
+    /// and so is one that already opens some part of a website to visitors.
     ///
     /// An empty `index` and an absent `error` keep the stored documents. An empty `error` removes that document.
     #[doc(hidden)]
@@ -90,7 +91,13 @@ impl Gateway {
         let website = website.with_documents(index, error)?.to_xml();
         let old_policy = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
         let is_declared = declaration.kinds.contains(&DocumentKind::Policy);
-        let policy = edited_policy(old_policy, bucket, true).filter(|_| !is_declared);
+        let has_visitors = !old.is_empty()
+            && guarded
+                .documents
+                .policy
+                .as_ref()
+                .is_some_and(Policy::allows_anonymous_reads);
+        let policy = edited_policy(old_policy, bucket, true).filter(|_| !is_declared && !has_visitors);
         if is_declared && !guarded.documents.is_public() {
             let message = "The bucket's policy is declared in the settings. Allow public reads there first.";
             return Err(Error::refused(ErrorCode::AccessDenied, message));

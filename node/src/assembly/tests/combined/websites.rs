@@ -163,6 +163,31 @@ fn private_data_stays_private() {
 }
 
 #[test]
+fn publishing_again_keeps_the_owners_policy() {
+    let mut world = site(&["404.html", "private"]);
+    configure(
+        &world,
+        "<IndexDocument><Suffix>index.html</Suffix></IndexDocument>",
+    );
+    let some_objects = json!({
+        "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::site/*.html",
+    });
+    let some_clients = json!({
+        "Effect": "Allow", "Principal": "*", "Action": "s3:Get*", "Resource": "arn:aws:s3:::site/*",
+        "Condition": {"IpAddress": {"aws:SourceIp": "198.51.100.0/24"}},
+    });
+    for statement in [some_clients, some_objects] {
+        let policy = json!({"Version": "2012-10-17", "Statement": [statement]});
+        world
+            .send("PUT /site?policy=", &[], policy.to_string().as_bytes())
+            .ok();
+        world.admin(PUBLISH);
+        assert_eq!(visit(&world, "GET /private", &[]).status, 403);
+    }
+    expect(&world, &[("/missing.html", 404, "404.html")]);
+}
+
+#[test]
 fn a_host_survives_a_restore_but_not_its_bucket() {
     let mut world = site(&["index.html"]);
     let assign = "buckets website host www.example.test site";
