@@ -61,6 +61,18 @@ impl Run {
         Ok(true)
     }
 
+    /// Whether the key's folder in a directory has no files. It may then be on an unmounted disk below the store's root,
+    /// which the store's identity does not reveal.
+    pub(super) async fn may_be_unmounted(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        let store = self.source.store().await?;
+        let path = self.row.spec.store_key(key.as_str());
+        let Some((folder, _)) = path.rsplit_once('/').filter(|_| store.is_local()) else {
+            return Ok(false);
+        };
+        let page = store.scan(&ScanQuery::new(format!("{folder}/"), "", 100)).await?;
+        Ok(page.entries.iter().all(|entry| entry.key.ends_with('/')))
+    }
+
     async fn exists(&self, key: &str) -> Result<bool, RewriteError> {
         let store = self.source.store().await?;
         match store.head(&self.row.spec.store_key(key)).await {

@@ -122,7 +122,7 @@ impl Run {
                 }
                 Ok(false) => {}
                 Err(RewriteError::Store(error)) if error.is_not_found() && self.is_gone(key).await? => {
-                    if self.may_have_deleted_original(&object)? {
+                    if self.may_have_deleted_original(&object)? || self.may_be_unmounted(key).await? {
                         return Err(RewriteError::Impossible(LOST_ORIGINAL));
                     }
                     self.forget(vec![key.as_str().to_owned()], TransferChange::Remove)

@@ -32,6 +32,29 @@ fn an_unmounted_disk_removes_nothing() {
 }
 
 #[test]
+fn an_unmounted_folder_removes_nothing() {
+    let mut world = with_bucket();
+    let keys = ["mount/k", "mount/deep/k"];
+    for key in keys {
+        world.write_file(&format!("disk1/{key}"), "x");
+    }
+    world.write_file("disk1/folder/kept", "x");
+    let deleted = world.write_file("disk1/folder/deleted", "x");
+    world.transfer("import disk1").unwrap();
+    fs::remove_file(deleted).unwrap();
+    fs::rename(world.path("disk1/mount"), world.path("away")).unwrap();
+    world.new_folder("disk1/mount");
+    world.transfer("import disk1 --copy").unwrap_err();
+    assert_eq!(world.get("/data/folder/deleted").status, 404);
+    assert_eq!(world.admin("backends lost").as_array().unwrap().len(), keys.len());
+
+    fs::rename(world.path("away"), world.path("disk1/mount")).unwrap();
+    for key in keys {
+        assert_eq!(world.text_of(key), "x");
+    }
+}
+
+#[test]
 fn verify_takes_no_unmounted_disk_for_a_deletion() {
     let mut world = with_bucket();
     world.write_file("disk1/k", "x");
