@@ -18,7 +18,7 @@ use node_storage::keys::named::NamedKeyError;
 use raft::View;
 use raft_machine::named_keys;
 use raft_types::current::Feature;
-use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, NamedKeyRecord};
+use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, NamedKeyRecord, NamedKeyState};
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
@@ -216,6 +216,9 @@ fn failed(error: NamedKeyError) -> Error {
         NamedKeyError::InvalidName | NamedKeyError::Invalid(_) => Error::Invalid(message),
         NamedKeyError::NotFound(_) => Error::NotFound(message),
         NamedKeyError::Unavailable(_) | NamedKeyError::Keys(_) => Error::Unavailable(message),
+        NamedKeyError::State(name, NamedKeyState::Scheduled) => Error::Refused(format!(
+            "{message}; `holdfast admin keys named cancel {name}` stops the destruction"
+        )),
         _ => Error::Refused(message),
     }
 }

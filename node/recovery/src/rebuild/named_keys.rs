@@ -50,12 +50,14 @@ pub(crate) fn carry(
             (_, Enabled | Disabled) => Disabled,
             (_, Scheduled | Destroyed) => Scheduled,
         };
-        if key.state != Enabled {
+        if key.state != later.state {
             messages.push(format!(
                 "named key {name} was last {}, and is now {}",
                 later.state.name(),
                 key.state.name()
             ));
+        } else if key.state != Enabled {
+            messages.push(format!("named key {name} stays {}", key.state.name()));
         }
         // Vault may have dropped the version of the Transit key that the earlier ciphertext needs.
         if later.state != Destroyed {
@@ -64,6 +66,24 @@ pub(crate) fn carry(
         key.destruction = later.destruction;
         key.changed = later.changed;
         store(draft, name, key)?;
+    }
+    Ok(messages)
+}
+
+/// Describes the rotations that a restore undoes. A rebuild adopts them instead.
+pub(crate) fn lost_rotations(
+    draft: &Draft,
+    later: &[(KeyName, NamedKeyRecord)],
+) -> Result<Vec<String>, RebuildError> {
+    let view = draft.view();
+    let mut messages = Vec::new();
+    for (name, later) in later {
+        let ours = named_keys::get(&view, name)?;
+        if ours.is_some_and(|ours| ours.base == later.base && ours.versions < later.versions) {
+            messages.push(format!(
+                "named key {name} loses a later rotation; run `holdfast admin keys named rotate {name}`"
+            ));
+        }
     }
     Ok(messages)
 }

@@ -143,7 +143,12 @@ async fn update_named_keys(
         )]
     };
     let warnings = match newest_keyring(sources, None, &master).await {
-        Ok((Some(keyring), true)) => named_keys::carry(draft, named_keys::of_keyring(&keyring)?)?,
+        Ok((Some(keyring), true)) => {
+            let later = named_keys::of_keyring(&keyring)?;
+            let mut warnings = named_keys::lost_rotations(draft, &later)?;
+            warnings.extend(named_keys::carry(draft, later)?);
+            warnings
+        }
         Ok(_) => unknown("no complete keyring was found"),
         Err(error) => unknown(&chain(&error)),
     };

@@ -1,4 +1,4 @@
-//! Matches a backup with shards that were written after it.
+//! Matches a backup with shards and keys that were written after it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use node_backend::KeyPrefix;
 use node_storage::testing::{World, bytes, open_store};
 use raft::Beginning;
 use raft_machine::invariants::violations;
+use raft_types::named_key::KeyName;
 
 use super::*;
 use crate::rebuild::Source;
@@ -60,5 +61,29 @@ async fn adopts_later_shards_of_the_same_blob() {
     assert!(record.has_copy());
     assert_eq!(warnings.take().len(), 1);
     assert_eq!(violations(&draft.view()).unwrap(), []);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn reports_only_rotations_after_the_backup() {
+    let world = World::new().await;
+    let [early, late] = ["early", "late"].map(|name| KeyName::new(name).unwrap());
+    world.keys.create_named(&early, None).await.unwrap();
+    world.keys.create_named(&late, None).await.unwrap();
+    world.keys.rotate_named(&early).await.unwrap();
+    let mut copy = world.handle().copy_state().await.unwrap();
+    world.keys.rotate_named(&late).await.unwrap();
+
+    let folder = tempfile::tempdir().unwrap();
+    let beginning = Beginning {
+        address: String::new(),
+        above: world.identity.incarnation.counter,
+    };
+    let (staging, _) = open_store(&folder).stage_restore(&mut copy, &beginning).unwrap();
+    drop(copy);
+    let later = raft_machine::named_keys::all(&world.metadata.local()).unwrap();
+    let warnings = named_keys::lost_rotations(&Draft::new(staging), &later).unwrap();
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].contains("rotate late"), "{warnings:?}");
     world.shutdown().await;
 }

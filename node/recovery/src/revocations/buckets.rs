@@ -1,5 +1,6 @@
-//! The owner of a bucket and its access documents are those of the later state. Objects keep the grants that both have.
+//! A bucket's owner, access documents and default key are those of the later state. Objects keep the grants that both have.
 
+use node_storage::objects::default_key_name;
 use node_storage::rows;
 use raft_machine::apply::Revocation;
 use raft_machine::history;
@@ -70,8 +71,38 @@ impl Comparison<'_> {
                 self.draft.enable(Feature::BucketConfiguration)?;
                 self.revoke(Revocation::Documents(bucket, record, documents))?;
             }
+            if is_newer {
+                self.default_key(bucket)?;
+            }
         }
         Ok(())
+    }
+
+    /// Without its default key, a bucket's new objects could be read without a grant, and would outlive the key.
+    fn default_key(&mut self, bucket: BucketId) -> Result<(), RebuildError> {
+        let view = self.draft.view();
+        let key = default_key_name(&self.later, bucket)?;
+        if key == default_key_name(&view, bucket)? {
+            return Ok(());
+        }
+        let record = history::live_or_deleted_bucket(&view, bucket)?.ok_or(RebuildError::Lost("a bucket"))?;
+        let name = &record.name;
+        self.report
+            .revoked
+            .insert(format!("the earlier default encryption of bucket {name}"));
+        if let Some(key) = key {
+            self.draft.enable(Feature::NamedKeys)?;
+            self.report.warnings.insert(format!(
+                "bucket {name} keeps its later default key {key}; if the key or its grant is later too, writes fail \
+                 until you create or grant it again with `holdfast admin keys named`"
+            ));
+        }
+        let is_rule = |document: &BucketDocument| document.kind == DocumentKind::Encryption;
+        let mut documents = queries::bucket_documents(&view, bucket)?;
+        documents.retain(|document| !is_rule(document));
+        let later = queries::bucket_documents(&self.later, bucket)?;
+        documents.extend(later.into_iter().filter(is_rule));
+        self.revoke(Revocation::Documents(bucket, record, documents))
     }
 
     fn object_access(&mut self, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {

@@ -159,7 +159,8 @@ impl LaterStates {
                 .extend(settings::valid(&draft.view(), secret, &config.cluster)?);
             report.warnings.insert(
                 "revocations after the last known change may be undone; check the keys and roles listed as valid, and \
-                 revoke them or their sessions again; check the rules, websites and replication roles of buckets too"
+                 revoke them or their sessions again; check the rules, websites, default keys and replication roles of \
+                 buckets too"
                     .to_owned(),
             );
         }

@@ -8,7 +8,7 @@ use api_s3::s3::ErrorCode;
 use raft_machine::{Fault, ReadTables, named_keys, queries};
 use raft_types::BucketId;
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
-use raft_types::records::{BlobRecord, BucketDocument, MetadataPair, ObjectRecord};
+use raft_types::records::{BlobRecord, BucketDocument, DocumentKind, MetadataPair, ObjectRecord};
 use raft_types::reserved::{self, KMS_KEY};
 
 use super::authorize::Guarded;
@@ -38,6 +38,14 @@ pub fn key_state(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Opti
         return Ok(None);
     };
     Ok(named_keys::get(tables, &name)?.map(|key| key.state))
+}
+
+/// The name of a bucket's default key, if it has one.
+pub fn default_key_name(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<String>, Fault> {
+    let mut documents = queries::bucket_documents(tables, bucket)?;
+    documents.retain(|document| document.kind == DocumentKind::Encryption);
+    let documents = BucketDocuments::parse("", documents).unwrap_or_default();
+    Ok(documents.default_kms().map(|kms| kms.key_name().to_owned()))
 }
 
 /// A lock would promise to keep bytes that cannot be read any more.

@@ -88,7 +88,7 @@ pub use feed::DeliveryStatus;
 pub use footer::{Rewrite, WriteFacts, headers_of_footer, versioning_of_footer};
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub use granted::{Access, Granted, ReadGranted};
-pub use kms::key_state;
+pub use kms::{default_key_name, key_state};
 pub use memory::BodyBudget;
 pub use owners::Owners;
 pub(crate) use rewrite::{RewriteError, StoredBody};

@@ -17,6 +17,7 @@ use super::world::{DAY, OWNER, World};
 
 pub(super) const NAMED: u64 = 1 << 36;
 pub(super) const KMS: (&str, &str) = ("x-amz-server-side-encryption", "aws:kms");
+const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
 /// A new key with one object, which the model does not know.
 struct Tenant {
@@ -33,7 +34,7 @@ impl Tenant {
                 .await
                 .unwrap();
         });
-        let headers = [KMS, ("x-amz-server-side-encryption-aws-kms-key-id", key.as_str())];
+        let headers = [KMS, (KEY_ID, key.as_str())];
         let response = world
             .send(&format!("PUT /{bucket}/{key}"), &headers, b"secret")
             .ok();
@@ -200,6 +201,47 @@ fn a_restore_learns_from_the_keyring_and_holds_the_destruction() {
     run_destruction(&world);
     assert_eq!(destroyed.record(&world).state, Destroyed);
     assert_eq!(cancelled.record(&world).state, Disabled);
+}
+
+#[test]
+fn a_restore_keeps_later_default_keys() {
+    let (mut world, known) = with_tenant();
+    world.send("PUT /other", &[], b"").ok();
+    back_up_to_file(&mut world);
+    let lost = Tenant::new(&mut world, "other");
+    for (bucket, key) in [("data", &known.key), ("other", &lost.key)] {
+        let rule = format!(
+            "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+             <SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>{key}</KMSMasterKeyID>\
+             </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
+        );
+        world
+            .send(&format!("PUT /{bucket}?encryption="), &[], rule.as_bytes())
+            .ok();
+    }
+    world.settle();
+    world.lose_metadata();
+    let restore = format!("restore --accept-loss {}", world.path("backup").display());
+    world.offline(&restore).unwrap();
+    world.start();
+
+    let written = world.send("PUT /data/new", &[], b"secret").ok();
+    assert_eq!(written.header(KEY_ID), Some(known.key.as_str()));
+    assert_eq!(world.send("PUT /other/new", &[], b"secret").status, 403);
+    world.admin(&format!("keys named create {}", lost.key));
+    world.admin(&format!("keys named grant {} --bucket other", lost.key));
+    let written = world.send("PUT /other/new", &[], b"secret").ok();
+    assert_eq!(written.header(KEY_ID), Some(lost.key.as_str()));
+    check_invariants(&world);
+}
+
+#[test]
+fn a_scheduled_key_points_to_cancel() {
+    let (mut world, tenant) = with_tenant();
+    tenant.schedule(&world).unwrap();
+    let enable = world.admin_line(&format!("keys named enable {}", tenant.key));
+    let refusal = crate::cli::captured::run(&enable).unwrap_err();
+    assert!(refusal.contains("keys named cancel"), "{refusal}");
 }
 
 #[test]
