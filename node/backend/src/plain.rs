@@ -66,6 +66,12 @@ pub trait PlainStore: Debug + Send + Sync {
         Box::pin(async { Ok(None) })
     }
 
+    /// Whether the nearest existing folder above the key is empty, as the mount point of an absent disk is.
+    #[doc(hidden)]
+    fn is_below_empty_folder<'a>(&'a self, _key: &'a str) -> Reply<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Makes earlier puts durable.
     fn flush(&self) -> Reply<'_, ()> {
         Box::pin(async { Ok(()) })

@@ -167,6 +167,21 @@ impl PlainStore for Directory {
         }))
     }
 
+    fn is_below_empty_folder<'a>(&'a self, key: &'a str) -> Reply<'a, bool> {
+        use io::ErrorKind::{NotADirectory, NotFound};
+        let key = key.to_owned();
+        Box::pin(self.in_root(Operation::List, move |root| {
+            for (end, _) in key.rmatch_indices('/') {
+                match root.read_dir(&key[..end]) {
+                    Ok(mut entries) => return Ok(entries.next().transpose()?.is_none()),
+                    Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(false)
+        }))
+    }
+
     fn head<'a>(&'a self, key: &'a str) -> Reply<'a, Head> {
         let key = key.to_owned();
         Box::pin(self.in_root(Operation::Head, move |root| {

@@ -20,6 +20,11 @@ const NOT_RECOGNIZED: RewriteError = RewriteError::Impossible(
      source is mounted and run the transfer again, or delete it with an S3 client",
 );
 
+const EMPTY_FOLDER: RewriteError = RewriteError::Impossible(
+    "the source lacks it, but the bucket keeps it because an empty folder is in its path; mount that folder's disk, \
+     or remove the folder if its files were deleted, and run the transfer again",
+);
+
 /// What this task has seen of the store. After a resume it is incomplete, which never causes a deletion.
 #[derive(Default)]
 pub(super) struct ListedKeys {
@@ -58,6 +63,21 @@ impl Run {
             return Ok(false);
         }
         self.confirm_identity().await?;
+        Ok(true)
+    }
+
+    /// Like [`is_gone`](Self::is_gone), but fails below what may be a mount point: the copy could be the last one.
+    pub(super) async fn was_deleted(&self, key: &ObjectKey) -> Result<bool, RewriteError> {
+        if !self.is_gone(key).await? {
+            return Ok(false);
+        }
+        let store = self.source.store().await?;
+        if store
+            .is_below_empty_folder(&self.row.spec.store_key(key.as_str()))
+            .await?
+        {
+            return Err(EMPTY_FOLDER);
+        }
         Ok(true)
     }
 

@@ -83,7 +83,7 @@ impl Run {
         {
             return Ok(false);
         }
-        if !self.is_gone(key).await? {
+        if !self.was_deleted(key).await? {
             return Ok(false);
         }
         let outcome = self.source.take_over_deletion(key, None).await?;

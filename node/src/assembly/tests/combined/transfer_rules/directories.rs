@@ -34,6 +34,22 @@ fn a_client_write_outlasts_updates_and_deletes() {
 }
 
 #[test]
+fn deletes_spare_an_empty_mount_point() {
+    let mut world = with_bucket();
+    world.write_file("remote/kept", "x");
+    world.write_file("remote/mount/deep/k", "x");
+    world.transfer("migrate remote").unwrap();
+    std::fs::remove_dir_all(world.path("remote/mount/deep")).unwrap();
+    world.transfer("migrate remote --deletes").unwrap_err();
+    world.assert_skipped(1, "mount/deep/k", "empty folder");
+    assert_eq!(world.text_of("mount/deep/k"), "x");
+
+    std::fs::remove_dir(world.path("remote/mount")).unwrap();
+    world.transfer("migrate remote --deletes").unwrap();
+    assert_eq!(world.get("/data/mount/deep/k").status, 404);
+}
+
+#[test]
 fn a_symlink_is_reported() {
     let mut world = with_bucket();
     let file = world.write_file("remote/k", "x");
