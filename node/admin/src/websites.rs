@@ -41,8 +41,9 @@ impl Websites for Administrator {
             gateway.unpublish(view, &caller, &bucket).boxed()
         } else {
             let error = request.error.as_deref();
+            let make_public = request.make_public.then_some(true);
             gateway
-                .publish(view, &caller, &bucket, &request.index, error)
+                .publish(view, &caller, &bucket, &request.index, error, make_public)
                 .boxed()
         };
         change.await.map_err(gateway_failed)?;

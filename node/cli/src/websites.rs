@@ -9,7 +9,7 @@ use crate::{AdminError, OutputFormat};
 
 #[derive(Subcommand)]
 pub(crate) enum WebsiteCommand {
-    /// Serve a bucket as a website, and let everyone read all its objects.
+    /// Serve a bucket as a website whose objects everyone can read, or change the pages of an existing website.
     Publish {
         /// Name of the bucket.
         bucket: String,
@@ -19,6 +19,9 @@ pub(crate) enum WebsiteCommand {
         /// The page for missing and denied objects. If omitted, the current one stays; an empty value removes it.
         #[arg(long, value_name = "KEY")]
         error: Option<String>,
+        /// Let everyone read all objects of an existing website. If omitted, its access stays as it is.
+        #[arg(long)]
+        public: bool,
     },
     /// Delete a bucket's website configuration, and the policy statement that `publish` has added.
     Unpublish {
@@ -51,10 +54,16 @@ impl WebsiteCommand {
                 let verb = if remove { "removed" } else { "assigned" };
                 return form.write(done.get_ref(), |done| format!("{verb} {}", done.host));
             }
-            Self::Publish { bucket, index, error } => {
+            Self::Publish {
+                bucket,
+                index,
+                error,
+                public,
+            } => {
                 change.bucket = bucket;
                 change.index = index.unwrap_or_default();
                 change.error = error;
+                change.make_public = public;
             }
             Self::Unpublish { bucket } => {
                 change.bucket = bucket;
@@ -74,5 +83,10 @@ fn show(website: &BucketWebsite) -> String {
         _ => format!("{bucket}: no website"),
     }];
     lines.extend(website.hosts.iter().map(|host| format!("  host {host}")));
+    if website.is_configured && !website.has_public_grant {
+        lines.push(
+            "  The bucket is not public. To let everyone read all its objects, add --public.".to_owned(),
+        );
+    }
     lines.join("\n")
 }

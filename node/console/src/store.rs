@@ -3,7 +3,7 @@
 //! The gateway is private to this module, so a page or action cannot reach an object without an access log line.
 
 mod attributes;
-mod buckets;
+pub(crate) mod buckets;
 mod expiry;
 mod notifications;
 

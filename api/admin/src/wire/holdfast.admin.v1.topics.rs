@@ -14399,6 +14399,9 @@ pub struct PublishWebsiteRequest {
     pub error: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "4")]
     pub unpublish: bool,
+    /// Lets everyone read all objects even if the bucket is a website already. Otherwise only a new website is opened.
+    #[prost(bool, tag = "5")]
+    pub make_public: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

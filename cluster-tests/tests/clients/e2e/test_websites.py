@@ -47,6 +47,14 @@ def test_console_publishes_and_unpublishes(ui, visit, s3, bucket, site):
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
 
+def test_console_keeps_the_access_of_an_existing_website(ui, s3, bucket):
+    s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
+    ui.open(f"properties?bucket={bucket}")
+    ui.act("Publish", "Website published.", fields={"error": "404.html"})
+    assert s3.get_bucket_website(Bucket=bucket)["ErrorDocument"] == {"Key": "404.html"}
+    assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
+
+
 def test_custom_host_redirect_and_cors(cluster, visit, s3, bucket, site):
     assert cluster.admin("buckets", "website", "publish", bucket)["url"] == site
     cluster.admin("buckets", "website", "host", "custom.localhost", bucket)

@@ -13,8 +13,9 @@ use raft_types::current::DocumentKind;
 use super::{BucketView, not_set};
 use crate::context::ConsoleContext;
 use crate::done::Done;
-use crate::html::{card_with, destructive, dialog, input, name};
+use crate::html::{card_with, checkbox, destructive, dialog, input, name};
 use crate::problem::Problem;
+use crate::store::buckets::WebsiteForm;
 
 const UNPUBLISH: &str = "The website's configuration and its policy statement are deleted. Other public statements and ACLs stay.";
 
@@ -35,10 +36,10 @@ pub(crate) fn card(view: &BucketView<'_>, _: &BucketSettings) -> Markup {
         Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
     };
     let fields = html! {
-        p { "Anyone can then read every object in this bucket without a key." }
-        @if site.is_configured { p.hint { "If the policy already lets visitors read some objects, it stays as it is." } }
         (input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
         (input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
+        (checkbox("Let anyone read every object in this bucket without a key", "public", !site.is_configured))
+        p.hint { "Otherwise access stays as it is: visitors see what the policy or an ACL makes public." }
     };
     let controls = html! {
         @if view.can(Permission::PutBucketWebsite) && view.can(Permission::PutBucketPolicy) {
@@ -58,9 +59,12 @@ pub(crate) fn card(view: &BucketView<'_>, _: &BucketSettings) -> Markup {
 }
 
 pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    let error = Some(context.params.get("error"));
-    let documents = (context.params.get("index"), error);
-    context.store.publish(bucket, Some(documents)).await?;
+    let form = WebsiteForm {
+        index: context.params.get("index"),
+        error: context.params.get("error"),
+        make_public: context.params.has("public"),
+    };
+    context.store.publish(bucket, Some(form)).await?;
     Ok(Done::message("Website published."))
 }
 

@@ -11,6 +11,12 @@ use raft_types::records::BucketLock;
 
 use super::Store;
 
+pub(crate) struct WebsiteForm<'a> {
+    pub(crate) index: &'a str,
+    pub(crate) error: &'a str,
+    pub(crate) make_public: bool,
+}
+
 impl Store {
     pub(crate) async fn create_bucket(
         &self,
@@ -26,17 +32,20 @@ impl Store {
         call.finish(Box::pin(self.gateway().create_bucket(view, caller, request)).await)
     }
 
-    /// Publishes a website with an index and an error document, or unpublishes it. Logged as a change of the policy.
+    /// Publishes a website, or with `None` unpublishes it. Logged as a change of the policy.
     pub(crate) async fn publish(
         &self,
         bucket: &BucketName,
-        documents: Option<(&str, Option<&str>)>,
+        website: Option<WebsiteForm<'_>>,
     ) -> Result<(), Error> {
         let mut call = self.observe(Operation::PutBucketPolicy, Method::PUT, bucket, None);
         let view = self.view_for(&mut call).await?;
         let gateway = self.gateway();
-        call.finish(match documents {
-            Some((index, error)) => Box::pin(gateway.publish(view, &self.caller, bucket, index, error)).await,
+        call.finish(match website {
+            Some(form) => {
+                let (error, make_public) = (Some(form.error), Some(form.make_public));
+                Box::pin(gateway.publish(view, &self.caller, bucket, form.index, error, make_public)).await
+            }
             None => Box::pin(gateway.unpublish(view, &self.caller, bucket)).await,
         })
     }

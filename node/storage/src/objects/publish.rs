@@ -1,7 +1,7 @@
 //! Publishes a bucket as a website: its configuration, and one statement of its policy.
 
 use api_s3::documents::website::Website;
-use api_s3::documents::{MAX_POLICY_BYTES, Permission, Policy};
+use api_s3::documents::{MAX_POLICY_BYTES, Permission};
 use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::queries;
@@ -17,20 +17,29 @@ use crate::metadata::RequestView;
 const SID: &str = "PublishWebsite";
 const WEBSITE: current::DocumentKind = current::DocumentKind::Website;
 
-/// The policy with or without the website's statement; `None` if it stays. A statement that the owner has narrowed
-/// is not replaced.
-fn edited_policy(stored: &str, bucket: &BucketName, publishes: bool) -> Option<String> {
+/// What happens to the website's statement.
+#[derive(Clone, Copy, PartialEq)]
+enum Edit {
+    /// Keeps a statement that the owner has narrowed.
+    AddIfAbsent,
+    Replace,
+    Remove,
+}
+
+/// The edited policy; `None` if it stays.
+fn edited_policy(stored: &str, bucket: &BucketName, edit: Edit) -> Option<String> {
     let mut policy: Value = serde_json::from_str(stored).unwrap_or_else(|_| json!({"Version": "2012-10-17"}));
     let mut statements = match policy.get_mut("Statement").map(Value::take) {
         Some(Value::Array(list)) => list,
         single => Vec::from_iter(single),
     };
     let is_ours = |statement: &Value| statement["Sid"] == SID && statement["Effect"] == "Allow";
-    if statements.iter().any(is_ours) == publishes {
+    let exists = statements.iter().any(is_ours);
+    if matches!((edit, exists), (Edit::AddIfAbsent, true) | (Edit::Remove, false)) {
         return None;
     }
     statements.retain(|statement| !is_ours(statement));
-    if publishes {
+    if edit != Edit::Remove {
         statements.push(json!({
             "Sid": SID, "Effect": "Allow", "Principal": "*",
             "Action": "s3:GetObject", "Resource": format!("arn:aws:s3:::{bucket}/*"),
@@ -52,8 +61,9 @@ fn having_seen(caller: &Caller, text: &str) -> Caller {
 }
 
 impl Gateway {
-    /// Sets a website's documents and lets everyone read its objects. A policy from the settings is left as it is,
-    /// and so is one that already opens some part of a website to visitors.
+    /// Sets a website's documents and, with `make_public`, lets everyone read its objects. If that is unset, only a
+    /// new website is opened: an existing one may be partly public, through its policy or through object ACLs.
+    /// A policy from the settings is left as it is.
     ///
     /// An empty `index` and an absent `error` keep the stored documents. An empty `error` removes that document.
     #[doc(hidden)]
@@ -64,6 +74,7 @@ impl Gateway {
         bucket: &BucketName,
         index: &str,
         error: Option<&str>,
+        make_public: Option<bool>,
     ) -> Result<(), Error> {
         let guarded = self
             .authorized(&view, caller, bucket, Permission::PutBucketPolicy, "")
@@ -91,14 +102,15 @@ impl Gateway {
         let website = website.with_documents(index, error)?.to_xml();
         let old_policy = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
         let is_declared = declaration.kinds.contains(&DocumentKind::Policy);
-        let has_visitors = !old.is_empty()
-            && guarded
-                .documents
-                .policy
-                .as_ref()
-                .is_some_and(Policy::allows_anonymous_reads);
-        let policy = edited_policy(old_policy, bucket, true).filter(|_| !is_declared && !has_visitors);
-        if is_declared && !guarded.documents.is_public() {
+        let edit = match make_public {
+            Some(true) => Some(Edit::Replace),
+            None if old.is_empty() => Some(Edit::AddIfAbsent),
+            _ => None,
+        };
+        let policy = edit
+            .filter(|_| !is_declared)
+            .and_then(|edit| edited_policy(old_policy, bucket, edit));
+        if edit.is_some() && is_declared && !guarded.documents.is_public() {
             let message = "The bucket's policy is declared in the settings. Allow public reads there first.";
             return Err(Error::refused(ErrorCode::AccessDenied, message));
         }
@@ -125,7 +137,7 @@ impl Gateway {
         let permission = Permission::DeleteBucketWebsite;
         let guarded = self.authorized(&view, caller, bucket, permission, "").await?;
         let old = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
-        let policy = edited_policy(old, bucket, false);
+        let policy = edited_policy(old, bucket, Edit::Remove);
         self.replace_policy(view.clone(), having_seen(caller, old), bucket, policy)
             .await?;
         let resource = Resource::bucket(bucket.clone(), permission);

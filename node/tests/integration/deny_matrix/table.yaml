@@ -718,7 +718,7 @@ rows:
     user: guest
     watch: "/$BUCKET?policy"
   - name: ui/publish-website
-    request: "POST /ui/publish-website?bucket=$BUCKET&index=a"
+    request: "POST /ui/publish-website?bucket=$BUCKET&index=a&public=on"
     needs: [PutBucketPolicy, PutBucketWebsite]
     user: guest
     watch: "/$BUCKET?policy"

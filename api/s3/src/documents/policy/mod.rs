@@ -236,14 +236,4 @@ impl Policy {
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(Statement::is_public)
     }
-
-    /// Whether a statement lets anonymous clients read some object, under any conditions.
-    #[doc(hidden)]
-    pub fn allows_anonymous_reads(&self) -> bool {
-        self.statements.iter().any(|statement| {
-            statement.effect == Effect::Allow
-                && statement.principals.selects(|name| name == "*")
-                && statement.permissions.contains(&Permission::GetObject)
-        })
-    }
 }

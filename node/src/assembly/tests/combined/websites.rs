@@ -90,7 +90,7 @@ fn serves_pages_and_redirects() {
     for private in ["GET /", "GET /a%20b", "GET /moved", "GET /missing"] {
         assert_eq!(visit(&world, private, &[]).status, 403, "{private}");
     }
-    world.admin(PUBLISH);
+    world.admin(&format!("{PUBLISH} --public"));
     expect(
         &world,
         &[
@@ -170,6 +170,7 @@ fn publishing_again_keeps_the_owners_policy() {
         "<IndexDocument><Suffix>index.html</Suffix></IndexDocument>",
     );
     let some_objects = json!({
+        "Sid": "PublishWebsite",
         "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::site/*.html",
     });
     let some_clients = json!({
@@ -185,6 +186,23 @@ fn publishing_again_keeps_the_owners_policy() {
         assert_eq!(visit(&world, "GET /private", &[]).status, 403);
     }
     expect(&world, &[("/missing.html", 404, "404.html")]);
+
+    world.admin("buckets website publish site --public");
+    expect(&world, &[("/private", 200, "private")]);
+}
+
+#[test]
+fn publishing_again_keeps_access_by_object_acls() {
+    let mut world = site(&["private"]);
+    world
+        .send("PUT /site/404.html", &[("x-amz-acl", "public-read")], b"404.html")
+        .ok();
+    configure(
+        &world,
+        "<IndexDocument><Suffix>index.html</Suffix></IndexDocument>",
+    );
+    world.admin(PUBLISH);
+    expect(&world, &[("/private", 403, "404.html")]);
 }
 
 #[test]
