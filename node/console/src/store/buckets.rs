@@ -43,7 +43,8 @@ impl Store {
         let gateway = self.gateway();
         call.finish(match website {
             Some(form) => {
-                let (error, make_public) = (Some(form.error), Some(form.make_public));
+                let error = Some(form.error);
+                let make_public = Some(form.make_public);
                 Box::pin(gateway.publish(view, &self.caller, bucket, form.index, error, make_public)).await
             }
             None => Box::pin(gateway.unpublish(view, &self.caller, bucket)).await,
