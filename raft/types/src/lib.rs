@@ -35,6 +35,8 @@ pub mod reserved;
 #[doc(hidden)]
 pub mod rfc2047;
 #[doc(hidden)]
+pub mod rules;
+#[doc(hidden)]
 pub mod website;
 
 mod compat;

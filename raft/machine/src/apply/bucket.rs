@@ -1,14 +1,14 @@
 //! Buckets.
 
-use raft_types::BucketId;
 use raft_types::commands::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
 use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::history::{DeletedBucket, HistoryKey};
+use raft_types::history::HistoryKey;
 use raft_types::keys::{
     BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
     KeyVersionKey, Table, UploadKey, VersionKey,
 };
 use raft_types::records::{BucketNameRecord, BucketRecord, ReleaseSubject, Versioning};
+use raft_types::{BucketId, rules};
 
 use super::context::Context;
 use super::numbered::required;
@@ -79,7 +79,7 @@ pub(super) fn delete<T: ReadTables>(
         return Err(Rejection::BucketNotEmpty.into());
     }
     super::transfer::delete_all(context, bucket, &record)?;
-    super::document::delete_all(context, bucket)?;
+    let dropped = super::document::delete_where(context, bucket, rules::dropped_with_bucket)?;
     super::feed::close(context, bucket)?;
     super::replication::delete_bucket(context, bucket)?;
     if record.lock.is_some() {
@@ -91,11 +91,7 @@ pub(super) fn delete<T: ReadTables>(
     });
     let keeps_documents = history.window_millis > 0 && record.documents_revision != 0;
     if history.versions > 0 || history.newest_mark.is_some() || keeps_documents {
-        let deleted = Box::new(DeletedBucket {
-            record,
-            time: context.now,
-        });
-        super::history::configure(context, bucket, |history| history.deleted = Some(deleted))?;
+        super::history::mark_deleted(context, bucket, record, dropped)?;
         context.changed(Table::Buckets);
     } else {
         destroy(context, bucket, &record)?;
@@ -131,6 +127,8 @@ pub(super) fn destroy<T: ReadTables>(
     if record.documents_revision != 0 {
         context.delete(&BucketDocumentsKey { bucket });
     }
+    super::document::delete_where(context, bucket, |_| true)?;
+    super::history::forget_dropped(context, bucket)?;
     if context.get(&HistoryKey { bucket })?.is_some() {
         context.delete(&HistoryKey { bucket });
         context.changed(raft_types::current::Table::History);

@@ -2,7 +2,7 @@
 
 use raft_types::current::{DocumentKind, Outcome, Rejection, Table};
 use raft_types::document::{DocumentKey, DocumentRecord, KINDS, PutDocument};
-use raft_types::{BucketId, limits};
+use raft_types::{BucketId, limits, rules};
 
 use super::bucket;
 use super::context::Context;
@@ -39,17 +39,20 @@ pub(super) fn put<T: ReadTables>(
     Ok(Outcome::Done)
 }
 
-/// Deletes the documents of a deleted bucket, so that a restored bucket neither sends nor publishes anything.
-pub(super) fn delete_all<T: ReadTables>(
+/// Deletes a bucket's documents of the selected kinds, and returns the kinds that it had.
+pub(super) fn delete_where<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
-) -> Result<(), Stop> {
+    is_selected: impl Fn(DocumentKind) -> bool,
+) -> Result<Vec<DocumentKind>, Stop> {
+    let mut deleted = Vec::new();
     for &(kind, _) in KINDS {
-        if context.get(&DocumentKey { kind, bucket })?.is_some() {
+        if is_selected(kind) && context.get(&DocumentKey { kind, bucket })?.is_some() {
             replace(context, bucket, kind, String::new())?;
+            deleted.push(kind);
         }
     }
-    Ok(())
+    Ok(deleted)
 }
 
 /// Deletes the rules that would send a new owner's data where the previous owner chose.
@@ -57,13 +60,11 @@ pub(super) fn delete_rules<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
 ) -> Result<(), Stop> {
-    for kind in [DocumentKind::Notification, DocumentKind::Replication] {
-        // A standby gets its owner after the setup, and takes no writes until an admin promotes it.
-        let is_kept = kind == DocumentKind::Replication && replication::is_standby(&*context.tx, bucket)?;
-        if !is_kept && context.get(&DocumentKey { kind, bucket })?.is_some() {
-            replace(context, bucket, kind, String::new())?;
-        }
-    }
+    // A standby gets its owner after the setup, and takes no writes until an admin promotes it.
+    let kept = replication::is_standby(&*context.tx, bucket)?.then_some(DocumentKind::Replication);
+    delete_where(context, bucket, |kind| {
+        rules::dropped_with_owner(kind) && Some(kind) != kept
+    })?;
     Ok(())
 }
 

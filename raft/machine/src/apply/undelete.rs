@@ -149,7 +149,7 @@ fn put_bucket<T: ReadTables>(
         record.versioning = deleted.record.versioning;
         record.lock = record.lock.or(deleted.record.lock);
         context.delete(&BucketDocumentsKey { bucket });
-        super::history::configure(context, bucket, |history| history.deleted = None)?;
+        super::history::mark_live(context, bucket)?;
     }
     super::history::follow_default(context, bucket)?;
     adopt::raise(context, |given| given.bucket = given.bucket.max(bucket))?;

@@ -2,6 +2,7 @@
 
 use raft_types::current::{DocumentKind, Table};
 use raft_types::document::{DocumentKey, DocumentRecord};
+use raft_types::history::DroppedDocumentsKey;
 use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, KeyRange, LockClockKey};
 use raft_types::records::{BucketDocument, EventQueueRecord, EventsRecord};
 use raft_types::website::WebsiteHostKey;
@@ -44,6 +45,16 @@ pub fn documents_of_kind(
         .into_iter()
         .map(|(key, record)| (key.bucket, record))
         .collect())
+}
+
+/// The kinds of documents that the deletion of a restorable bucket dropped. `None` if they are unknown because it was
+/// deleted below feature level 8, and for a bucket that is live or has expired.
+#[doc(hidden)]
+pub fn dropped_documents(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+) -> Result<Option<Vec<DocumentKind>>, Fault> {
+    Ok(rows::get(tables, &DroppedDocumentsKey { bucket })?.map(|row| row.kinds))
 }
 
 /// The bucket that a custom host name is assigned to. It may have been deleted.

@@ -39,8 +39,8 @@ pub use cluster::{
     node_by_name, nodes, revision, settings, tokens,
 };
 pub use configuration::{
-    bucket_documents, document, documents_of_kind, event_queue, events, lock_clock, website_host,
-    website_hosts,
+    bucket_documents, document, documents_of_kind, dropped_documents, event_queue, events, lock_clock,
+    website_host, website_hosts,
 };
 pub use content::{PieceSpan, resolve};
 pub use declarations::{conflicts_with_declaration, declaration};

@@ -104,4 +104,6 @@ features! {
     Websites since 7: "static websites",
     /// Objects can be encrypted under named keys.
     NamedKeys since 7: "SSE-KMS",
+    /// The deletion of a restorable bucket records the kinds of documents that it drops.
+    DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had",
 }

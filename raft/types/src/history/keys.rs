@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use super::records::{HistoryRecord, RemovalRecord, RemovedVersion, SnapshotRecord, TimeMark};
+use super::records::{
+    DroppedDocuments, HistoryRecord, RemovalRecord, RemovedVersion, SnapshotRecord, TimeMark,
+};
 use crate::ids::{BucketId, VersionId};
 use crate::keys::row::{Row, row};
 use crate::keys::table::Table;
@@ -76,6 +78,14 @@ row! {
         /// The snapshot's name.
         name: SnapshotName,
     } holds SnapshotRecord
+}
+
+row! {
+    /// A restorable bucket that was deleted at feature level 8 or later.
+    DroppedDocumentsKey in DroppedDocuments {
+        /// The bucket.
+        bucket: BucketId,
+    } holds DroppedDocuments
 }
 
 /// A removed version. The layout is that of `versions`.

@@ -14,10 +14,10 @@ pub use commands::{
     ChangeHistory, CreateSnapshot, DeleteSnapshot, ExpireHistory, HistoryChange, RestoreTarget,
     RestoreTargets, VersionTarget, VersionTargets,
 };
-pub use keys::{HistoryKey, RemovalKey, RemovedVersionKey, SnapshotKey, TimeMarkKey};
+pub use keys::{DroppedDocumentsKey, HistoryKey, RemovalKey, RemovedVersionKey, SnapshotKey, TimeMarkKey};
 pub use records::{
-    DeletedBucket, HistoryRecord, Point, RemovalRecord, RemovedVersion, Schedule, SnapshotRecord, TimeMark,
-    Window,
+    DeletedBucket, DroppedDocuments, HistoryRecord, Point, RemovalRecord, RemovedVersion, Schedule,
+    SnapshotRecord, TimeMark, Window,
 };
 
 /// The longest window, in milliseconds: 366 days.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::codec::record;
 use crate::ids::VersionId;
 use crate::names::ObjectKey;
+use crate::records::document_kind::DocumentKind;
 use crate::records::{BucketRecord, VersionEntry};
 use crate::time::MillisUtc;
 
@@ -52,6 +53,14 @@ record! {
         1 => record: BucketRecord,
         /// When it was deleted.
         2 => time: MillisUtc,
+    }
+}
+
+record! {
+    /// The documents that the deletion of a bucket dropped. Their texts are not kept.
+    pub struct DroppedDocuments {
+        /// Empty if the bucket had none.
+        1 => kinds: Vec<DocumentKind>,
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 
 use super::*;
-use crate::current::{Command, Row};
+use crate::current::{Command, DocumentKind, Row};
 use crate::{BucketId, MillisUtc, Record, VersionId};
 
 const SCHEDULE: Schedule = Schedule {
@@ -130,6 +130,9 @@ fn record_encoding_is_stable() {
     assert_record(&TimeMark { position: version() }, "0a10V");
     let key = "k".parse().unwrap();
     assert_record(&RemovalRecord { key }, "0a016b");
+    let kinds = vec![DocumentKind::Notification, DocumentKind::Website];
+    assert_record(&DroppedDocuments { kinds }, "0809080b");
+    assert_record(&DroppedDocuments { kinds: Vec::new() }, "");
 }
 
 #[test]
@@ -155,6 +158,7 @@ fn key_layouts_are_stable() {
     assert_key(&mark, "6b 0000000000000001 00000000000003e8");
     let name = "s".parse().unwrap();
     assert_key(&SnapshotKey { bucket, name }, "6c 0000000000000001 73");
+    assert_key(&DroppedDocumentsKey { bucket }, "6d 0000000000000001");
 }
 
 #[test]

@@ -54,6 +54,7 @@
 //! | `removals` | bucket u64, time u64, position, version | the object key, derived |
 //! | `time_marks` | bucket u64, start of a second u64 | position of the first change in that second |
 //! | `snapshots` | bucket u64, name | `SnapshotRecord` |
+//! | `dropped_documents` | bucket u64 | `DroppedDocuments` |
 //! | `feeds` | bucket u64 | `FeedRecord` |
 //! | `feed_events` | bucket u64, number u64 | `FeedEvent` |
 //! | `former_rules` | bucket u64, end u64 | `FormerRules` |

@@ -111,6 +111,8 @@ extensible! {
         0x6b => TimeMarks,
         /// Snapshots of buckets.
         0x6c => Snapshots,
+        /// The kinds of documents that were dropped with each restorable bucket.
+        0x6d => DroppedDocuments,
         /// Notification, replication and website documents.
         0x70 => Documents,
         /// Custom host names of websites.
@@ -193,6 +195,7 @@ impl Table {
             Table::TimeMarks => "time_marks",
             Table::NamedKeys => "named_keys",
             Table::Snapshots => "snapshots",
+            Table::DroppedDocuments => "dropped_documents",
             Table::Documents => "documents",
             Table::WebsiteHosts => "website_hosts",
             Table::Feeds => "feeds",

@@ -6,17 +6,19 @@ mod restore;
 mod snapshot;
 
 use raft_types::BucketId;
-use raft_types::current::{Feature, Outcome, Rejection, Table};
+use raft_types::current::{DocumentKind, Feature, Outcome, Rejection, Table};
 use raft_types::history::{
-    ChangeHistory, HistoryChange, HistoryKey, HistoryRecord, MAX_WINDOW, Schedule, Window,
+    ChangeHistory, DeletedBucket, DroppedDocuments, DroppedDocumentsKey, HistoryChange, HistoryKey,
+    HistoryRecord, MAX_WINDOW, Schedule, Window,
 };
+use raft_types::records::BucketRecord;
 
 use super::bucket;
 use super::context::Context;
 use super::numbered::required;
 use super::stop::Stop;
-use crate::history;
 use crate::port::ReadTables;
+use crate::{history, queries};
 
 pub(super) fn change<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -61,6 +63,47 @@ pub(super) fn configure<T: ReadTables>(
     edit(&mut record);
     context.put(&HistoryKey { bucket }, &record);
     context.changed(Table::History);
+    Ok(())
+}
+
+/// Keeps a deleted bucket restorable, and records the kinds of documents that its deletion dropped.
+pub(super) fn mark_deleted<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    record: BucketRecord,
+    dropped: Vec<DocumentKind>,
+) -> Result<(), Stop> {
+    if queries::has_feature(&*context.tx, Feature::DroppedDocuments)? {
+        context.put(
+            &DroppedDocumentsKey { bucket },
+            &DroppedDocuments { kinds: dropped },
+        );
+    }
+    let deleted = Box::new(DeletedBucket {
+        record,
+        time: context.now,
+    });
+    configure(context, bucket, |history| history.deleted = Some(deleted))
+}
+
+/// Reverses [`mark_deleted`].
+pub(super) fn mark_live<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+) -> Result<(), Stop> {
+    forget_dropped(context, bucket)?;
+    configure(context, bucket, |history| history.deleted = None)
+}
+
+/// Writes nothing without a row, so that commands of earlier levels count the same against the row limit.
+pub(super) fn forget_dropped<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+) -> Result<(), Stop> {
+    let key = DroppedDocumentsKey { bucket };
+    if context.get(&key)?.is_some() {
+        context.delete(&key);
+    }
     Ok(())
 }
 

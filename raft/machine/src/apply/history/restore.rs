@@ -4,17 +4,18 @@ use raft_types::current::{DeleteResult, Deletions, Outcome, Rejection, Table};
 use raft_types::history::{MAX_RESTORED_BLOBS, RestoreTarget, VersionTarget};
 use raft_types::keys::{BucketDocumentsKey, BucketKey, BucketNameKey};
 use raft_types::records::{
-    BucketNameRecord, Content, DocumentKind, EventKind, ObjectAttributes, ObjectRecord, VersionEntry,
+    BucketNameRecord, Content, EventKind, ObjectAttributes, ObjectRecord, VersionEntry,
 };
 use raft_types::records::{BucketRecord, Versioning};
+use raft_types::rules::DocumentDeletion;
 use raft_types::{BucketId, BucketName, Gone, Record, Released, limits};
 
-use super::{check_count, configure};
+use super::{check_count, mark_live};
 use crate::apply::context::Context;
 use crate::apply::numbered::required;
 use crate::apply::stop::Stop;
 use crate::apply::versions::{self, Found, Place};
-use crate::apply::{bucket, delete, events, lock, transfer};
+use crate::apply::{bucket, delete, document, events, lock, transfer};
 use crate::port::ReadTables;
 use crate::{history, queries};
 
@@ -143,17 +144,8 @@ pub(super) fn deleted_bucket<T: ReadTables>(
         }));
     }
     record.transfers = 0;
-    let documents_key = BucketDocumentsKey { bucket };
-    if let Some(mut row) = context.get(&documents_key)?.filter(|_| name != record.name) {
-        row.documents
-            .retain(|document| document.kind != DocumentKind::Policy);
-        if row.documents.is_empty() {
-            record.documents_revision = 0;
-            context.delete(&documents_key);
-        } else {
-            record.documents_revision = context.index;
-            context.put(&documents_key, &row);
-        }
+    if name != record.name {
+        drop_documents_of_old_name(context, bucket, &mut record)?;
     }
     if record.lock.is_some() {
         lock::add_bucket(context)?;
@@ -167,6 +159,28 @@ pub(super) fn deleted_bucket<T: ReadTables>(
         // A rebuild takes the bucket's name from the keyring.
         context.changed(Table::Keys);
     }
-    configure(context, bucket, |history| history.deleted = None)?;
+    mark_live(context, bucket)?;
     Ok(Outcome::Done)
+}
+
+fn drop_documents_of_old_name<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    record: &mut BucketRecord,
+) -> Result<(), Stop> {
+    let names_bucket = |kind| DocumentDeletion::of(kind) == DocumentDeletion::KeptUnlessRenamed;
+    document::delete_where(context, bucket, names_bucket)?;
+    let key = BucketDocumentsKey { bucket };
+    if let Some(mut row) = context.get(&key)? {
+        row.documents
+            .retain(|document| !names_bucket(document.kind.into()));
+        if row.documents.is_empty() {
+            record.documents_revision = 0;
+            context.delete(&key);
+        } else {
+            record.documents_revision = context.index;
+            context.put(&key, &row);
+        }
+    }
+    Ok(())
 }

@@ -1,0 +1,8 @@
+//! The rules that every table, document kind and command must declare.
+//!
+//! These enums are `#[non_exhaustive]`, so only this crate can match them without a wildcard arm. Never add one: a new
+//! variant must fail to compile until it has its rules.
+
+mod deletion;
+
+pub use deletion::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
