@@ -6,6 +6,7 @@
 
 mod blobs;
 mod classes;
+mod documents;
 mod feed;
 mod history;
 mod named_keys;
@@ -178,6 +179,8 @@ pub fn violations(tables: &impl ReadTables) -> Result<Vec<Violation>, Fault> {
     violations.extend(found.map(|detail| Violation { id: "I24", detail }));
     let found = named_keys::keys_match_rows(tables, &world)?.into_iter();
     violations.extend(found.map(|detail| Violation { id: "I25", detail }));
+    let found = documents::rows_match_buckets(tables)?.into_iter();
+    violations.extend(found.map(|detail| Violation { id: "I26", detail }));
     Ok(violations)
 }
 

@@ -1,7 +1,7 @@
 //! Buckets and their counters.
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
-use raft_types::current::{Outcome, Rejection};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{
     BucketCounters, BucketRecord, DeadUpload, ReleaseSubject, VersionEntry, Versioning,
@@ -58,6 +58,10 @@ impl Model {
         self.transfers.retain(|(bucket, _), _| *bucket != id);
         if self.buckets.values().all(|bucket| bucket.lock.is_none()) {
             self.lock_clock = None;
+        }
+        let dropped = self.rules.remove(&id).unwrap_or_default();
+        if self.has(Feature::DroppedDocuments) {
+            self.history_mut(id).dropped = Some(dropped.into_iter().collect());
         }
         if !self.keep_deleted(id, &record) {
             self.destroy_bucket(id, &record);

@@ -1,7 +1,7 @@
 //! Bucket configuration and the attributes of versions.
 
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange, SetBucketOwner};
-use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BucketDocument, Content, Retention, Versioning};
 use raft_types::{BucketId, limits};
@@ -40,6 +40,11 @@ impl Model {
 
     pub(super) fn set_bucket_owner(&mut self, command: &SetBucketOwner) -> Result<Outcome, No> {
         self.require(Feature::Tenants)?;
+        if self.bucket_or_none(command.bucket)?.owner != command.owner
+            && let Some(kinds) = self.rules.get_mut(&command.bucket)
+        {
+            kinds.remove(&DocumentKind::Notification);
+        }
         self.bucket_mut(command.bucket)?.owner = command.owner.clone();
         self.touch(Table::Buckets);
         Ok(Outcome::Done)

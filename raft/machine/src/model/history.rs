@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, DeletedBucket, ExpireHistory, HistoryChange, HistoryRecord,
     MAX_SNAPSHOTS, MAX_WINDOW, Point, RemovedVersion, Schedule, SnapshotName, SnapshotRecord, Window,
@@ -21,6 +21,8 @@ pub(super) struct BucketHistory {
     pub(super) settings: HistoryRecord,
     pub(super) removed: BTreeMap<(ObjectKey, VersionId), RemovedVersion>,
     pub(super) snapshots: BTreeMap<SnapshotName, SnapshotRecord>,
+    /// The documents that went with the deletion, if it recorded them.
+    pub(super) dropped: Option<Vec<DocumentKind>>,
     /// Every write and removal of an entry within the window.
     changes: Vec<Point>,
 }

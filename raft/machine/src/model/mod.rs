@@ -27,6 +27,7 @@ mod cluster;
 mod configuration;
 mod death;
 mod declaration;
+mod document;
 mod drain;
 mod edit;
 mod event;
@@ -62,10 +63,10 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::commands::Settle;
-use raft_types::current::{Command, Envelope, Feature, Numbered, Outcome, Proposal, Rejection};
+use raft_types::current::{self, Command, Envelope, Feature, Numbered, Outcome, Proposal, Rejection};
 use raft_types::keys::Table;
 use raft_types::named_key::{KeyName, NamedKeyRecord};
 use raft_types::records::{
@@ -116,6 +117,8 @@ pub struct Model {
     master_keys: Vec<MasterKeyRecord>,
     named_keys: BTreeMap<KeyName, NamedKeyRecord>,
     documents: BTreeMap<(BucketId, DocumentKind), String>,
+    /// The kinds that `PutDocument` has stored.
+    rules: BTreeMap<BucketId, BTreeSet<current::DocumentKind>>,
     lock_clock: Option<MillisUtc>,
     /// Without their tallies, which [`Model::transfer`] computes.
     transfers: BTreeMap<(BucketId, TransferId), TransferRecord>,
@@ -226,6 +229,7 @@ impl Model {
             master_keys: Vec::new(),
             named_keys: BTreeMap::new(),
             documents: BTreeMap::new(),
+            rules: BTreeMap::new(),
             lock_clock: None,
             transfers: BTreeMap::new(),
             skipped: BTreeMap::new(),
@@ -535,6 +539,7 @@ impl Model {
             Command::RewrapDataKeys(command) => self.rewrap_data_keys(command),
             Command::ClearBucketKey(command) => self.clear_bucket_key(command.bucket),
             Command::SetBucketOwner(command) => self.set_bucket_owner(command),
+            Command::PutDocument(command) => self.put_document(command),
             Command::PutPerson(command) => self.put_person(command),
             Command::ChangeHistory(command) => self.change_history(command.bucket, &command.change),
             Command::ChangeReplication(command) => self.change_replication(command.bucket, &command.change),
@@ -545,7 +550,6 @@ impl Model {
             | Command::ChangeFeed(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
-            | Command::PutDocument(_)
             | Command::PutFormerName(_)
             | Command::PutUser(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),

@@ -162,6 +162,7 @@ impl Model {
             }));
         }
         self.history_mut(bucket).settings.deleted = None;
+        self.history_mut(bucket).dropped = None;
         if record.lock.is_some() {
             self.lock_clock = self.lock_clock.or(Some(self.now));
         }

@@ -14,9 +14,9 @@ use super::bounds::{apply_all, rows_of};
 use super::fixture::{MIB, Machine, key, written_of};
 use crate::{history, invariants};
 
-const HOUR: u64 = 3_600_000;
+pub(super) const HOUR: u64 = 3_600_000;
 
-fn set_window(machine: &mut Machine, is_protected: bool) {
+pub(super) fn set_window(machine: &mut Machine, is_protected: bool) {
     let window = Window {
         millis: HOUR,
         is_protected,
@@ -35,7 +35,7 @@ fn record(machine: &Machine) -> HistoryRecord {
     history::record(&machine.tables, machine.bucket).unwrap()
 }
 
-fn expire(machine: &Machine, for_space: bool) -> Command {
+pub(super) fn expire(machine: &Machine, for_space: bool) -> Command {
     let before = MillisUtc(u64::MAX);
     Command::history(
         machine.bucket,

@@ -12,7 +12,7 @@ use raft_types::{BackendId, BucketId, DiskId, KeyVersion, SessionId};
 use super::fixture::Machine;
 use crate::queries;
 
-fn put(bucket: BucketId, version: u32) -> Command {
+pub(super) fn put(bucket: BucketId, version: u32) -> Command {
     let wrapped = Bytes::from_static(b"wrapped");
     Command::PutBucketKey(PutBucketKey {
         bucket,
@@ -34,7 +34,7 @@ fn activate_without(bucket: BucketId, version: u32, silent: Vec<SessionId>) -> C
     })
 }
 
-fn prove(bucket: BucketId, version: u32) -> Command {
+pub(super) fn prove(bucket: BucketId, version: u32) -> Command {
     Command::ProveKey(ProveKey {
         bucket,
         version: KeyVersion(version),

@@ -10,6 +10,7 @@ mod cluster;
 mod configuration;
 mod copies;
 mod declarations;
+mod deletion;
 mod drains;
 mod epochs;
 mod feed;

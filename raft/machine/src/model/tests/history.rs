@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 use raft_types::commands::TransferChange;
 use raft_types::current::{Command, Envelope, Outcome, Proposal, Table};
 use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord, SnapshotName, Window};
@@ -128,6 +130,8 @@ impl Oracle {
                 ..history::record(&self.tables, bucket).unwrap()
             };
             assert_eq!(settings, expected.settings);
+            let dropped = queries::dropped_documents(&self.tables, bucket).unwrap();
+            assert_eq!(dropped, expected.dropped);
             let snapshots = history::snapshots(&self.tables, bucket).unwrap();
             assert_eq!(
                 snapshots.into_iter().collect::<BTreeMap<_, _>>(),
@@ -262,4 +266,23 @@ fn histories_reach_every_case() {
         .iter()
         .flat_map(|&(command, outcomes)| outcomes.iter().map(move |&outcome| (command, outcome)));
     assert_reached(History::with_window, &history_steps(80), cases.collect());
+}
+
+#[test]
+fn histories_reach_dropped_documents() {
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..200 {
+        let mut run = History::with_window();
+        run.run_features(history_steps(20).new_tree(&mut runner).unwrap().current());
+        let mut recorded = run
+            .model
+            .histories
+            .values()
+            .filter_map(|history| history.dropped.as_ref());
+        if recorded.any(|kinds| !kinds.is_empty()) {
+            Oracle::check(&run.log, [0; WORDS]);
+            return;
+        }
+    }
+    panic!("no restorable bucket has lost a document");
 }

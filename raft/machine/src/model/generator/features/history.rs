@@ -3,7 +3,8 @@
 use proptest::collection::SizeRange;
 use proptest::strategy::Strategy;
 use raft_types::commands::{DeleteBucket, DeleteObjects, DeleteTarget};
-use raft_types::current::Command;
+use raft_types::current::{Command, DocumentKind};
+use raft_types::document::PutDocument;
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, ExpireHistory, HistoryChange, MAX_WINDOW, RestoreTarget, RestoreTargets,
     Schedule, VersionTarget, VersionTargets, Window,
@@ -137,7 +138,7 @@ impl History {
             .collect()
     }
 
-    /// Empties a bucket and deletes it, mostly after its snapshots.
+    /// Empties a bucket, changes its rules and deletes it, mostly after its snapshots.
     pub(super) fn remove_some_bucket(&mut self, place: usize, dice: &mut Dice, asking: &mut Dice) {
         let bucket = self.some_bucket(dice);
         let targets = self.versions(bucket).into_iter().map(|(key, name)| DeleteTarget {
@@ -159,6 +160,15 @@ impl History {
                     asking,
                 );
             }
+        }
+        for kind in [DocumentKind::Website, DocumentKind::Notification] {
+            let put = PutDocument {
+                bucket,
+                kind,
+                text: dice.one(&["", "rules"]).to_owned(),
+                seen: None,
+            };
+            self.send_now(place, Command::PutDocument(Box::new(put)), asking);
         }
         self.send_now(place, Command::DeleteBucket(DeleteBucket { bucket }), asking);
     }
