@@ -6,6 +6,7 @@ use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::{FindingKey, IdentityKey, KeyRange, RebuildKey, Table};
 use raft_types::limits::FINDINGS_FORGOTTEN;
 use raft_types::records::{FindingKind, Identity, RebuildRecord};
+use raft_types::rules::PendingRebuild;
 
 use super::adopt;
 use super::context::Context;
@@ -68,42 +69,15 @@ pub(super) fn note<T: ReadTables>(
 }
 
 /// Refuses what changes objects, or leads to the deletion of bytes, while a rebuild waits for its operator.
-///
-/// A bucket may be created, and configured by the settings: a node does both before it serves.
 pub(super) fn check_allowed<T: ReadTables>(
     context: &Context<'_, '_, T>,
     command: &Command,
 ) -> Result<(), Stop> {
-    let has_to_wait = matches!(
-        command,
-        Command::CommitObject(_)
-            | Command::DeleteObjects(_)
-            | Command::DeleteBypassingGovernance(_)
-            | Command::ExpireObjects(_)
-            | Command::SetClass(_)
-            | Command::ConfigureBucket(_)
-            | Command::ChangeObject(_)
-            | Command::CopyReference(_)
-            | Command::CreateUpload(_)
-            | Command::CommitPart(_)
-            | Command::ReplaceBlobs(_)
-            | Command::ClearBucketKey(_)
-            | Command::ChangeNamedKey(_)
-            | Command::ChangeTransfer(_)
-            | Command::ChangeHistory(_)
-            | Command::ChangeReplication(_)
-            | Command::CompleteUpload(_)
-            | Command::AbortUpload(_)
-            | Command::DeleteBucket(_)
-            | Command::SetVersioning(_)
-            | Command::RemoveReplica(_)
-            | Command::RetireReplica(_)
-            | Command::SetBackendState(_)
-            | Command::DrainBackend(_)
-            | Command::AbandonReplicas(_)
-            | Command::EndQuarantine(_)
-            | Command::ForgetRebuild(_)
-    );
+    let has_to_wait = match PendingRebuild::of(command) {
+        PendingRebuild::Allowed => false,
+        PendingRebuild::Refused => true,
+        PendingRebuild::RefusedSince(feature) => queries::has_feature(&*context.tx, feature)?,
+    };
     if has_to_wait && queries::rebuild_pending(&*context.tx)? {
         return Err(Rejection::RebuildPending.into());
     }

@@ -61,7 +61,9 @@ impl Model {
     }
 
     pub(super) fn waits_for_rebuild(&self, command: &Command) -> bool {
-        self.is_rebuild_pending() && WAITING.contains(&command.name())
+        let is_waiting_rule =
+            matches!(command, Command::PutDocument(_)) && self.has(Feature::RulesAwaitRebuild);
+        self.is_rebuild_pending() && (is_waiting_rule || WAITING.contains(&command.name()))
     }
 
     /// Only a rebuild writes without a session.

@@ -106,4 +106,6 @@ features! {
     NamedKeys since 7: "SSE-KMS",
     /// The deletion of a restorable bucket records the kinds of documents that it drops.
     DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had",
+    /// `PutDocument` is refused until a rebuild is accepted, like the changes of other documents.
+    RulesAwaitRebuild since 8: "replication rules cannot change until a rebuild is accepted",
 }

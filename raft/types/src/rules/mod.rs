@@ -4,5 +4,7 @@
 //! variant must fail to compile until it has its rules.
 
 mod deletion;
+mod pending_rebuild;
 
 pub use deletion::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
+pub use pending_rebuild::PendingRebuild;

@@ -22,6 +22,7 @@ mod lives;
 mod members;
 mod numbers;
 mod objects;
+mod rebuilds;
 mod replication;
 mod reservations;
 mod roles;
