@@ -74,7 +74,8 @@ impl Gateway {
                 gateway.checked_notification(view.tables(), &reader, guarded, &text)
             }
             DocumentKind::Replication => gateway.checked_replication(&reader, guarded, &text),
-            _ => Ok(Website::parse(&text)?.to_xml()),
+            DocumentKind::Website => Ok(Website::parse(&text)?.to_xml()),
+            _ => Err(Error::NotImplemented),
         });
         let (Guarded { bucket, .. }, text) = checked.await?;
         let command = PutDocument {
