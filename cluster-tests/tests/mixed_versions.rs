@@ -14,8 +14,11 @@ use cluster_tests::admin::admin_at;
 use cluster_tests::machine::PATIENCE;
 use cluster_tests::{Cluster, Node, Trial, backend, say, wait};
 
-/// The feature levels that have node disks but no packs.
-const LEVELS_BEFORE_PACKS: [u64; 2] = [5, 6];
+/// The first feature level with node disks.
+const NODE_DISKS_LEVEL: u64 = 5;
+
+/// The first feature level with packs.
+const PACKS_LEVEL: u64 = 7;
 
 fn earlier_binary() -> PathBuf {
     let earlier = std::env::var_os("HOLDFAST_EARLIER_BINARY");
@@ -63,7 +66,7 @@ fn assert_held_back(node: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load() {
     let test = "a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load";
-    let trial = upgrade(test, Cluster::prepare_shared(3, "").await).await;
+    let trial = upgrade(test, Cluster::prepare_shared(3, "").await, false).await;
     say(&format!("{test}: {}", trial.finish().await));
 }
 
@@ -71,16 +74,17 @@ async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_
 async fn node_disks_pack_only_after_finalizing() {
     let test = "node_disks_pack_only_after_finalizing";
     let level = earlier_level().await;
-    if !level.is_some_and(|level| LEVELS_BEFORE_PACKS.contains(&level)) {
+    if level < Some(NODE_DISKS_LEVEL) {
         say(&format!(
             "skipped {test}: the earlier version has feature level {level:?}"
         ));
         return;
     }
-    // The earlier versions do not know `history`, and the older of them does not know `integrity.scrubber_period`.
+    // Versions below level 7 do not know `history`, and those below level 6 do not know `integrity.scrubber_period`.
     let cluster = Cluster::prepare(3, "integrity: {enabled: true}\n").await;
     cluster.disable_history();
-    let trial = upgrade(test, cluster).await;
+    let already_packs = level >= Some(PACKS_LEVEL);
+    let trial = upgrade(test, cluster, already_packs).await;
     for number in 0..trial.cluster.size() {
         let node = trial.cluster.node(number);
         let disk = node.backend().join(trial.cluster.name(number));
@@ -95,8 +99,9 @@ async fn node_disks_pack_only_after_finalizing() {
     say(&format!("{test}: {}", trial.finish().await));
 }
 
-/// Upgrades, downgrades and upgrades each node under load, and finalizes. No pack may exist until then.
-async fn upgrade(test: &str, mut cluster: Cluster) -> Trial {
+/// Upgrades, downgrades and upgrades each node under load, and finalizes. No pack may exist until then, unless the
+/// earlier version already packs.
+async fn upgrade(test: &str, mut cluster: Cluster, already_packs: bool) -> Trial {
     let earlier = earlier_binary();
     for node in 0..cluster.size() {
         cluster.node_mut(node).use_binary(Some(earlier.clone()));
@@ -118,8 +123,10 @@ async fn upgrade(test: &str, mut cluster: Cluster) -> Trial {
             node.run();
             node.ready().await;
             put_small(node).await;
-            let packs = backend::packs(node.backend());
-            assert!(packs.is_empty(), "{step}: {packs:?}");
+            if !already_packs {
+                let packs = backend::packs(node.backend());
+                assert!(packs.is_empty(), "{step}: {packs:?}");
+            }
             trial.up(number);
             if binary.is_none() && number == 0 {
                 assert_held_back(trial.cluster.node(0));
