@@ -10,7 +10,7 @@ use node_storage::objects::{MAX_BUCKETS, copied_lock};
 use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, Edit, SetVersioning};
-use raft_types::current::{Command, Outcome};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
@@ -176,6 +176,9 @@ impl AdminService {
             .await
             .map_err(|error| no_outcome(&error))?
         {
+            Outcome::Rejected(Rejection::RebuildPending) => {
+                Err(Error::Refused(crate::rebuild::PENDING.to_owned()))
+            }
             Outcome::Rejected(why) => Err(Error::Changed(format!(
                 "the cluster has rejected a change of the bucket ({why:?}); run the command again"
             ))),
