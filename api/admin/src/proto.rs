@@ -2,6 +2,8 @@
 //!
 //! The node and the CLI use these types directly. They implement serde's traits, so their field names are also those
 //! of the `--json` output. The test `generated` writes the code.
+//!
+//! A service can gain calls in any release. A server answers `Unimplemented` to those that it does not implement.
 
 #![allow(clippy::all, missing_docs, rustdoc::all, reason = "written by a generator")]
 

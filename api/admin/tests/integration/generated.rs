@@ -27,26 +27,17 @@ const SECRET: [&str; 9] = [
     "holdfast.admin.v1.IssuedToken",
 ];
 
-/// The files whose messages are `#[non_exhaustive]`, so that they can get more fields. List every new file here.
-const EXTENSIBLE: &[&str] = &[
-    "proto/targets.proto",
-    "proto/history.proto",
-    "proto/disks.proto",
-    "proto/replication.proto",
-    "proto/safety.proto",
-    "proto/classes.proto",
-    "proto/sign_on.proto",
-    "proto/tenants.proto",
-    "proto/named_keys.proto",
-    "proto/transfer_runs.proto",
-    "proto/explain.proto",
-    "proto/websites.proto",
-    "proto/accounts.proto",
-    "proto/cluster.proto",
+/// The files that were released with exhaustive messages. All other messages are `#[non_exhaustive]`, so that they can
+/// get more fields.
+const EXHAUSTIVE: &[&str] = &[
+    "buckets.proto",
+    "keys.proto",
+    "logging.proto",
+    "placement.proto",
+    "transfers.proto",
+    "usage.proto",
+    "users.proto",
 ];
-
-/// The services whose Rust clients and server traits are not API, so that they can get more calls.
-const HIDDEN: &[&str] = &["named_keys", "replication", "targets", "websites"];
 
 fn in_api(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join(path)
@@ -61,12 +52,7 @@ fn check_or_update(builder: Builder, protos: &[PathBuf], code: &str) {
         .out_dir(folder.path())
         .compile_fds(descriptors)
         .unwrap();
-    let mut generated = fs::read_to_string(folder.path().join(OUTPUT)).unwrap();
-    // The generator sets module attributes only for a whole package.
-    for service in HIDDEN {
-        let module = format!("pub mod {service}_");
-        generated = generated.replace(&module, &format!("#[doc(hidden)]\n{module}"));
-    }
+    let generated = fs::read_to_string(folder.path().join(OUTPUT)).unwrap();
     if std::env::var_os("UPDATE_GENERATED").is_some() {
         fs::write(in_api(code), generated).unwrap();
         return;
@@ -95,17 +81,17 @@ fn topic_services_are_up_to_date() {
     // All files share one package, so compiling them together detects duplicate names.
     protox::compile(&protos, [in_api("proto")]).unwrap();
     protos.retain(|path| !path.ends_with(ADMIN_PROTO));
+    // With default methods, a public server trait can gain a call.
     let mut builder = tonic_prost_build::configure()
+        .generate_default_stubs(true)
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         .message_attribute(".", "#[serde(default)]");
-    let extensible = protox::compile(EXTENSIBLE.iter().copied().map(in_api), [in_api("proto")]).unwrap();
-    // The set also holds the files that these import.
-    let listed = extensible.file.iter().filter(|file| {
-        EXTENSIBLE
-            .iter()
-            .any(|path| Path::new(path).ends_with(file.name()))
-    });
-    for message in listed.flat_map(|file| &file.message_type) {
+    let topics = protox::compile(&protos, [in_api("proto")]).unwrap();
+    let extensible = topics
+        .file
+        .iter()
+        .filter(|file| !EXHAUSTIVE.contains(&file.name()));
+    for message in extensible.flat_map(|file| &file.message_type) {
         builder = builder.message_attribute(
             format!(".holdfast.admin.v1.{}", message.name()),
             "#[non_exhaustive]",
