@@ -6,6 +6,7 @@
 
 mod backends;
 mod backups;
+mod caller;
 mod drains;
 mod error;
 mod garbage;
@@ -26,6 +27,8 @@ use std::future::Future;
 pub use backends::{Backend, BackendState};
 pub use backups::Backup;
 use bytes::Bytes;
+#[doc(hidden)]
+pub use caller::{AdminCaller, CredentialKind};
 pub use drains::{BackendAction, ChangeBackend, Drain, ListLosses, Loss, LossPage};
 pub use error::Error;
 use futures_util::Stream;
@@ -42,7 +45,7 @@ pub use settings::{ApplyMode, ApplySettings, Difference, Settings, SettingsAppli
 pub use status::{ClusterStatus, NodeReport, NodeStatus, Problem, Role};
 pub use upgrade::{LevelFeature, NodeLevels, Upgrade};
 
-/// The authenticated caller. Logged with each change.
+/// The name of the authenticated caller. Logged with each change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admin {
     /// A client that presented an admin certificate with this name, or the token of the HTTP API.
@@ -236,5 +239,35 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
         request: StatObject,
     ) -> impl Future<Output = Result<ObjectStat, Error>> + Send {
         self.stat_object(request)
+    }
+
+    /// Like [`change_backend`](Self::change_backend), for a node that authorizes the request's arguments.
+    #[doc(hidden)]
+    fn change_backend_as(
+        &self,
+        caller: AdminCaller,
+        request: ChangeBackend,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
+        self.change_backend(caller.admin(), request)
+    }
+
+    /// Like [`control_job`](Self::control_job), for a node that authorizes the request's arguments.
+    #[doc(hidden)]
+    fn control_job_as(
+        &self,
+        caller: AdminCaller,
+        request: ControlJob,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
+        self.control_job(caller.admin(), request)
+    }
+
+    /// Like [`apply_settings`](Self::apply_settings), for a node that authorizes the request's arguments.
+    #[doc(hidden)]
+    fn apply_settings_as(
+        &self,
+        caller: AdminCaller,
+        request: ApplySettings,
+    ) -> impl Future<Output = Result<SettingsApplied, Error>> + Send {
+        self.apply_settings(caller.admin(), request)
     }
 }

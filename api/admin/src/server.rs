@@ -11,7 +11,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-use crate::port::{Admin, AdminGateway};
+use crate::port::{Admin, AdminCaller, AdminGateway};
 use crate::service::AdminService;
 use crate::wire::admin_server::AdminServer;
 
@@ -27,6 +27,15 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct AdminStream<S> {
     /// The authenticated admin.
     pub admin: Admin,
+    /// The stream.
+    pub io: S,
+}
+
+/// Like [`AdminStream`], with the caller's role and credential.
+#[derive(Debug)]
+pub struct CallerStream<S> {
+    /// The authenticated caller.
+    pub caller: AdminCaller,
     /// The stream.
     pub io: S,
 }
@@ -64,6 +73,17 @@ pub async fn serve_routes<S>(
 ) where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    serve_callers(routes, streams, stopped).await;
+}
+
+/// Like [`serve_routes`], for any stream that identifies its caller.
+pub async fn serve_callers<S>(
+    routes: Routes,
+    streams: impl Stream<Item = S> + Send,
+    stopped: impl Future<Output = ()> + Send,
+) where
+    S: Connected + AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let served = Server::builder()
         .max_concurrent_streams(CALLS_PER_CONNECTION)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
@@ -91,30 +111,46 @@ impl<S> Connected for AdminStream<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for AdminStream<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(context, buffer)
+impl<S> Connected for CallerStream<S> {
+    type ConnectInfo = AdminCaller;
+
+    fn connect_info(&self) -> AdminCaller {
+        self.caller.clone()
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for AdminStream<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(context, bytes)
-    }
+/// Forwards reads and writes to the field `io`.
+macro_rules! forward_io {
+    ($stream:ident) => {
+        impl<S: AsyncRead + Unpin> AsyncRead for $stream<S> {
+            fn poll_read(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                buffer: &mut ReadBuf<'_>,
+            ) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.io).poll_read(context, buffer)
+            }
+        }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(context)
-    }
+        impl<S: AsyncWrite + Unpin> AsyncWrite for $stream<S> {
+            fn poll_write(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                bytes: &[u8],
+            ) -> Poll<io::Result<usize>> {
+                Pin::new(&mut self.io).poll_write(context, bytes)
+            }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(context)
-    }
+            fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.io).poll_flush(context)
+            }
+
+            fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.io).poll_shutdown(context)
+            }
+        }
+    };
 }
+
+forward_io!(AdminStream);
+forward_io!(CallerStream);

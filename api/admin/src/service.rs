@@ -6,7 +6,7 @@ use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
 use crate::backup::pieces;
-use crate::port::{Admin, AdminGateway};
+use crate::port::{Admin, AdminCaller, AdminGateway};
 use crate::translate::WireFormat;
 use crate::wire;
 use crate::wire::admin_server::Admin as Calls;
@@ -20,8 +20,21 @@ pub(super) struct AdminService<G>(pub(super) G);
 /// # Errors
 /// The request did not arrive on an [`AdminStream`](crate::AdminStream).
 pub fn admin<T>(request: &Request<T>) -> Result<Admin, Status> {
+    Ok(caller(request)?.admin())
+}
+
+/// The caller that the connection authenticated, for checks that depend on a request's arguments.
+///
+/// # Errors
+/// The request did not arrive on an authenticated stream.
+pub fn caller<T>(request: &Request<T>) -> Result<AdminCaller, Status> {
+    if let Some(caller) = request.extensions().get::<AdminCaller>() {
+        return Ok(caller.clone());
+    }
     let admin = request.extensions().get::<Admin>().cloned();
-    admin.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))
+    admin
+        .map(AdminCaller::from_released)
+        .ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))
 }
 
 #[tonic::async_trait]
@@ -130,9 +143,9 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         request: Request<wire::ChangeBackendRequest>,
     ) -> Result<Response<wire::Done>, Status> {
-        let admin = admin(&request)?;
+        let caller = caller(&request)?;
         self.0
-            .change_backend(admin, WireFormat::decode(request.into_inner()))
+            .change_backend_as(caller, WireFormat::decode(request.into_inner()))
             .await?;
         Ok(Response::new(wire::Done {}))
     }
@@ -175,9 +188,9 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         request: Request<wire::ControlJobRequest>,
     ) -> Result<Response<wire::Done>, Status> {
-        let admin = admin(&request)?;
+        let caller = caller(&request)?;
         self.0
-            .control_job(admin, WireFormat::decode(request.into_inner()))
+            .control_job_as(caller, WireFormat::decode(request.into_inner()))
             .await?;
         Ok(Response::new(wire::Done {}))
     }
@@ -200,10 +213,10 @@ impl<G: AdminGateway> Calls for AdminService<G> {
         &self,
         request: Request<wire::ApplySettingsRequest>,
     ) -> Result<Response<wire::SettingsApplied>, Status> {
-        let admin = admin(&request)?;
+        let caller = caller(&request)?;
         let request = WireFormat::decode(request.into_inner());
         Ok(Response::new(
-            self.0.apply_settings(admin, request).await?.encode(),
+            self.0.apply_settings_as(caller, request).await?.encode(),
         ))
     }
 

@@ -1,17 +1,16 @@
 //! Implements the admin port by delegating to the started node.
 
 use api_admin::port::{
-    Admin, AdminGateway, AdminRole, ApplySettings, Backend, BackendAction, Backup, ChangeBackend,
-    ClusterStatus, ControlJob, Drain, Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job,
-    JobAction, ListFindings, ListLosses, LossPage, ObjectStat, Probe, Quarantine, Rebuild, RemoveNode,
-    ReplaceNode, SetVote, Settings, SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
+    Admin, AdminCaller, AdminGateway, ApplySettings, Backend, Backup, ChangeBackend, ClusterStatus,
+    ControlJob, Drain, Error, Finding, Garbage, Incident, IssueToken, IssuedToken, Job, ListFindings,
+    ListLosses, LossPage, ObjectStat, Probe, Quarantine, Rebuild, RemoveNode, ReplaceNode, SetVote, Settings,
+    SettingsApplied, StatObject, Token, TransferLeadership, Upgrade,
 };
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use node_storage::jobs::JobId;
 
 use crate::administrator::Administrator;
-use crate::roles;
+use crate::roles::Permission;
 
 impl AdminGateway for Administrator {
     type BackupContent = BoxStream<'static, Result<Bytes, Error>>;
@@ -61,14 +60,14 @@ impl AdminGateway for Administrator {
     }
 
     async fn change_backend(&self, admin: Admin, request: ChangeBackend) -> Result<(), Error> {
-        if !matches!(
-            request.action,
-            BackendAction::Attach | BackendAction::Drain | BackendAction::Cancel
-        ) {
-            roles::require(&admin, AdminRole::Admin, "removing a backend")?;
-            roles::refuse_key_if_protected(self.service()?, &admin, "removing a backend").await?;
-        }
-        self.service()?.change_backend(&admin, request).await
+        Box::pin(self.change_backend_as(AdminCaller::from_released(admin), request)).await
+    }
+
+    async fn change_backend_as(&self, caller: AdminCaller, request: ChangeBackend) -> Result<(), Error> {
+        Permission::for_backend(request.action)
+            .require(&caller, self)
+            .await?;
+        self.service()?.change_backend(&caller.admin(), request).await
     }
 
     async fn drains(&self) -> Result<Vec<Drain>, Error> {
@@ -88,10 +87,14 @@ impl AdminGateway for Administrator {
     }
 
     async fn control_job(&self, admin: Admin, request: ControlJob) -> Result<(), Error> {
-        if request.job == JobId::DecryptExisting.name() && request.action != JobAction::Pause {
-            roles::require(&admin, AdminRole::Admin, "decrypting objects")?;
-        }
-        self.service()?.control_job(&admin, request).await
+        Box::pin(self.control_job_as(AdminCaller::from_released(admin), request)).await
+    }
+
+    async fn control_job_as(&self, caller: AdminCaller, request: ControlJob) -> Result<(), Error> {
+        Permission::for_job(&request.job, request.action)
+            .require(&caller, self)
+            .await?;
+        self.service()?.control_job(&caller.admin(), request).await
     }
 
     async fn garbage(&self) -> Result<Garbage, Error> {
@@ -103,7 +106,15 @@ impl AdminGateway for Administrator {
     }
 
     async fn apply_settings(&self, admin: Admin, request: ApplySettings) -> Result<SettingsApplied, Error> {
-        self.service()?.apply_settings(&admin, request).await
+        Box::pin(self.apply_settings_as(AdminCaller::from_released(admin), request)).await
+    }
+
+    async fn apply_settings_as(
+        &self,
+        caller: AdminCaller,
+        request: ApplySettings,
+    ) -> Result<SettingsApplied, Error> {
+        self.service()?.apply_settings(&caller, request).await
     }
 
     async fn upgrade(&self) -> Result<Upgrade, Error> {

@@ -1,7 +1,7 @@
 //! Admin service: the implementation of [`api_admin::port::AdminGateway`] and its listeners.
 //!
 //! ```text
-//!  cluster.admin_addr ──▶ peers::AdminCertPolicy ──┐
+//!  cluster.admin_addr ──▶ peers::AdminPortPolicy ──┐
 //!                                                  ├─▶ api_admin::serve ──▶ Administrator ──▶ AdminService
 //!  DATA_DIR/admin.sock ──▶ LocalSocket ────────────┘
 //! ```

@@ -26,11 +26,11 @@ use api_admin::proto::transfers_server::TransfersServer;
 use api_admin::proto::usage_server::UsageServer;
 use api_admin::proto::users_server::UsersServer;
 use api_admin::proto::websites_server::WebsitesServer;
-use api_admin::{AdminStream, serve_routes, with_admin_service};
+use api_admin::{CallerStream, serve_callers, with_admin_service};
 use futures_util::{Stream, stream};
 use node_cluster::admin_socket::LocalSocket;
 use node_server::http::Listener;
-use node_server::peers::{AdminCertPolicy, ListenerLimits, PeerTls, ProvenListener};
+use node_server::peers::{AdminPortPolicy, ListenerLimits, PeerTls, ProvenListener};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -44,7 +44,7 @@ use crate::http_api::HttpApi;
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
 /// `Admin` and one service per topic, behind the role check.
-fn services(administrator: &Administrator) -> Routes {
+pub(crate) fn services(administrator: &Administrator) -> Routes {
     let topics = Routes::default()
         .add_service(AccountsServer::new(administrator.clone()))
         .add_service(BucketsServer::new(administrator.clone()))
@@ -80,7 +80,7 @@ pub struct AdminServers {
     administrator: Administrator,
     stopping: watch::Sender<bool>,
     serving: JoinSet<()>,
-    port: Option<ProvenListener<AdminCertPolicy>>,
+    port: Option<ProvenListener<AdminPortPolicy>>,
     socket: Option<LocalSocket>,
 }
 
@@ -129,7 +129,7 @@ impl AdminServers {
         }
     }
 
-    fn serve<S>(&mut self, streams: impl Stream<Item = AdminStream<S>> + Send + 'static)
+    fn serve<S>(&mut self, streams: impl Stream<Item = CallerStream<S>> + Send + 'static)
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
@@ -139,7 +139,7 @@ impl AdminServers {
             let _ = stopping.wait_for(|stopping| *stopping).await;
         };
         self.serving
-            .spawn(serve_routes(services(&self.administrator), streams, stopped));
+            .spawn(serve_callers(services(&self.administrator), streams, stopped));
     }
 
     /// Stops accepting connections and gives in-flight requests a grace period to finish.

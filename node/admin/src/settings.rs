@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
+use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
 use node_cluster::settings::agreement::SettingsError;
 use node_cluster::settings::standalone::check_root;
 use node_cluster::settings::validator::InvalidSettings;
@@ -13,6 +13,7 @@ use raft_machine::queries;
 use raft_types::records::SettingsRecord;
 use tokio::time::Instant;
 
+use crate::roles::Permission;
 use crate::service::{AdminService, fault, is_recent, name_of, no_outcome};
 use crate::tenants::name_refused;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
@@ -37,7 +38,7 @@ impl AdminService {
 
     pub(crate) async fn apply_settings(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         request: ApplySettings,
     ) -> Result<SettingsApplied, Error> {
         let (present, taken_by) = self.present().await?;
@@ -53,7 +54,7 @@ impl AdminService {
         }
         check_root(&self.config.lock().cluster, &new).map_err(|why| Error::Refused(why.to_owned()))?;
         if new.history_window < old.history_window {
-            crate::roles::refuse_key(admin, "shortening history.window")?;
+            Permission::SHORTEN_WINDOW.require_in(admin, &self.metadata.local())?;
         }
         self.agreement.validate(&new).map_err(refused)?;
         let changes = old

@@ -7,8 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api_admin::AdminStream;
-use api_admin::port::Admin;
+use api_admin::CallerStream;
+use api_admin::port::AdminCaller;
 use futures_util::{Stream, stream};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -35,7 +35,7 @@ impl LocalSocket {
     /// The file system does not support sockets, or is full.
     pub fn listen(
         data_dir: &Path,
-    ) -> io::Result<(Self, impl Stream<Item = AdminStream<UnixStream>> + Send + use<>)> {
+    ) -> io::Result<(Self, impl Stream<Item = CallerStream<UnixStream>> + Send + use<>)> {
         let folder = Folder::open(data_dir)?;
         let made = data_dir.join(NEW);
         match fs::remove_file(&made) {
@@ -49,8 +49,8 @@ impl LocalSocket {
         let streams = stream::unfold(listener, |listener| async move {
             let io = accept(&listener).await;
             let user = io.peer_cred().ok().map(|credentials| credentials.uid());
-            let admin = Admin::Local { user };
-            Some((AdminStream { admin, io }, listener))
+            let caller = AdminCaller::local(user);
+            Some((CallerStream { caller, io }, listener))
         });
         Ok((Self { path }, streams))
     }

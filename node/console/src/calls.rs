@@ -1,8 +1,8 @@
-//! The console's only way to the admin services. The type of a call selects both its role and its method.
+//! The console's only way to the admin services. The type of a call selects both its rules and its method.
 
 use std::sync::Arc;
 
-use api_admin::port::{Admin, AdminGateway, Error};
+use api_admin::port::{AdminCaller, AdminGateway, Error};
 use api_admin::proto::buckets_server::Buckets;
 use api_admin::proto::classes_server::Classes;
 use api_admin::proto::cluster_server::Cluster;
@@ -22,7 +22,7 @@ use api_admin::proto::usage_server::Usage;
 use api_admin::proto::users_server::Users;
 use api_admin::{port, proto};
 use api_s3::port::Caller;
-use http::StatusCode;
+use node_admin::roles::AdminCall;
 use node_admin::service::{Seen, fault};
 use node_admin::users::Account;
 use node_admin::{Administrator, roles};
@@ -39,16 +39,16 @@ use crate::problem::Problem;
 #[derive(Debug)]
 pub(crate) struct Services(Administrator);
 
-/// Proof that the role was checked. Only this module can create one.
+/// Proof that the call was authorized. Only this module can create one.
 pub(crate) struct Authorized<'a> {
     node: &'a Administrator,
-    admin: Admin,
+    admin: AdminCaller,
     seen: Seen,
 }
 
 pub(crate) trait Call {
-    /// The name of the type, which is that of its row in [`roles`].
-    const NAME: &str;
+    /// The row that has the name of the type.
+    const ROW: AdminCall;
     type Request;
     type Response;
     fn run(
@@ -63,7 +63,7 @@ macro_rules! calls {
         pub(crate) struct $name;
 
         impl Call for $name {
-            const NAME: &str = stringify!($name);
+            const ROW: AdminCall = AdminCall::$name;
             type Request = $input;
             type Response = $output;
 
@@ -141,42 +141,22 @@ topics! {
 }
 
 calls! {
-    ApplySettings(request: port::ApplySettings) -> port::SettingsApplied = |call| call.node.apply_settings(call.admin, request).await?;
-    ChangeBackend(request: port::ChangeBackend) -> () = |call| call.node.change_backend(call.admin, request).await?;
-    ControlJob(request: port::ControlJob) -> () = |call| call.node.control_job(call.admin, request).await?;
+    ApplySettings(request: port::ApplySettings) -> port::SettingsApplied = |call| call.node.apply_settings_as(call.admin, request).await?;
+    ChangeBackend(request: port::ChangeBackend) -> () = |call| call.node.change_backend_as(call.admin, request).await?;
+    ControlJob(request: port::ControlJob) -> () = |call| call.node.control_job_as(call.admin, request).await?;
     GetSettings(_: ()) -> port::Settings = |call| call.node.settings().await?;
     GetStatus(_: ()) -> port::ClusterStatus = |call| call.node.status().await?;
     GetHealth(_: ()) -> (port::ClusterStatus, proto::Health) = |call| call.node.service()?.assess().await?;
     ListBackends(_: ()) -> Vec<port::Backend> = |call| call.node.backends().await?;
     ListDrains(_: ()) -> Vec<port::Drain> = |call| call.node.drains().await?;
     ListJobs(_: ()) -> Vec<port::Job> = |call| call.node.jobs().await?;
-    ProbeBackend(name: String) -> port::Probe = |call| call.node.probe_backend(call.admin, name).await?;
-    RevokeToken(id: String) -> () = |call| call.node.revoke_token(call.admin, id).await?;
-    StatObject(request: port::StatObject) -> port::ObjectStat = |call| call.node.stat_object_as(call.admin, request).await?;
+    ProbeBackend(name: String) -> port::Probe = |call| call.node.probe_backend(call.admin.admin(), name).await?;
+    RevokeToken(id: String) -> () = |call| call.node.revoke_token(call.admin.admin(), id).await?;
+    StatObject(request: port::StatObject) -> port::ObjectStat = |call| call.node.stat_object_as(call.admin.admin(), request).await?;
     ListShards(blobs: Vec<String>) -> Vec<proto::StoredShard> = |call| call.node.service()?.shards(blobs).await?;
     // From this node's state, which needs no leader.
     ListTokens(_: ()) -> Vec<(raft_types::TokenId, raft_types::records::TokenRecord)> =
         |call| queries::tokens(&call.node.service()?.metadata.local()).map_err(fault)?;
-}
-
-/// Whether the role of `admin` includes the call.
-pub(crate) fn is_allowed<C: Call>(admin: Option<&Admin>) -> bool {
-    admin
-        .and_then(Admin::granted_role)
-        .is_some_and(|role| role >= roles::needed(C::NAME))
-}
-
-/// Fails unless the role of `admin` includes the call.
-pub(crate) fn authorize<C: Call>(admin: Option<&Admin>) -> Result<&Admin, Problem> {
-    let missing = || {
-        Problem::new(
-            StatusCode::FORBIDDEN,
-            "This needs an admin role, which your login does not have.",
-        )
-    };
-    let admin = admin.ok_or_else(missing)?;
-    roles::authorize(admin, C::NAME)?;
-    Ok(admin)
 }
 
 impl Services {
@@ -184,19 +164,19 @@ impl Services {
         Self(administrator)
     }
 
-    /// Checks the role of `admin`, then runs the call.
+    /// Authorizes the call, then runs it.
     pub(crate) async fn call<C: Call>(
         &self,
-        admin: Option<&Admin>,
+        admin: &AdminCaller,
         seen: Seen,
         request: C::Request,
     ) -> Result<C::Response, Problem> {
+        Box::pin(roles::authorize(&self.0, admin, C::ROW)).await?;
         let call = Authorized {
-            admin: authorize::<C>(admin)?.clone(),
+            admin: admin.clone(),
             node: &self.0,
             seen,
         };
-        Box::pin(roles::protect_history(call.node, &call.admin, C::NAME)).await?;
         Ok(Box::pin(C::run(call, request)).await?)
     }
 

@@ -4,18 +4,21 @@ pub(crate) mod session;
 
 use std::sync::Arc;
 
-use api_admin::port::Admin;
+use api_admin::port::AdminCaller;
 use api_s3::port::{BucketName, Caller};
+use http::StatusCode;
 use http::uri::Authority;
+use maud::{Markup, html};
+use node_admin::roles::{self, Permission, Refusal};
 use node_identity::grants::CONSOLE_ADMIN;
 use node_server::lifecycle::ConsoleClient;
 use node_storage::objects::AccessPolicy;
 use raft_types::records::Action;
 use session::Claims;
 
-use crate::calls;
 use crate::calls::Call;
 use crate::console::Console;
+use crate::html::prose;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::store::Store;
@@ -30,7 +33,7 @@ pub(crate) struct ConsoleContext<'a> {
     pub(crate) caller: Caller,
     pub(crate) store: Store,
     /// `None` without a role.
-    pub(crate) admin: Option<Admin>,
+    pub(crate) admin: Option<AdminCaller>,
     /// Also knows the temporary access key of a person who signed on.
     pub(crate) policy: Arc<dyn AccessPolicy>,
     pub(crate) params: Params,
@@ -67,20 +70,51 @@ impl ConsoleContext<'_> {
             .is_in_scope(self.caller.access_key(), bucket.as_str(), Some((action, prefix)))
     }
 
-    /// Whether the user's role includes a call.
+    /// Whether the login may make a call now.
     pub(crate) fn may<C: Call>(&self) -> bool {
-        calls::is_allowed::<C>(self.admin.as_ref())
+        self.has(C::ROW.permission())
     }
 
-    /// Fails unless the user's role includes the call.
-    pub(crate) fn require<C: Call>(&self) -> Result<&Admin, Problem> {
-        calls::authorize::<C>(self.admin.as_ref())
+    /// Like [`Self::may`], for a permission that depends on a call's arguments.
+    pub(crate) fn has(&self, permission: Permission) -> bool {
+        self.admin
+            .as_ref()
+            .is_some_and(|admin| permission.refusal(admin, &self.tables()).is_none())
+    }
+
+    /// What replaces the control `label` if its call would be refused: the reason, or nothing if the role lacks the call.
+    pub(crate) fn unavailable<C: Call>(&self, label: &str) -> Option<Markup> {
+        let Some(admin) = &self.admin else {
+            return Some(html! {});
+        };
+        let refusal = C::ROW.permission().refusal(admin, &self.tables())?;
+        if matches!(refusal, Refusal::Role { .. }) {
+            return Some(html! {});
+        }
+        let reason = refusal.explain("this action");
+        Some(html! { small { "“" (label) "” is unavailable: " (prose(&reason)) "." } })
+    }
+
+    /// Fails unless the login may make the call now.
+    pub(crate) fn require<C: Call>(&self) -> Result<(), Problem> {
+        let decision = C::ROW
+            .permission()
+            .require_in(self.admin_caller()?, &self.tables());
+        decision.map_err(|error| roles::denied(error).into())
+    }
+
+    fn admin_caller(&self) -> Result<&AdminCaller, Problem> {
+        let why = "This needs an admin role, which your login does not have.";
+        self.admin
+            .as_ref()
+            .ok_or_else(|| Problem::new(StatusCode::FORBIDDEN, why))
     }
 
     pub(crate) async fn call<C: Call>(&self, request: C::Request) -> Result<C::Response, Problem> {
+        let admin = self.admin_caller()?;
         self.console
             .services
-            .call::<C>(self.admin.as_ref(), self.params.seen(), request)
+            .call::<C>(admin, self.params.seen(), request)
             .await
     }
 }

@@ -22,7 +22,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api_admin::port::Admin;
+use api_admin::port::{Admin, AdminCaller};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
@@ -93,6 +93,14 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// The admin that an access key and its secret stand for, if the key carries a role.
     fn admin_of<'a>(&'a self, _access_key: &'a str, _secret: &'a str) -> BoxFuture<'a, Option<Admin>> {
         Box::pin(std::future::ready(None))
+    }
+
+    /// Like [`admin_of`](Self::admin_of), with the key's role and expiry. The result is also an extension of the request
+    /// that [`admin_request`](Self::admin_request) gets.
+    #[doc(hidden)]
+    fn caller_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<AdminCaller>> {
+        let admin = self.admin_of(access_key, secret);
+        Box::pin(async move { admin.await.map(AdminCaller::from_released) })
     }
 
     /// Answers a request to the web console; `None` if this process has none.

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{Admin, AdminRole};
+use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -289,7 +289,12 @@ match agreed {
     }
 
     fn admin_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<Admin>> {
-        self.console.admin_of(access_key, secret).boxed()
+        let caller = self.caller_of(access_key, secret);
+        async move { caller.await.as_ref().map(AdminCaller::admin) }.boxed()
+    }
+
+    fn caller_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<AdminCaller>> {
+        self.console.caller_of(access_key, secret).boxed()
     }
 
     fn console_request(
@@ -301,13 +306,18 @@ match agreed {
     }
 
     fn admin_request(&self, client: IpAddr, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
-        let admin = match request.extensions().get::<Option<Admin>>() {
-            Some(Some(user)) => user.clone(),
-            Some(None) => Admin::with_role(format!("admin token from {client}"), AdminRole::Admin),
-            // Has no role, so every call is refused.
-            None => Admin::Certified(format!("unauthenticated client {client}")),
+        let caller = match request.extensions().get::<Option<Admin>>() {
+            Some(Some(user)) => match request.extensions().get::<AdminCaller>() {
+                Some(caller) => caller.clone(),
+                None => AdminCaller::from_released(user.clone()),
+            },
+            Some(None) => {
+                let name = format!("admin token from {client}");
+                AdminCaller::new(name, AdminRole::Admin, CredentialKind::Token, None)
+            }
+            None => AdminCaller::without_role(format!("unauthenticated client {client}")),
         };
-        self.admin_api.answer(admin, request).boxed()
+        self.admin_api.answer(caller, request).boxed()
     }
 
     fn reloaded(&self, refusal: Option<String>) {

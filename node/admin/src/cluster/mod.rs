@@ -6,13 +6,13 @@ mod gateways;
 mod invitations;
 pub(crate) mod kit;
 
-use api_admin::authenticated_admin;
-use api_admin::port::{Admin, Error};
+use api_admin::port::{AdminCaller, Error};
 use api_admin::proto::cluster_server::Cluster;
 use api_admin::proto::{
     AdminCertificate, GetHealthRequest, GetRecoveryKitRequest, Health, Invitation, InviteMachineRequest,
     RecoveryKit, RecoveryKitReceipt, RetireMachineRequest, Retirement, VersionLocks,
 };
+use api_admin::{authenticated_admin, authenticated_caller};
 use node_cluster::renewal::DAYS;
 use node_common::audit;
 use node_config::ClusterConfig;
@@ -86,7 +86,7 @@ impl Cluster for Administrator {
         &self,
         request: Request<AdminCertificate>,
     ) -> Result<Response<AdminCertificate>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let mut certificate = request.into_inner();
         certificate.pem = self.service()?.renew_admin(&admin, &certificate.pem)?;
         Ok(Response::new(certificate))
@@ -113,8 +113,8 @@ impl AdminService {
     }
 
     /// The old certificate may have expired: the caller's role is the authorization.
-    fn renew_admin(&self, admin: &Admin, pem: &str) -> Result<String, Error> {
-        if crate::roles::expiry(admin).is_some() {
+    fn renew_admin(&self, admin: &AdminCaller, pem: &str) -> Result<String, Error> {
+        if admin.expires().is_some() {
             return Err(Error::Refused("your access key expires, and a certificate can renew itself without end; renew it with the certificate, or on a node".to_owned()));
         }
         let invalid = || Error::Invalid("expected an admin certificate in PEM, of at most 16 KiB".to_owned());

@@ -5,7 +5,7 @@ mod openapi;
 mod orchestrator;
 mod rpc;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::{AdminCaller, Error};
 use axum::body::Body;
 use axum::extract::Path;
 use axum::middleware::map_request;
@@ -49,7 +49,7 @@ impl HttpApi {
         );
         for endpoint in orchestrator::endpoints() {
             let guard = move |Extension(caller): Extension<Caller>, request: Request<Body>| async move {
-                crate::roles::authorize(&caller.admin, endpoint.call)?;
+                crate::roles::authorize(&caller.administrator, &caller.admin, endpoint.call).await?;
                 Ok::<_, Json>(request)
             };
             router = router.route(endpoint.path, endpoint.handler.route_layer(map_request(guard)));
@@ -71,7 +71,7 @@ impl HttpApi {
         }
     }
 
-    pub async fn answer(&self, admin: Admin, mut request: Request<Bytes>) -> http::Response<Bytes> {
+    pub async fn answer(&self, admin: AdminCaller, mut request: Request<Bytes>) -> http::Response<Bytes> {
         request.extensions_mut().insert(Caller {
             administrator: self.administrator.clone(),
             services: self.services.clone(),

@@ -22,6 +22,7 @@ use tonic::{Code, Request};
 use super::rpc::Caller;
 use super::{Json, Reply, ok, parse};
 use crate::LOOK_EVERY;
+use crate::roles::AdminCall;
 
 /// How long a request waits for a job before it reports that the job goes on.
 const JOB_WAIT: Duration = Duration::from_secs(30);
@@ -32,8 +33,8 @@ const CONFIRM_TOKEN: &str = "remove-if-empty";
 pub(super) struct Endpoint {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
-    /// The call whose role it needs.
-    pub(super) call: &'static str,
+    /// The call whose rules apply.
+    pub(super) call: AdminCall,
     pub(super) description: &'static str,
     pub(super) handler: MethodRouter,
 }
@@ -43,7 +44,7 @@ type Call = Extension<Caller>;
 pub(super) fn endpoints() -> Vec<Endpoint> {
     macro_rules! table {
         ($($method:ident $path:literal as $call:ident => $handler:expr, $description:literal;)+) => {
-            vec![$(Endpoint { method: stringify!($method), path: $path, call: stringify!($call), description: $description, handler: $method($handler) }),+]
+            vec![$(Endpoint { method: stringify!($method), path: $path, call: AdminCall::$call, description: $description, handler: $method($handler) }),+]
         };
     }
     table! {
@@ -131,7 +132,7 @@ async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply 
     loop {
         let page = caller
             .administrator
-            .stat_object_as(caller.admin.clone(), request.clone())
+            .stat_object_as(caller.admin.admin(), request.clone())
             .await?;
         let blobs: Vec<_> = page.blobs.iter().map(|blob| blob.id.clone()).collect();
         let service = caller.administrator.service()?;
@@ -176,14 +177,14 @@ async fn run(Extension(caller): Call, job: JobId) -> Reply {
         job: job.name().to_owned(),
         action: JobAction::Run,
     };
-    caller.administrator.control_job(caller.admin, request).await?;
+    caller.administrator.control_job_as(caller.admin, request).await?;
     Ok(Json(StatusCode::ACCEPTED, json!({"status": "started"})))
 }
 
 async fn change(Extension(caller): Call, Path(backend): Path<String>, action: BackendAction) -> Reply {
     caller
         .administrator
-        .change_backend(
+        .change_backend_as(
             caller.admin,
             ChangeBackend {
                 backend: backend.clone(),

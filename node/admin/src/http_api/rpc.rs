@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use api_admin::port::Admin;
+use api_admin::port::AdminCaller;
 use bytes::{BufMut, Bytes};
 use http::Request;
 use http::header::CONTENT_TYPE;
@@ -16,19 +16,8 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use crate::Administrator;
+use crate::roles::{AdminCall, Http};
 
-/// These return secrets, credentials or wrapped keys, or confirm a call that does.
-const WITHHELD: [&str; 9] = [
-    "InviteMachine",
-    "GetRecoveryKit",
-    "ConfirmRecoveryKit",
-    "RenewAdminCertificate",
-    "IssueToken",
-    "CreateAccessKey",
-    "RotateAccessKey",
-    "Backup",
-    "ConfirmBackup",
-];
 /// The compression flag and length before a gRPC message.
 const FRAME_HEADER: usize = 5;
 
@@ -53,7 +42,7 @@ pub(crate) fn all_methods() -> Result<Vec<MethodDescriptor>, Status> {
 /// The calls that are offered as JSON.
 pub(super) fn methods() -> Result<Vec<MethodDescriptor>, Status> {
     let mut methods = all_methods()?;
-    methods.retain(|method| !WITHHELD.contains(&method.name()) && !method.is_server_streaming());
+    methods.retain(|method| AdminCall::named(method.name()).is_some_and(|call| call.http() == Http::Served));
     Ok(methods)
 }
 
@@ -62,7 +51,7 @@ pub(super) fn methods() -> Result<Vec<MethodDescriptor>, Status> {
 pub(super) struct Caller {
     pub(super) administrator: Administrator,
     pub(super) services: Routes,
-    pub(super) admin: Admin,
+    pub(super) admin: AdminCaller,
 }
 
 impl Caller {

@@ -4,14 +4,14 @@ mod held_work;
 mod hold;
 mod redundancy;
 
-use api_admin::authenticated_admin;
 use api_admin::proto::safety_server::Safety;
 use api_admin::proto::{HeldJobs, JobNames, ListHeldJobsRequest, RedundancyChange, RedundancyEffect};
+use api_admin::{authenticated_admin, authenticated_caller};
 pub(crate) use hold::check_transfer;
-use raft_types::records::AdminRole;
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
+use crate::roles::Permission;
 use crate::settings::refused;
 
 #[tonic::async_trait]
@@ -38,7 +38,7 @@ impl Safety for Administrator {
         &self,
         request: Request<RedundancyChange>,
     ) -> Result<Response<RedundancyEffect>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let change = request.into_inner();
         let old = service
@@ -47,7 +47,7 @@ impl Safety for Administrator {
             .map_err(refused)?;
         let new = match &change.yaml {
             Some(yaml) => {
-                crate::roles::require(&admin, AdminRole::Admin, "a preview of settings")?;
+                Permission::PREVIEW_SETTINGS.require(&admin, self).await?;
                 let new = service.revised(&old, yaml)?;
                 raft::failpoint::reach(&["cp_b4"]).await;
                 service.agreement.validate(&new).map_err(refused)?;

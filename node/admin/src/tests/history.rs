@@ -1,6 +1,6 @@
 //! The `History` service.
 
-use api_admin::port::{Admin, AdminRole};
+use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind};
 use api_admin::proto::history_server::History;
 use api_admin::proto::{RestorePlan, RestoreProgress};
 use node_storage::objects::history::KeyVersions;
@@ -215,17 +215,23 @@ async fn purge_of_one_version_spares_the_others() {
 async fn admin_key_cannot_get_around_protection() {
     let (world, admin) = with_objects(&[]).await;
     let key = roles::of_key("ann", AdminRole::Admin, None);
-    let invite = || roles::protect_history(&admin, &key, "InviteMachine");
+    let invite = || roles::authorize(&admin, &key, roles::AdminCall::InviteMachine);
+    let is_offered = || {
+        let permission = roles::AdminCall::InviteMachine.permission();
+        permission.refusal(&key, &world.metadata.local()).is_none()
+    };
     let window = json!({"window_ms": 3_600_000, "is_protected": true});
     admin.set_history_window(request(window)).await.unwrap();
     assert_refused(invite().await, "protected window");
     set_window(&admin, 3_600_000).await;
     invite().await.unwrap();
+    assert!(is_offered());
     admin
         .create_snapshot(request(json!({"name": "s"})))
         .await
         .unwrap();
     assert_refused(invite().await, "snapshot");
+    assert!(!is_offered());
     assert!(
         invite()
             .await
@@ -235,11 +241,12 @@ async fn admin_key_cannot_get_around_protection() {
     );
 
     let api = AdminServers::new(admin.clone()).http_api();
-    let token = Admin::with_role("admin token", AdminRole::Admin);
+    let token = AdminCaller::new("ann with a key", AdminRole::Admin, CredentialKind::Token, None);
     for (caller, method, path, is_refused) in [
         (&key, "POST", "v1/Admin/ApplySettings", true),
         (&key, "DELETE", "backends/other", true),
         (&key, "POST", "v1/History/PlanRestore", false),
+        (&token, "DELETE", "backends/other", false),
         (&token, "POST", "v1/Admin/ApplySettings", false),
     ] {
         let head = http::Request::builder()

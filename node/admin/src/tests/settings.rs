@@ -1,6 +1,6 @@
 //! Showing and replacing the cluster settings.
 
-use api_admin::port::{Admin, ApplyMode, ApplySettings, Error};
+use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Error};
 use node_config::ClusterSettings;
 use node_storage::testing::{Options, World, bytes};
 
@@ -34,7 +34,7 @@ async fn apply(
         wait_ms: 0,
     };
     admin_service
-        .apply_settings(&Admin::Local { user: None }, request)
+        .apply_settings(&AdminCaller::local(None), request)
         .await
 }
 
@@ -116,7 +116,7 @@ async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
         wait_ms: 0,
     };
     let invalid = admin_service
-        .apply_settings(&Admin::Local { user: None }, nonsense)
+        .apply_settings(&AdminCaller::local(None), nonsense)
         .await;
     assert!(matches!(invalid, Err(Error::Invalid(_))), "{invalid:?}");
     assert_eq!(admin_service.settings().await.unwrap(), before);

@@ -6,7 +6,7 @@ mod own;
 mod site;
 mod validate;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::port::Error;
 use api_admin::proto::users_server::Users;
 use api_admin::proto::{
@@ -51,7 +51,7 @@ impl Users for Administrator {
     }
 
     async fn create_user(&self, request: Request<UserChange>) -> Result<Response<User>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let change = request.into_inner();
         let name = validate::new_name(&change.name)?;
@@ -89,7 +89,7 @@ impl Users for Administrator {
     }
 
     async fn update_user(&self, request: Request<UserChange>) -> Result<Response<User>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let seen = Seen::of(&request);
         let change = request.into_inner();
@@ -112,7 +112,7 @@ impl Users for Administrator {
     }
 
     async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Result<Response<User>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let person = service.recorded_person(&request.get_ref().name).await?;
         let name = match &person {
@@ -150,7 +150,7 @@ impl Users for Administrator {
         &self,
         request: Request<CreateAccessKeyRequest>,
     ) -> Result<Response<NewAccessKey>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let name = service.managed_user(&request.user).await?;
@@ -169,7 +169,7 @@ impl Users for Administrator {
         &self,
         request: Request<UpdateAccessKeyRequest>,
     ) -> Result<Response<UserAccessKey>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let UpdateAccessKeyRequest { id, disabled } = request.into_inner();
         let key = self.service()?.edit_key(&id, |name, user, index| {
             if user.keys[index].disabled && !disabled {
@@ -187,7 +187,7 @@ impl Users for Administrator {
         &self,
         request: Request<RotateAccessKeyRequest>,
     ) -> Result<Response<NewAccessKey>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let RotateAccessKeyRequest { id, grace_ms } = request.into_inner();
         let end = validate::expiry(SystemClock.now().0.saturating_add(grace_ms))?;
@@ -225,7 +225,7 @@ impl Users for Administrator {
         &self,
         request: Request<DeleteAccessKeyRequest>,
     ) -> Result<Response<UserAccessKey>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let id = request.into_inner().id;
         let key = self.service()?.edit_key(&id, |name, user, index| {
             let key = user.keys.remove(index);

@@ -1,6 +1,6 @@
 //! Checks the requests of the `Users` service and turns them into records.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::{AdminCaller, Error};
 use api_admin::proto::{CreateAccessKeyRequest, UserChange};
 use node_config::{KeyScope, OPERATOR};
 use raft::{Clock, SystemClock};
@@ -103,9 +103,13 @@ pub(super) fn key(request: CreateAccessKeyRequest) -> Result<AccessKeyRecord, Er
 }
 
 /// Refuses a key with an admin role that would outlast the key of the admin who asks for it.
-pub(super) fn within_login(admin: &Admin, user: &UserRecord, key: &AccessKeyRecord) -> Result<(), Error> {
+pub(super) fn within_login(
+    admin: &AdminCaller,
+    user: &UserRecord,
+    key: &AccessKeyRecord,
+) -> Result<(), Error> {
     let has_role = user.role.is_some() && key.actions.is_empty() && key.scopes.is_empty();
-    match crate::roles::expiry(admin) {
+    match admin.expires() {
         Some(end) if has_role && key.expires.is_none_or(|expires| expires > end) => {
             Err(Error::Refused(format!(
                 "your access key expires at {}, and a key with an admin role cannot outlast it; set an earlier expiry, or ask another admin",

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use api_admin::port::Admin;
+use api_admin::port::AdminCaller;
 use futures_util::StreamExt;
 
 use crate::admin_socket::{LocalSocket, connect};
@@ -25,7 +25,7 @@ async fn only_the_owner_can_open_the_socket_and_a_stale_one_is_replaced() {
     let _there = connect(&data_dir).await.unwrap();
     let here = Box::pin(streams).next().await.unwrap();
     let own = rustix::process::getuid().as_raw();
-    assert_eq!(here.admin, Admin::Local { user: Some(own) });
+    assert_eq!(here.caller, AdminCaller::local(Some(own)));
 
     drop(socket);
     assert_eq!(std::fs::read_dir(&data_dir).unwrap().count(), 0);

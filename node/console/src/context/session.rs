@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{Admin, AdminRole};
+use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
 use api_s3::port::{AuthType, Caller, Client, Connection, Credential, RequestContext, SecretKey, Session};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -171,13 +171,20 @@ impl Console {
                 .ok()?
                 .verify_mac(Purpose::SessionTokens, &signed, &BASE64.decode(mac).ok()?);
         let admin = match claims.login.as_str() {
-            CONSOLE_ADMIN => Some(Admin::with_role(
+            CONSOLE_ADMIN => Some(AdminCaller::new(
                 format!("console login from {}", client.address),
                 AdminRole::Admin,
+                CredentialKind::ConsolePassword,
+                None,
             )),
-            key => policy
-                .role(key)
-                .map(|role| roles::of_key(&credential.user, role, key_expiry(&*policy, key))),
+            key => policy.role(key).map(|role| {
+                let expires = key_expiry(&*policy, key);
+                if claims.session.is_some() {
+                    roles::of_sign_on(&credential.user, role, expires)
+                } else {
+                    roles::of_key(&credential.user, role, expires)
+                }
+            }),
         };
         claims.describe(&mut sender);
         let mut context = RequestContext::of(Connection {
@@ -224,7 +231,7 @@ impl Console {
 
     /// See [`Lifecycle::admin_of`](node_server::lifecycle::Lifecycle::admin_of). Without a quorum, a key that was revoked
     /// elsewhere can still read this node's status, so it is only a viewer then.
-    pub async fn admin_of(&self, access_key: &str, secret: &str) -> Option<Admin> {
+    pub async fn caller_of(&self, access_key: &str, secret: &str) -> Option<AdminCaller> {
         let (policy, most) = match self.state(false).await {
             Ok((_, policy)) => (policy, AdminRole::Admin),
             Err(_) => (self.stores.parts().access.policy(), AdminRole::Viewer),

@@ -26,7 +26,7 @@ pub(super) fn frame(context: &ConsoleContext<'_>, status: StatusCode, section: &
             div.account {
                 span {
                     strong { (name(context.display_name())) }
-                    small { (context.admin.as_ref().and_then(|admin| admin.granted_role()).map_or("no admin", |role| role.name())) " role" }
+                    small { (context.admin.as_ref().and_then(|admin| admin.role()).map_or("no admin", |role| role.name())) " role" }
                 }
                 (action("Log out", "logout"))
             }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api_admin::port::Admin;
+use api_admin::port::AdminCaller;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -75,7 +75,7 @@ impl AdminApi {
             .and_then(|text| text.split_once(':'))
             .zip(health.lifecycle())
         {
-            user = node.admin_of(key, secret).await;
+            user = node.caller_of(key, secret).await;
         }
         if let Some(refusal) = self.refusal(client, request.headers(), user.as_ref()) {
             return refusal;
@@ -87,7 +87,10 @@ impl AdminApi {
             );
         };
         let (mut head, body) = request.into_parts();
-        head.extensions.insert(user);
+        head.extensions.insert(user.as_ref().map(AdminCaller::admin));
+        if let Some(caller) = user {
+            head.extensions.insert(caller);
+        }
         let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY).collect()).await else {
             return json(
                 StatusCode::BAD_REQUEST,
@@ -103,7 +106,7 @@ impl AdminApi {
         &self,
         client: IpAddr,
         headers: &HeaderMap,
-        user: Option<&Admin>,
+        user: Option<&AdminCaller>,
     ) -> Option<Response<Full<Bytes>>> {
         if self.throttle.is_blocked(client) {
             let mut response = json(

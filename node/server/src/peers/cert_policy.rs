@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api_admin::AdminStream;
-use api_admin::port::Admin;
+use api_admin::port::{AdminCaller, CredentialKind};
+use api_admin::{AdminStream, CallerStream};
 use node_config::tls::credentials::Credentials;
 use node_config::tls::identity::{Identity, IdentityError};
 use raft::PeerStream;
@@ -98,12 +98,12 @@ impl CertPolicy for PeerPortPolicy {
     }
 }
 
-/// Accepts admin certificates.
+/// Accepts admin certificates, and yields their roles.
 #[derive(Debug)]
-pub struct AdminCertPolicy;
+pub struct AdminPortPolicy;
 
-impl CertPolicy for AdminCertPolicy {
-    type Stream = AdminStream<TlsStream<Accepted>>;
+impl CertPolicy for AdminPortPolicy {
+    type Stream = CallerStream<TlsStream<Accepted>>;
 
     const PORT: &'static str = "admins";
     const REFUSALS: &'static str = names::ADMIN_HANDSHAKE_FAILURES;
@@ -114,7 +114,28 @@ impl CertPolicy for AdminCertPolicy {
 
     fn enter(io: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError> {
         let name = Identity::of_admin(io.get_ref().1.peer_certificates())?;
-        let admin = Admin::with_role(&name, name.role());
+        let caller = AdminCaller::new(&name, name.role(), CredentialKind::Certificate, None);
+        Ok(CallerStream { caller, io })
+    }
+}
+
+/// Accepts admin certificates.
+#[derive(Debug)]
+pub struct AdminCertPolicy;
+
+impl CertPolicy for AdminCertPolicy {
+    type Stream = AdminStream<TlsStream<Accepted>>;
+
+    const PORT: &'static str = AdminPortPolicy::PORT;
+    const REFUSALS: &'static str = AdminPortPolicy::REFUSALS;
+
+    fn server(credentials: &Credentials) -> Arc<ServerConfig> {
+        AdminPortPolicy::server(credentials)
+    }
+
+    fn enter(io: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError> {
+        let CallerStream { caller, io } = AdminPortPolicy::enter(io)?;
+        let admin = caller.admin();
         Ok(AdminStream { admin, io })
     }
 }

@@ -7,7 +7,7 @@
 //!  ProvenListener<CertPolicy>: accept, handshake, bounds ◀── server ────┘
 //!                    │
 //!                    ├▶ PeerCertPolicy:  raft::PeerStream { name, io }
-//!                    └▶ AdminCertPolicy: api_admin::AdminStream { admin, io }
+//!                    └▶ AdminPortPolicy: api_admin::CallerStream { caller, io }
 //! ```
 //!
 //! This module handles sockets and handshakes. `node_config::tls` loads and checks the certificates, and `raft` owns
@@ -30,6 +30,8 @@ mod tests;
 
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
+#[doc(hidden)]
+pub use cert_policy::AdminPortPolicy;
 pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;

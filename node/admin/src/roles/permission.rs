@@ -1,0 +1,131 @@
+//! Decides whether a caller has a permission. Calls and the console's controls follow the same decision.
+
+use api_admin::port::{AdminCaller, AdminRole, Error};
+use node_common::audit;
+use node_storage::rows;
+use raft::View;
+
+use crate::administrator::Administrator;
+use crate::service::fault;
+
+/// When access keys and sign-on sessions have a permission of their role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeyAccess {
+    Always,
+    /// Not while a bucket has a protected window or a snapshot, because the call may yield the cluster's secrets, reach a
+    /// node's files, or remove or redirect storage.
+    UnlessProtected,
+    /// The call destroys history. A key that can delete objects must not also be able to make that final.
+    Never,
+}
+
+/// What a call, or one use of it, requires of its caller.
+#[derive(Clone, Copy, Debug)]
+pub struct Permission {
+    /// For errors and the audit log.
+    pub(super) name: &'static str,
+    role: AdminRole,
+    keys: KeyAccess,
+}
+
+/// Why a caller lacks a permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Role {
+        needed: AdminRole,
+        granted: Option<AdminRole>,
+    },
+    Key,
+    KeyWhileProtected,
+}
+
+impl Refusal {
+    /// The cause and remedy, for the action named `what`.
+    pub fn explain(self, what: &str) -> String {
+        match self {
+            Self::Role { needed, granted } => {
+                let needs = needed.name();
+                let has = granted.map_or("none", AdminRole::name);
+                format!("{what} requires the role {needs}, and you have the role {has}")
+            }
+            Self::Key | Self::KeyWhileProtected => format!(
+                "{} can destroy history, so access keys and sign-on sessions cannot use it; use `holdfast admin`",
+                self.with_condition(what)
+            ),
+        }
+    }
+
+    fn with_condition(self, what: &str) -> String {
+        match self {
+            Self::Role { .. } | Self::Key => what.to_owned(),
+            Self::KeyWhileProtected => format!("a bucket has a protected window or a snapshot, and {what}"),
+        }
+    }
+}
+
+impl Permission {
+    pub(super) const fn new(name: &'static str, role: AdminRole, keys: KeyAccess) -> Self {
+        Self { name, role, keys }
+    }
+
+    /// Calls `is_protected`, which scans a table, only if the decision depends on it.
+    pub(super) fn decide(self, caller: &AdminCaller, is_protected: impl FnOnce() -> bool) -> Option<Refusal> {
+        if caller.role().is_none_or(|granted| granted < self.role) {
+            return Some(Refusal::Role {
+                needed: self.role,
+                granted: caller.role(),
+            });
+        }
+        if !caller.credential().works_for_s3() {
+            return None;
+        }
+        match self.keys {
+            KeyAccess::Always => None,
+            KeyAccess::UnlessProtected => is_protected().then_some(Refusal::KeyWhileProtected),
+            KeyAccess::Never => Some(Refusal::Key),
+        }
+    }
+
+    /// The decision in the state `tables`, without an audit line. Unreadable history counts as protected.
+    pub fn refusal(self, caller: &AdminCaller, tables: &View) -> Option<Refusal> {
+        self.decide(caller, || has_protected_history(tables).unwrap_or(true))
+    }
+
+    /// Fails unless the caller has the permission in the state `tables`.
+    pub fn require_in(self, caller: &AdminCaller, tables: &View) -> Result<(), Error> {
+        self.enforce(caller, self.refusal(caller, tables))
+    }
+
+    /// Fails unless the caller has the permission now. Needs a leader only if that depends on history.
+    pub(crate) async fn require(self, caller: &AdminCaller, node: &Administrator) -> Result<(), Error> {
+        let depends_on_history = self.decide(caller, || true) == Some(Refusal::KeyWhileProtected);
+        let mut is_protected = false;
+        if depends_on_history {
+            is_protected = Box::pin(node.service()?.query(has_protected_history)).await?;
+        }
+        self.enforce(caller, self.decide(caller, || is_protected))
+    }
+
+    fn enforce(self, admin: &AdminCaller, refusal: Option<Refusal>) -> Result<(), Error> {
+        let Some(refusal) = refusal else {
+            return Ok(());
+        };
+        let cause = match refusal {
+            Refusal::Role { .. } => "its role",
+            Refusal::Key | Refusal::KeyWhileProtected => "an access key",
+        };
+        let what = refusal.with_condition(self.name);
+        audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for {cause}");
+        Err(Error::Refused(refusal.explain(self.name)))
+    }
+}
+
+fn has_protected_history(tables: &View) -> Result<bool, Error> {
+    for row in rows::histories(tables) {
+        let (_, history) = row.map_err(fault)?;
+        if history.is_protected || history.newest_snapshot.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
