@@ -17,8 +17,8 @@ const LIFETIMES: [(&str, &str); 3] = [("1h", "1 hour"), ("24h", "1 day"), ("168h
 
 /// The button and its form, or what this node lacks to invite.
 pub(crate) fn form(context: &ConsoleContext<'_>, nodes: &[NodeStatus]) -> Markup {
-    if !context.may::<calls::InviteMachine>() {
-        return html! {};
+    if let Some(note) = context.unavailable::<calls::InviteMachine>("Invite a node") {
+        return note;
     }
     if !context
         .console

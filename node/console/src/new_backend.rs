@@ -43,8 +43,8 @@ const PROVIDERS: [(&str, &str); 11] = [
 
 /// The button and its form, or how to add a backend without managed settings.
 pub(crate) fn form(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
-    if !context.may::<calls::ApplySettings>() {
-        return Ok(html! {});
+    if let Some(note) = context.unavailable::<calls::ApplySettings>("Add backend") {
+        return Ok(note);
     }
     if !context
         .console

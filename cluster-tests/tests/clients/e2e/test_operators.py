@@ -126,6 +126,26 @@ def test_changes_need_an_admin(visit, cluster):
     expect(operator.page.get_by_role("button", name="Invite a node")).to_have_count(0)
     for action in ["invite-node", "revoke-invitation", "add-backend"]:
         assert operator.post(action, lifetime="1h").status == 403, action
+    operator.open("jobs")
+    decryption = operator.page.get_by_role("row").filter(has_text="decrypt-existing")
+    expect(decryption.get_by_role("button")).to_have_text(["Pause"])
+
+
+def test_refused_controls_are_explained(visit, ui, cluster, bucket):
+    admin = visit(cluster.user(unique("admin"), "--role", "admin", "--buckets", bucket))
+    admin.open("backends")
+    expect(admin.page.get_by_role("button", name="Add backend")).to_be_visible()
+    assert ui.post("create-named-key", name=bucket).ok
+    cluster.admin("snapshots", "create", bucket, "kept")
+    for path, label in [("", "Invite a node"), ("backends", "Add backend"),
+                        (f"properties?bucket={bucket}", "Set quota"), (f"named-key?name={bucket}", "Destroy")]:
+        admin.open(path)
+        admin.sees(f"“{label}” is unavailable")
+        expect(admin.page.get_by_role("button", name=label, exact=True)).to_have_count(0)
+        admin.check()
+        ui.open(path)
+        expect(ui.page.get_by_role("button", name=label, exact=True)).to_be_visible()
+    assert admin.post("add-backend").status == 403
 
 
 def test_follow_migration(ui, cluster, s3, bucket):

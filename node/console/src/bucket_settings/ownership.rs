@@ -65,7 +65,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
         @if context.may::<calls::SetBucketOwner>() {
             (dialog("Change owner", &view.url("bucket-owner", &[("seen", &digest(owner))]), owner_field))
         }
-        @if context.may::<calls::ApplySettings>() {
+        @if let Some(note) = context.unavailable::<calls::ApplySettings>("Set quota") { (note) } @else {
             (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(quota.to_string()))]), quota_fields))
         }
     };

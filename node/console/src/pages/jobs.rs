@@ -1,7 +1,8 @@
 //! Background jobs.
 
-use api_admin::port::Job;
+use api_admin::port::{Job, JobAction};
 use maud::{Markup, html};
+use node_admin::roles::Permission;
 use node_common::human::{bytes, moment};
 
 use crate::calls;
@@ -14,7 +15,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let titles = ["Job", "State", ">Items", ">Size", ">Left", "Last pass", ""];
     let content = html! {
         (heading("Jobs", "The leader runs them. Counts start again at each election.", html! {}))
-        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(job, context.may::<calls::ControlJob>())) } })) }
+        section.card { (table("Jobs", &titles, html! { @for job in &jobs { (row(context, job)) } })) }
     };
     Ok(Page::new("Jobs", content).live())
 }
@@ -41,7 +42,8 @@ fn purpose(job: &str) -> &'static str {
     }
 }
 
-fn row(job: &Job, may_control: bool) -> Markup {
+fn row(context: &ConsoleContext<'_>, job: &Job) -> Markup {
+    let may = |action| context.has(Permission::for_job(&job.name, action));
     let link = |action| url(action, &[("name", &job.name)]);
     let rewrites = format!(
         "{}. This reads and writes each of them on the backends.",
@@ -58,10 +60,14 @@ fn row(job: &Job, may_control: bool) -> Markup {
             td.number { (bytes(job.bytes)) }
             td.number { (job.remaining.map_or_else(|| "–".to_owned(), count)) }
             td { (job.last_pass_ms.map_or_else(|| "–".to_owned(), moment)) }
-            td { @if may_control { div.controls {
-                @if job.paused.is_some() { (action("Resume", &link("resume-job"))) } @else {
-                    @if job.name.ends_with("-existing") { (destructive("Run", &link("run-job"), &rewrites)) } @else { (action("Run", &link("run-job"))) }
-                    (action("Pause", &link("pause-job")))
+            td { @if context.may::<calls::ControlJob>() { div.controls {
+                @if job.paused.is_some() {
+                    @if may(JobAction::Resume) { (action("Resume", &link("resume-job"))) }
+                } @else {
+                    @if may(JobAction::Run) {
+                        @if job.name.ends_with("-existing") { (destructive("Run", &link("run-job"), &rewrites)) } @else { (action("Run", &link("run-job"))) }
+                    }
+                    @if may(JobAction::Pause) { (action("Pause", &link("pause-job"))) }
                 }
             } } }
         }

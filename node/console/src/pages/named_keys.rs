@@ -89,12 +89,14 @@ fn controls(context: &ConsoleContext<'_>, key: &NamedKey) -> Markup {
         @if key.state == "scheduled" && context.may::<calls::CancelKeyDestruction>() {
             (action("Cancel destruction", &target("cancel-key-destruction")))
         }
-        @if (is_enabled || is_disabled) && !key.is_default && context.may::<calls::DestroyNamedKey>() {
-            (dialog("Destroy", &target("destroy-named-key"), html! {
-                p { "All encrypted data that this page lists becomes unreadable at once, in history and snapshots too." }
-                (input("Waiting period", "wait", "30d", "From 1d to 365d. You can cancel until it ends."))
-                (input("Confirmation", "confirm", "", "Type the name of the key."))
-            }))
+        @if (is_enabled || is_disabled) && !key.is_default {
+            @if let Some(note) = context.unavailable::<calls::DestroyNamedKey>("Destroy") { (note) } @else {
+                (dialog("Destroy", &target("destroy-named-key"), html! {
+                    p { "All encrypted data that this page lists becomes unreadable at once, in history and snapshots too." }
+                    (input("Waiting period", "wait", "30d", "From 1d to 365d. You can cancel until it ends."))
+                    (input("Confirmation", "confirm", "", "Type the name of the key."))
+                }))
+            }
         }
     }
 }
