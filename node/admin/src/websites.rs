@@ -21,6 +21,8 @@ use crate::history::shared::{as_owner, gateway_failed};
 use crate::service::{fault, require};
 
 const MAX_HOSTS: usize = 1_000;
+const KEPT_ACCESS: &str = "access stays as it is, because the bucket already has public objects, or too many keys to \
+                           check; to let everyone read all objects, add --public";
 
 #[tonic::async_trait]
 impl Websites for Administrator {
@@ -37,16 +39,16 @@ impl Websites for Administrator {
         let view = service.metadata.view(service.metadata.barrier()).await;
         let view = view.map_err(gateway_failed)?;
         let gateway = &service.gateway;
-        let change = if request.unpublish {
-            gateway.unpublish(view, &caller, &bucket).boxed()
+        if request.unpublish {
+            let change = gateway.unpublish(view, &caller, &bucket);
+            change.boxed().await.map_err(gateway_failed)?;
         } else {
             let error = request.error.as_deref();
             let make_public = request.make_public.then_some(true);
-            gateway
-                .publish(view, &caller, &bucket, &request.index, error, make_public)
-                .boxed()
-        };
-        change.await.map_err(gateway_failed)?;
+            let change = gateway.publish(view, &caller, &bucket, &request.index, error, make_public);
+            let kept_access = change.boxed().await.map_err(gateway_failed)?;
+            node_cluster::warnings::add(kept_access.then(|| KEPT_ACCESS.to_owned()));
+        }
         audit!(INFO, "admin.website", %admin, %bucket, published = !request.unpublish, "admin changed a website");
         let config = service.config.clone();
         let described = service.query(move |tables| describe(tables, &config, id).map_err(fault));

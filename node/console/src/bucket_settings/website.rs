@@ -7,6 +7,7 @@ use api_s3::port::{BucketName, BucketSettings, Error};
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_admin::websites::describe;
+use node_storage::objects::may_have_visitors;
 use raft_machine::queries;
 use raft_types::current::DocumentKind;
 
@@ -19,7 +20,11 @@ use crate::store::buckets::WebsiteForm;
 
 const UNPUBLISH: &str = "The website's configuration and its policy statement are deleted. Other public statements and ACLs stay.";
 
-fn load(view: &BucketView<'_>) -> Result<(BucketWebsite, Website), Problem> {
+/// How many keys the page searches for a public ACL.
+const KEYS_SEARCHED: usize = 256;
+
+/// The site, its configuration, and whether the form proposes to open every object.
+fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<(BucketWebsite, Website, bool), Problem> {
     let tables = view.context.tables();
     let bucket = raft_types::BucketName::new(view.bucket.as_str()).map_err(Problem::internal)?;
     let found = queries::bucket_by_name(&tables, &bucket).map_err(fault)?;
@@ -27,18 +32,20 @@ fn load(view: &BucketView<'_>) -> Result<(BucketWebsite, Website), Problem> {
     let site = describe(&tables, view.context.console.services.config()?, id).map_err(fault)?;
     let document = queries::document(&tables, id, DocumentKind::Website).map_err(fault)?;
     let website = document.and_then(|document| Website::parse(&document.text).ok());
-    Ok((site, website.unwrap_or_default()))
+    let opens = !site.is_configured
+        && !may_have_visitors(&tables, id, &settings.documents, KEYS_SEARCHED).map_err(fault)?;
+    Ok((site, website.unwrap_or_default(), opens))
 }
 
-pub(crate) fn card(view: &BucketView<'_>, _: &BucketSettings) -> Markup {
-    let (site, website) = match load(view) {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+    let (site, website, opens) = match load(view, settings) {
         Ok(loaded) => loaded,
         Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
     };
     let fields = html! {
         (input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
         (input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
-        (checkbox("Let anyone read every object in this bucket without a key", "public", !site.is_configured))
+        (checkbox("Let anyone read every object in this bucket without a key", "public", opens))
         p.hint { "Otherwise access stays as it is: visitors see what the policy or an ACL makes public." }
     };
     let controls = html! {

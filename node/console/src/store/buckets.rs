@@ -45,7 +45,9 @@ impl Store {
             Some(form) => {
                 let error = Some(form.error);
                 let make_public = Some(form.make_public);
-                Box::pin(gateway.publish(view, &self.caller, bucket, form.index, error, make_public)).await
+                Box::pin(gateway.publish(view, &self.caller, bucket, form.index, error, make_public))
+                    .await
+                    .map(drop)
             }
             None => Box::pin(gateway.unpublish(view, &self.caller, bucket)).await,
         })

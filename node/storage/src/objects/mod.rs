@@ -91,6 +91,7 @@ pub use granted::{Access, Granted, ReadGranted};
 pub use kms::{default_key_name, key_state};
 pub use memory::BodyBudget;
 pub use owners::Owners;
+pub use publish::may_have_visitors;
 pub(crate) use rewrite::{RewriteError, StoredBody};
 pub use rights::BucketRights;
 pub use sessions::{SessionIssuer, SessionRequest, WebIdentity, policy_for};

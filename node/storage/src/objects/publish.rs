@@ -1,14 +1,19 @@
 //! Publishes a bucket as a website: its configuration, and one statement of its policy.
 
+use std::sync::Arc;
+
 use api_s3::documents::website::Website;
-use api_s3::documents::{MAX_POLICY_BYTES, Permission};
+use api_s3::documents::{BucketDocuments, MAX_POLICY_BYTES, Permission};
 use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
 use api_s3::s3::ErrorCode;
-use raft_machine::queries;
-use raft_types::current;
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft::View;
+use raft_machine::history::{PRESENT, Walk};
+use raft_machine::{Fault, queries};
+use raft_types::records::{AclGrant, BucketDocument, DocumentKind};
+use raft_types::{BucketId, current};
 use serde_json::{Value, json};
 
+use super::authorize::Guarded;
 use super::configuration::blocked;
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -16,6 +21,8 @@ use crate::metadata::RequestView;
 
 const SID: &str = "PublishWebsite";
 const WEBSITE: current::DocumentKind = current::DocumentKind::Website;
+/// How many keys `publish` searches for a public ACL.
+const KEYS_SEARCHED: usize = 100_000;
 
 /// What happens to the website's statement.
 #[derive(Clone, Copy, PartialEq)]
@@ -60,9 +67,46 @@ fn having_seen(caller: &Caller, text: &str) -> Caller {
     caller.clone().with_context(context)
 }
 
+/// Whether anonymous clients may already read some objects, through the policy or object ACLs. Such a bucket may be a
+/// partly public site whose configuration was deleted with it. Also true if that takes more than `keys` keys to rule out.
+pub fn may_have_visitors(
+    tables: &View,
+    bucket: BucketId,
+    documents: &BucketDocuments,
+    keys: usize,
+) -> Result<bool, Fault> {
+    let policy = documents.policy.as_ref();
+    if policy.is_some_and(|policy| policy.may_allow_everyone(Permission::GetObject)) {
+        return Ok(true);
+    }
+    if !documents.uses_acls() {
+        return Ok(false);
+    }
+    let mut walk = Walk::new(tables, bucket, b"", PRESENT)?;
+    for _ in 0..=keys {
+        let Some(entry) = walk.next_key()? else {
+            return Ok(false);
+        };
+        let attributes = entry.then.as_ref().and_then(|object| object.record.attributes());
+        if attributes.is_some_and(|attributes| attributes.grants.iter().any(AclGrant::is_public)) {
+            break;
+        }
+    }
+    Ok(true)
+}
+
+async fn search_for_visitors(view: &RequestView, guarded: &Guarded) -> Result<bool, Error> {
+    let tables = view.tables().clone();
+    let bucket = guarded.bucket.id;
+    let documents = Arc::clone(&guarded.documents);
+    let search =
+        tokio::task::spawn_blocking(move || may_have_visitors(&tables, bucket, &documents, KEYS_SEARCHED));
+    search.await.map_err(|_| Error::Internal)?.map_err(state_fault)
+}
+
 impl Gateway {
     /// Sets a website's documents and, with `make_public`, lets everyone read its objects. If that is unset, only a
-    /// new website is opened: an existing one may be partly public, through its policy or through object ACLs.
+    /// new website is opened, unless it [may have visitors](may_have_visitors). Returns whether that exception applied.
     /// A policy from the settings is left as it is.
     ///
     /// An empty `index` and an absent `error` keep the stored documents. An empty `error` removes that document.
@@ -75,7 +119,7 @@ impl Gateway {
         index: &str,
         error: Option<&str>,
         make_public: Option<bool>,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let guarded = self
             .authorized(&view, caller, bucket, Permission::PutBucketPolicy, "")
             .await?;
@@ -102,9 +146,11 @@ impl Gateway {
         let website = website.with_documents(index, error)?.to_xml();
         let old_policy = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
         let is_declared = declaration.kinds.contains(&DocumentKind::Policy);
+        let keeps_access =
+            make_public.is_none() && old.is_empty() && search_for_visitors(&view, &guarded).await?;
         let edit = match make_public {
             Some(true) => Some(Edit::Replace),
-            None if old.is_empty() => Some(Edit::AddIfAbsent),
+            None if old.is_empty() && !keeps_access => Some(Edit::AddIfAbsent),
             _ => None,
         };
         let policy = edit
@@ -123,7 +169,8 @@ impl Gateway {
         let author = having_seen(caller, &old);
         Box::pin(self.put_bucket_rules(view.clone(), author, resource, WEBSITE, website)).await?;
         self.replace_policy(view, having_seen(caller, old_policy), bucket, policy)
-            .await
+            .await?;
+        Ok(keeps_access)
     }
 
     /// Deletes the statement that [`publish`](Self::publish) has added, and then the website configuration.

@@ -232,6 +232,16 @@ impl Policy {
             .any(|statement| statement.effect == Effect::Deny && statement.permissions.contains(&permission))
     }
 
+    /// Whether any Allow gives a permission to everyone, whatever its resources and conditions.
+    #[doc(hidden)]
+    pub fn may_allow_everyone(&self, permission: Permission) -> bool {
+        self.statements.iter().any(|statement| {
+            statement.effect == Effect::Allow
+                && statement.principals.selects(|name| name == "*")
+                && statement.permissions.contains(&permission)
+        })
+    }
+
     /// Whether it allows something to everyone, from anywhere.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(Statement::is_public)
