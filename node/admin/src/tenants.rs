@@ -67,6 +67,14 @@ impl Tenants for Administrator {
             .edit_bucket(&seen, Edit::Owner(SetBucketOwner::new(id, owner.clone())))
             .await?;
         audit!(WARN, "admin.bucket_owner", %admin, bucket = %bucket.name, previous_owner = %bucket.owner, %owner, "admin changed the owner of a bucket");
+        let history = raft_machine::history::record(&seen, id).map_err(fault)?;
+        let has_past = history.versions > 0 || history.newest_snapshot.is_some();
+        if has_past && owner != bucket.owner && owner.as_str() != OPERATOR {
+            node_cluster::warnings::add([format!(
+                "{owner} can also read the bucket's deleted and overwritten objects and its snapshots; to erase a \
+                 key from them, use `holdfast admin buckets history purge`"
+            )]);
+        }
         for &(kind, _) in KINDS {
             let before = queries::document(&seen, id, kind).map_err(fault)?;
             let after = queries::document(&service.metadata.local(), id, kind).map_err(fault)?;

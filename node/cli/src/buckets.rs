@@ -30,6 +30,7 @@ pub(crate) enum BucketsCommand {
     #[command(subcommand)]
     Website(WebsiteCommand),
     /// Give a bucket to another user. Its policy and its grants to others stay; rules that send data are removed.
+    /// The new owner can also read its deleted objects and snapshots.
     SetOwner {
         /// Name of the bucket.
         bucket: String,

@@ -52,7 +52,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
         "New owner",
         "owner",
         owner,
-        "A user, or “operator” for none. The previous owner keeps only what a grant or the policy allows.",
+        "A user, or “operator” for none. The new owner can also read deleted objects and snapshots. The previous owner keeps only what a grant or the policy allows.",
     );
     let quota_fields = html! {
         (input("Size limit", "quota", &format_size(quota), "For all versions and upload parts, such as 100GiB. 0 means none."))
