@@ -10,41 +10,24 @@ use api_s3::port::{
 use futures_util::{FutureExt, StreamExt, stream};
 use node_common::audit;
 use node_storage::metadata::RequestView;
+use node_storage::objects::Gateway;
 use node_storage::objects::alias::snapshot_alias;
-use node_storage::objects::history::unreadable;
-use node_storage::objects::{Gateway, UsableBucket, key_state};
-use raft::View;
-use raft_machine::history::Walk;
-use raft_machine::{Fault, queries};
+use raft_types::ObjectKey;
 use raft_types::history::SnapshotName;
-use raft_types::named_key::NamedKeyState;
 use raft_types::records::{MetadataPair, ObjectRecord};
-use raft_types::{BucketName, ObjectKey, VersionId};
 
-use super::lookup;
-use super::shared::{as_owner, check_name, gateway_failed, invalid, key_note, missing_owner, parse};
-use crate::service::{AdminService, fault};
+use super::copy_page::Page;
+use super::shared::{as_owner, gateway_failed, invalid, key_note, parse};
+use crate::service::AdminService;
 
-const KEYS_PER_PAGE: usize = 256;
-const BYTES_PER_PAGE: u64 = 1 << 30;
 const COPIES_IN_FLIGHT: usize = 8;
 /// S3's limit for one copy or part.
 const LARGEST_COPY: u64 = 5 << 30;
-/// The bucket tag by which a repeated copy recognizes its bucket.
-const ORIGIN_TAG: &str = "holdfast-copy-of";
 
 const IF_MISSING: WriteConditions = WriteConditions {
     if_match: None,
     if_none_match: Some(ETagMatch::Any),
 };
-
-struct Page {
-    source: UsableBucket,
-    target: Option<UsableBucket>,
-    position: VersionId,
-    objects: Vec<(ObjectKey, Box<ObjectRecord>)>,
-    progress: RestoreProgress,
-}
 
 pub(super) async fn page(
     service: &AdminService,
@@ -52,9 +35,8 @@ pub(super) async fn page(
     request: CopySnapshotRequest,
 ) -> Result<RestoreProgress, Error> {
     let name: SnapshotName = parse(&request.name)?;
-    let wanted = request.clone();
-    let page = service.query(move |tables| Page::read(tables, &wanted)).await?;
-    if page.target.is_none() && request.after.is_some() {
+    let page = Page::plan(service, &request).boxed().await?;
+    if !page.target_exists && request.after.is_some() {
         return Err(Error::Changed(
             "the new bucket was deleted during the copy; start again".to_owned(),
         ));
@@ -68,7 +50,9 @@ pub(super) async fn page(
         source: s3::BucketName::or_alias(&alias).map_err(invalid)?,
         target: s3::BucketName::new(&request.new_bucket).map_err(invalid)?,
     };
-    copier.prepare_bucket(service, &page).boxed().await?;
+    if !page.target_exists {
+        copier.create_bucket(page.origin_tag()).boxed().await?;
+    }
     audit!(INFO, "admin.snapshot.copy", %admin, bucket = %request.bucket, snapshot = %name, new_bucket = %request.new_bucket, objects = page.objects.len(), "admin is copying a snapshot");
 
     let mut copies = Vec::new();
@@ -97,61 +81,6 @@ pub(super) async fn page(
     Ok(progress)
 }
 
-impl Page {
-    fn read(tables: &View, request: &CopySnapshotRequest) -> Result<Self, Error> {
-        let source = lookup::live(tables, &request.bucket)?;
-        let snapshot = lookup::snapshot(tables, &source, &parse(&request.name)?, None)?;
-        let mut page = Self {
-            source,
-            target: lookup::find(tables, &request.new_bucket)?,
-            position: snapshot.at.position,
-            objects: Vec::new(),
-            progress: RestoreProgress::default(),
-        };
-        let after = request.after.as_deref().map(parse::<ObjectKey>).transpose()?;
-        page.fill(tables, after.as_ref()).map_err(fault)?;
-        Ok(page)
-    }
-
-    fn fill(&mut self, tables: &View, after: Option<&ObjectKey>) -> Result<(), Fault> {
-        let mut walk = Walk::new(tables, self.source.id, b"", self.position)?;
-        if let Some(after) = after {
-            walk.skip_key(after.as_str().as_bytes())?;
-        }
-        let mut bytes = 0;
-        for _ in 0..KEYS_PER_PAGE {
-            let entry = walk.next_key()?;
-            self.progress.next = entry.as_ref().map(|entry| entry.key.as_str().to_owned());
-            let Some(entry) = entry else { break };
-            let Some(past) = entry.then else { continue };
-            if let Some(target) = &self.target
-                && queries::current(tables, target.id, &entry.key)?.is_some()
-            {
-                self.progress.unchanged += 1;
-            } else if past
-                .record
-                .attributes()
-                .is_some_and(|attributes| attributes.customer_key.is_some())
-            {
-                let reason = "it is encrypted with a customer key (SSE-C); copy it with an S3 client";
-                self.progress.skipped.push(key_note(&entry.key, reason));
-            } else if let Some(reason) = unreadable(tables, &past)? {
-                self.progress.skipped.push(key_note(&entry.key, reason));
-            } else if key_state(tables, &past.record)?.is_some_and(|state| state != NamedKeyState::Enabled) {
-                let reason = "its named key is disabled; enable it and repeat the copy";
-                self.progress.skipped.push(key_note(&entry.key, reason));
-            } else {
-                bytes += past.record.size;
-                self.objects.push((entry.key, past.record));
-            }
-            if bytes >= BYTES_PER_PAGE {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
 struct Copier {
     gateway: Gateway,
     caller: Caller,
@@ -165,32 +94,8 @@ impl Copier {
         metadata.view(metadata.barrier()).await
     }
 
-    /// Creates the new bucket, or checks that this copy has created it.
-    async fn prepare_bucket(&self, service: &AdminService, page: &Page) -> Result<(), Error> {
-        let name: BucketName = parse(self.target.as_str())?;
-        let owner = &page.source.record.owner;
-        let origin = MetadataPair {
-            name: ORIGIN_TAG.to_owned(),
-            value: format!("{}/{}", page.source.id, page.position),
-        };
+    async fn create_bucket(&self, origin: MetadataPair) -> Result<(), Error> {
         let view = self.view().await.map_err(gateway_failed)?;
-        if let Some(target) = &page.target {
-            let documents = self
-                .gateway
-                .bucket_documents(&view, &self.target)
-                .await
-                .map_err(gateway_failed)?;
-            if target.record.owner == *owner && documents.tags.contains(&origin) {
-                return Ok(());
-            }
-            return Err(Error::Refused(format!(
-                "bucket {name} exists and is not a copy of this snapshot; choose another name"
-            )));
-        }
-        check_name(service, &page.source.record, &name).await?;
-        if let Some(problem) = missing_owner(service, &page.source.record) {
-            return Err(Error::Refused(problem));
-        }
         let mut context = RequestContext::default();
         context.new_bucket_tags = vec![origin];
         let caller = self.caller.clone().with_context(context);

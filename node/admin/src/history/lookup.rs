@@ -59,6 +59,24 @@ pub(super) fn named_at(tables: &View, name: &str, time: MillisUtc) -> Result<Usa
     Err(Error::NotFound(facts.join("; ")))
 }
 
+/// Adds the way back to an error about the live bucket `name`, if a deleted bucket had that name at `time`.
+pub(super) fn point_to_undelete(tables: &View, name: &str, time: MillisUtc, error: Error) -> Error {
+    let Ok(earlier) = named_at(tables, name, time) else {
+        return error;
+    };
+    let advice = |option: &str| {
+        format!(
+            "the bucket that was named {name} at that time has been deleted; bring it back with \
+             `holdfast admin undelete {name} --at TIME --bucket-only{option}`, and take the snapshot of that bucket"
+        )
+    };
+    match find(tables, name) {
+        Ok(None) => Error::NotFound(advice("")),
+        Ok(Some(live)) if live.id != earlier.id => Error::Refused(advice(" --as NEWNAME")),
+        _ => error,
+    }
+}
+
 /// The first whole second of the window.
 pub(super) fn earliest(history: &HistoryRecord) -> Option<u64> {
     (history.window_millis > 0).then(|| history.expires_before(SystemClock.now()).0.next_multiple_of(1000))

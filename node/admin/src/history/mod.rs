@@ -1,8 +1,11 @@
 //! The service of `api/proto/history.proto`.
 
+mod consequences;
 mod copy;
+mod copy_page;
 mod lookup;
 mod plan;
+mod preview;
 mod purge;
 mod restore;
 pub(crate) mod shared;
@@ -98,6 +101,14 @@ impl History for Administrator {
     ) -> Result<Response<ScheduleChange>, Status> {
         let admin = authenticated_admin(&request)?;
         let response = snapshots::schedule(self.service()?, &admin, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn preview_snapshot_copy(
+        &self,
+        request: Request<CopySnapshotRequest>,
+    ) -> Result<Response<RestoreProgress>, Status> {
+        let response = copy_page::preview(self.service()?, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 

@@ -9,19 +9,24 @@ use raft_machine::{history, queries};
 use raft_types::records::{BucketRecord, NameKind};
 use raft_types::{BucketId, BucketName, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
-use super::lookup;
 use super::shared::{check_name, invalid, missing_owner, other_grantee, parse};
+use super::{consequences, lookup};
 use crate::service::{AdminService, fault};
 
 pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
     let incarnation = service.gateway.parts.incarnation;
-    let (mut plan, bucket) = service
-        .query(move |tables| resolve(tables, incarnation, request))
-        .await?;
+    let gateway = service.gateway.clone();
+    let planned = service.query(move |tables| {
+        let (mut plan, bucket) = resolve(tables, incarnation, request)?;
+        consequences::of_restore(&gateway, tables, &bucket, &mut plan)?;
+        Ok((plan, bucket))
+    });
+    let (mut plan, bucket) = planned.await?;
     if plan.is_deleted {
         let name: BucketName = parse(&plan.bucket)?;
         check_name(service, &bucket.record, &name).await?;
-        plan.warnings = access_warnings(service, &bucket.record, &name).await?;
+        let warnings = access_warnings(service, &bucket.record, &name).await?;
+        plan.warnings.extend(warnings);
     }
     Ok(plan)
 }
@@ -49,13 +54,6 @@ async fn access_warnings(
         warnings.push(format!(
             "today's grants on the name {name} apply, such as that of {other}"
         ));
-    }
-    if *name != bucket.name {
-        warnings.push(
-            "under a new name the bucket has no policy, and none of the grants or settings of its old name; its \
-             ACLs stay, and no Deny limits them"
-                .to_owned(),
-        );
     }
     Ok(warnings)
 }
@@ -178,8 +176,13 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
         }
         None => lookup::position(tables, &bucket, MillisUtc(plan.at_ms))?,
     };
+    let mut target = bucket.clone();
+    if queries::bucket(tables, id).map_err(fault)?.is_none() {
+        target.record.name = parse(&plan.bucket)?;
+    }
     Ok(RestoreScope {
         bucket,
+        target,
         prefix: prefix.clone(),
         is_exact: request.key.is_some(),
         at,

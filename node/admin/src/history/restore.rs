@@ -5,6 +5,7 @@ use std::time::Duration;
 use api_admin::port::{Admin, Error};
 use api_admin::proto::{HistoryTime, RestoreObjectsRequest, RestorePlan, RestoreProgress};
 use node_common::audit;
+use node_storage::objects::Gateway;
 use node_storage::objects::history::{RestorePage, RestoreScope, Step};
 use raft::View;
 use raft_machine::{history, queries};
@@ -12,9 +13,9 @@ use raft_types::current::{Feature, Outcome};
 use raft_types::history::HistoryChange;
 use raft_types::{BucketId, BucketName, ObjectKey};
 
-use super::lookup;
 use super::plan::{check_name_is_free, scope, until_position};
 use super::shared::{check_name, execute, gateway_failed, invalid, key_note, loggable, parse};
+use super::{consequences, lookup, preview};
 use crate::service::{AdminService, fault, require};
 
 const FIRST_KEYS: usize = 10;
@@ -67,6 +68,8 @@ pub(super) async fn objects(
     let after = request.after.as_deref().map(parse::<ObjectKey>).transpose()?;
     let plan = request.plan.unwrap_or_default();
     let at_ms = plan.at_ms;
+    let dry_run = request.dry_run;
+    let growth = request.growth;
     let gateway = service.gateway.clone();
     let scanned = service.query(move |tables| {
         let scope = scope(tables, &plan)?;
@@ -79,12 +82,18 @@ pub(super) async fn objects(
         let page = gateway
             .scan_restore(tables, &scope, after.as_ref())
             .map_err(gateway_failed)?;
-        check_undoable(tables, &scope, &page)?;
-        Ok((scope, page))
+        let mut planned = progress(&plan, &page);
+        check_undoable(tables, &scope, &planned)?;
+        check_still_private(&gateway, tables, &plan, &scope)?;
+        if dry_run {
+            planned.growth = Some(preview::add_growth(growth, page.growth()));
+            preview::check_writes(&gateway, tables, &scope.target, &planned)?;
+        }
+        // Boxed, to keep the future small.
+        Ok((Box::new(plan), Box::new(scope), page, planned))
     });
-    let (scope, mut page) = scanned.await?;
-    let planned = progress(&page);
-    if request.dry_run || planned.first_keys.is_empty() {
+    let (plan, scope, mut page, planned) = scanned.await?;
+    if dry_run || planned.first_keys.is_empty() {
         return Ok(planned);
     }
     // Logged first, because a page that fails or is cancelled may have changed some keys.
@@ -95,10 +104,25 @@ pub(super) async fn objects(
         .commit_restore(&scope.bucket, &mut page)
         .await
         .map_err(gateway_failed)?;
-    Ok(progress(&page))
+    Ok(progress(&plan, &page))
 }
 
-fn check_undoable(tables: &View, scope: &RestoreScope, page: &RestorePage) -> Result<(), Error> {
+fn check_still_private(
+    gateway: &Gateway,
+    tables: &View,
+    plan: &RestorePlan,
+    scope: &RestoreScope,
+) -> Result<(), Error> {
+    let name = scope.target.record.name.as_str();
+    match consequences::public_through(gateway, tables, &scope.bucket, name)? {
+        Some(cause) if plan.is_public == Some(false) => Err(Error::Refused(format!(
+            "bucket {name} has become public through its {cause} since the preview; check that, and start again"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn check_undoable(tables: &View, scope: &RestoreScope, planned: &RestoreProgress) -> Result<(), Error> {
     if history::record(tables, scope.bucket.id)
         .map_err(fault)?
         .window_millis
@@ -106,7 +130,6 @@ fn check_undoable(tables: &View, scope: &RestoreScope, page: &RestorePage) -> Re
     {
         return Ok(());
     }
-    let planned = progress(page);
     if planned.replaced + planned.removed == 0 {
         return Ok(());
     }
@@ -116,9 +139,11 @@ fn check_undoable(tables: &View, scope: &RestoreScope, page: &RestorePage) -> Re
     )))
 }
 
-fn progress(page: &RestorePage) -> RestoreProgress {
+fn progress(plan: &RestorePlan, page: &RestorePage) -> RestoreProgress {
     let mut progress = RestoreProgress::default();
     progress.next = page.next.as_ref().map(|key| key.as_str().to_owned());
+    progress.noncurrent_left_out = page.noncurrent_left_out;
+    let mut expires_at_once = false;
     for (key, step) in &page.steps {
         let (count, action) = match step {
             Step::Restore(change) if change.replaces.is_some() => (&mut progress.replaced, Some("replace")),
@@ -142,8 +167,18 @@ fn progress(page: &RestorePage) -> RestoreProgress {
             progress.bytes += change.size;
             progress.made_private += u64::from(change.drops_acl);
             progress.expiring += u64::from(change.expires);
+            progress.public_by_acl += u64::from(change.is_public);
+            progress.key_unusable += u64::from(change.is_key_unusable);
+            expires_at_once |= change.expires_at_once;
         }
     }
+    if progress.public_by_acl > 0 {
+        progress.warnings.push(consequences::public_acl_warning(plan));
+    }
+    if expires_at_once {
+        progress.warnings.push(consequences::expiry_warning(plan));
+    }
+    progress.warnings.extend(page.key_warnings.iter().cloned());
     progress
 }
 

@@ -88,7 +88,17 @@ fn check_new(
     {
         return Err(invalid("--expires must be between 1 second and 100 years"));
     }
-    let bucket = lookup::live(tables, &request.bucket)?;
+    let at = request
+        .at_ms
+        .map(|millis| lookup::past_second(tables, millis))
+        .transpose()?;
+    let live = lookup::live(tables, &request.bucket);
+    let bucket = match at {
+        Some(time) => live
+            .and_then(|bucket| lookup::position(tables, &bucket, time).map(|_| bucket))
+            .map_err(|error| lookup::point_to_undelete(tables, &request.bucket, time, error))?,
+        None => live?,
+    };
     let others = history::snapshots(tables, bucket.id).map_err(fault)?;
     if others.iter().any(|(other, _)| *other == name) {
         return Err(Error::Refused(format!(
@@ -99,13 +109,6 @@ fn check_new(
         return Err(Error::Refused(format!(
             "a bucket has at most {MAX_SNAPSHOTS} snapshots; delete one first"
         )));
-    }
-    let at = request
-        .at_ms
-        .map(|millis| lookup::past_second(tables, millis))
-        .transpose()?;
-    if let Some(time) = at {
-        lookup::position(tables, &bucket, time)?;
     }
     let expires = request
         .lifetime_ms

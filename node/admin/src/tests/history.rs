@@ -3,9 +3,15 @@
 use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind};
 use api_admin::proto::history_server::History;
 use api_admin::proto::{RestorePlan, RestoreProgress};
+use api_s3::documents::{acl_document, canned_acl};
+use api_s3::port::Versioning;
 use node_storage::objects::history::KeyVersions;
-use node_storage::testing::{World, bytes};
+use node_storage::testing::{Options, World, bytes};
 use raft_types::BucketId;
+use raft_types::commands::{BucketTarget, ConfigureBucket};
+use raft_types::current::Command;
+use raft_types::named_key::KeyName;
+use raft_types::records::{BucketDocument, DocumentKind};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
@@ -256,5 +262,95 @@ async fn admin_key_cannot_get_around_protection() {
         let text = String::from_utf8_lossy(response.body());
         assert_eq!(text.contains("protected window"), is_refused, "{path}: {text}");
     }
+    world.shutdown().await;
+}
+
+/// Takes the snapshot `s`, deletes the key `a`, and plans its return.
+async fn plan_after_deletion(world: &World, admin: &Administrator) -> RestorePlan {
+    admin
+        .create_snapshot(request(json!({"name": "s"})))
+        .await
+        .unwrap();
+    world.delete("a").await.unwrap();
+    plan(admin, json!({"snapshot": "s"})).await.unwrap()
+}
+
+#[tokio::test]
+async fn previews_check_quotas_across_pages() {
+    let (world, admin) = with_objects(&["a"]).await;
+    world.set_versioning(Versioning::Enabled).await;
+    let planned = plan_after_deletion(&world, &admin).await;
+    let set_quota = |name: &str, quota: u64| {
+        world.change_policy(|policy| {
+            policy.buckets.entry(name.parse().unwrap()).or_default().quota = Some(quota);
+        });
+    };
+    let preview = |earlier: i64| {
+        let fields = json!({"plan": planned, "dry_run": true, "growth": {"net_bytes": earlier}});
+        admin.restore_objects(request(fields))
+    };
+    set_quota("bucket", 19);
+    assert_refused(preview(0).await, "would reach 20 B");
+    assert_refused(restore(&admin, &planned).await, "would reach 20 B");
+    set_quota("bucket", 20);
+    assert_refused(preview(1).await, "would reach 21 B");
+    preview(0).await.unwrap();
+    restore(&admin, &planned).await.unwrap();
+
+    set_quota("copy", 9);
+    let copy = request(json!({"name": "s", "new_bucket": "copy"}));
+    assert_refused(admin.preview_snapshot_copy(copy).await, "would reach 10 B");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn unusable_named_key_is_named() {
+    let world = World::with(Options {
+        encrypted: true,
+        ..Options::default()
+    })
+    .await;
+    let admin = Administrator::default();
+    admin.open(admin_service(&world));
+    let name = KeyName::new("acme").unwrap();
+    world.keys.create_named(&name, None).await.unwrap();
+    world.put_under(&name, "a", &bytes(1, 10)).await;
+    let planned = plan_after_deletion(&world, &admin).await;
+
+    let copy = request(json!({"name": "s", "new_bucket": "copy"}));
+    let copy = admin.preview_snapshot_copy(copy).await.unwrap().into_inner();
+    assert!(copy.warnings.concat().contains("grant acme --bucket copy"));
+
+    world.keys.enable_named(&name, false).await.unwrap();
+    let preview = request(json!({"plan": planned, "dry_run": true}));
+    let preview = admin.restore_objects(preview).await.unwrap().into_inner();
+    assert!(preview.warnings.concat().contains("acme is disabled"));
+
+    let week = std::time::Duration::from_secs(7 * 86_400);
+    world.keys.schedule_destruction(&name, week).await.unwrap();
+    let done = restore(&admin, &planned).await.unwrap();
+    assert!(done.warnings.concat().contains("acme awaits destruction"));
+    assert_eq!(done.key_unusable, 1);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn restore_refuses_a_bucket_opened_since_the_plan() {
+    let (world, admin) = with_objects(&["a"]).await;
+    let planned = plan_after_deletion(&world, &admin).await;
+    let acl = BucketDocument {
+        kind: DocumentKind::Acl,
+        text: acl_document("owner", &canned_acl("public-read").unwrap()),
+    };
+    let command = Command::ConfigureBucket(Box::new(ConfigureBucket {
+        bucket: BucketTarget::Existing(BucketId(1)),
+        documents: vec![acl],
+        lock: None,
+    }));
+    world.metadata.execute(command).await.unwrap();
+    assert_refused(restore(&admin, &planned).await, "has become public");
+    let informed = plan(&admin, json!({"snapshot": "s"})).await.unwrap();
+    assert!(informed.warnings.concat().contains("public through its ACL"));
+    assert_eq!(restore(&admin, &informed).await.unwrap().restored, 1);
     world.shutdown().await;
 }

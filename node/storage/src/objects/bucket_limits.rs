@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_s3::port::{Caller, Error};
+use node_common::human;
 use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Versioning;
@@ -23,6 +24,12 @@ const OWNER_QUOTA: &str =
 
 /// The most buckets in a cluster. Every node holds all bucket keys in memory, and they must fit one keyring object.
 pub const MAX_BUCKETS: u64 = 100_000;
+
+struct Quota {
+    limit: u64,
+    used: u64,
+    refusal: &'static str,
+}
 
 impl dyn AccessPolicy {
     /// The quota for the caller's writes to the buckets of `owner`. Only the owner's own session reveals its roles.
@@ -66,6 +73,64 @@ impl Gateway {
             .min())
     }
 
+    /// The quotas of the bucket and of its owner.
+    fn quotas_of(
+        &self,
+        tables: &View,
+        caller: &Caller,
+        bucket: &UsableBucket,
+    ) -> Result<[Option<Quota>; 2], Fault> {
+        let policy = self.parts.backends.policy();
+        let mut of_bucket = None;
+        if let Some(limit) = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota) {
+            of_bucket = Some(Quota {
+                limit,
+                used: used_bytes(tables, bucket.id)?,
+                refusal: BUCKET_QUOTA,
+            });
+        }
+        let mut of_owner = None;
+        if let Some(limit) = self.quota_of_owner(tables, caller, &bucket.record.owner)? {
+            of_owner = Some(Quota {
+                limit,
+                used: self.owners.used_bytes(tables, &bucket.record.owner)?,
+                refusal: OWNER_QUOTA,
+            });
+        }
+        Ok([of_bucket, of_owner])
+    }
+
+    /// Checks the quotas for a restore or copy that adds `growth` bytes. In a preview, the bucket may not exist yet.
+    pub fn check_growth(&self, tables: &View, bucket: &UsableBucket, growth: i64) -> Result<(), Error> {
+        let [of_bucket, mut of_owner] = self
+            .quotas_of(tables, &Caller::anonymous(), bucket)
+            .map_err(state_fault)?;
+        if let Some(quota) = &mut of_owner
+            && queries::bucket(tables, bucket.id).map_err(state_fault)?.is_none()
+        {
+            // The open uploads of a deleted bucket return with it.
+            quota.used += used_bytes(tables, bucket.id).map_err(state_fault)?;
+        }
+        let versions = match bucket.record.versioning {
+            Versioning::Off => "",
+            Versioning::Enabled | Versioning::Suspended => {
+                " A restored version counts beside its noncurrent source."
+            }
+        };
+        for quota in [of_bucket, of_owner].into_iter().flatten() {
+            let needed = quota.used.saturating_add_signed(growth);
+            if needed > quota.limit {
+                return Err(limit_reached(&format!(
+                    "{} The quota is {}, and usage would reach {}.{versions}",
+                    quota.refusal,
+                    human::bytes(quota.limit),
+                    human::bytes(needed)
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the bucket and its owner have room for `bytes` more, as a new part or as the new content of the key `replaces`.
     /// Writes in flight are not counted, so together they can exceed the quota.
     pub(super) fn check_bucket_quota(
@@ -76,21 +141,7 @@ impl Gateway {
         replaces: Option<&ObjectKey>,
         bytes: u64,
     ) -> Result<(), Error> {
-        let policy = self.parts.backends.policy();
-        let of_bucket = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota);
-        let of_owner = self
-            .quota_of_owner(tables, caller, &bucket.record.owner)
-            .map_err(state_fault)?;
-        let quotas = [
-            of_bucket.map(|quota| (quota, used_bytes(tables, bucket.id), BUCKET_QUOTA)),
-            of_owner.map(|quota| {
-                (
-                    quota,
-                    self.owners.used_bytes(tables, &bucket.record.owner),
-                    OWNER_QUOTA,
-                )
-            }),
-        ];
+        let quotas = self.quotas_of(tables, caller, bucket).map_err(state_fault)?;
         if quotas.iter().all(Option::is_none) {
             return Ok(());
         }
@@ -100,10 +151,10 @@ impl Gateway {
                 .map_or(0, |old| old.size),
             None => 0,
         };
-        for (quota, used, message) in quotas.into_iter().flatten() {
-            if (used.map_err(state_fault)? + bytes).saturating_sub(freed) > quota && bytes > freed {
+        for quota in quotas.into_iter().flatten() {
+            if (quota.used + bytes).saturating_sub(freed) > quota.limit && bytes > freed {
                 metrics::counter!(node_common::names::TENANT_REJECTIONS).increment(1);
-                return Err(limit_reached(message));
+                return Err(limit_reached(quota.refusal));
             }
         }
         Ok(())

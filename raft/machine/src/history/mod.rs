@@ -1,5 +1,6 @@
 //! Queries over bucket history and snapshots. See [`raft_types::history`] for positions.
 
+mod noncurrent;
 mod walk;
 
 use bytes::Bytes;
@@ -16,6 +17,8 @@ use crate::fault::Fault;
 use crate::port::{Cursor, ReadTables};
 use crate::rows;
 
+#[doc(hidden)]
+pub use noncurrent::{live_noncurrent, removed_noncurrent};
 pub use walk::{KeyAt, PastObject, Walk, object_at};
 
 /// The position after every command.

@@ -1,14 +1,30 @@
-//! CreateBucket's checks, for a bucket that comes back or receives a snapshot's copy.
+//! Checks on a bucket that comes back or receives a snapshot's copy.
 
+use std::sync::Arc;
+
+use api_s3::documents::{BucketDocuments, PublicAccessBlock};
 use api_s3::port::{Caller, Error};
 use api_s3::s3::ErrorCode;
+use raft::View;
 use raft_types::BucketName;
 
+use crate::objects::access::UsableBucket;
 use crate::objects::buckets::check_dns_labels;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
 
 impl Gateway {
+    /// The documents of a live or deleted bucket, and the public access block that applies to them.
+    pub fn documents_in_force(
+        &self,
+        tables: &View,
+        bucket: &UsableBucket,
+    ) -> Result<(Arc<BucketDocuments>, PublicAccessBlock), Error> {
+        let documents = self.documents.get(tables, bucket.id, &bucket.record)?;
+        let block = self.block(&documents);
+        Ok((documents, block))
+    }
+
     /// Checks that `owner` can get one more bucket under a name that no bucket has.
     pub async fn check_new_bucket(&self, owner: &Caller, name: &BucketName) -> Result<(), Error> {
         let view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;

@@ -1,6 +1,6 @@
 //! Commits a page of a restore.
 
-use api_s3::port::{Caller, Error, WriteConditions};
+use api_s3::port::{Error, WriteConditions};
 use futures_util::{StreamExt, stream};
 use raft_types::ObjectKey;
 use raft_types::current::{Command, DeleteResult, Outcome, Rejection};
@@ -25,11 +25,17 @@ impl Gateway {
         let metadata = &self.parts.metadata;
         let view = metadata.unconfirmed_view();
         self.check_writable(&view).await?;
-        let growth = page.added_bytes.saturating_sub(page.freed_bytes);
-        view.decide((self.clone(), bucket.clone()), move |view, (gateway, bucket)| {
-            gateway.check_bucket_quota(view.tables(), &Caller::anonymous(), bucket, None, growth)
-        })
-        .await?;
+        let growth = page.growth();
+        if growth > 0 {
+            let checked = view.decide((self.clone(), bucket.clone()), move |view, (gateway, bucket)| {
+                gateway.check_growth(view.tables(), bucket, growth)
+            });
+            let checked = checked.await;
+            if matches!(checked, Err(Error::Refused(_))) {
+                metrics::counter!(node_common::names::TENANT_REJECTIONS).increment(1);
+            }
+            checked?;
+        }
         drop(view);
 
         let mut commands = Vec::new();
@@ -130,6 +136,9 @@ mod tests {
                 size: 1,
                 drops_acl: false,
                 expires: false,
+                expires_at_once: false,
+                is_public: false,
+                is_key_unusable: false,
                 version,
                 blobs,
             };

@@ -2,8 +2,10 @@
 
 mod bucket;
 mod commit;
+mod named_keys;
 mod purge;
 mod scan;
 
+pub use named_keys::key_warnings;
 pub use purge::KeyVersions;
-pub use scan::{Change, RestorePage, RestoreScope, Step, unreadable};
+pub use scan::{Change, NONCURRENT_PER_PAGE, RestorePage, RestoreScope, Step, unreadable};

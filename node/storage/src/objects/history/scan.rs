@@ -1,14 +1,17 @@
 //! Compares a page of a bucket's keys with an earlier position.
 
+use std::collections::BTreeSet;
+
 use api_s3::documents::BucketDocuments;
 use api_s3::port::Error;
-use raft::View;
-use raft_machine::history::{KeyAt, PastObject, Walk};
+use raft::{Clock, SystemClock, View};
+use raft_machine::history::{KeyAt, PastObject, Walk, removed_noncurrent};
 use raft_machine::{Fault, queries};
 use raft_types::named_key::NamedKeyState;
-use raft_types::records::{Content, ObjectRecord, Versioning};
+use raft_types::records::{AclGrant, Content, ObjectRecord, Versioning};
 use raft_types::{ObjectKey, VersionId};
 
+use super::named_keys::key_warnings;
 use crate::objects::access::UsableBucket;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
@@ -18,11 +21,15 @@ use crate::objects::lost_copies::is_lost;
 const KEYS_PER_PAGE: usize = 1024;
 /// Bounds the blobs that one page checks for losses.
 const BYTES_PER_PAGE: u64 = 64 << 30;
+/// A page ends with the key at which it has counted this many noncurrent versions.
+pub const NONCURRENT_PER_PAGE: u64 = 16_384;
 
 /// What a restore covers.
 #[derive(Debug)]
 pub struct RestoreScope {
     pub bucket: UsableBucket,
+    /// The same bucket under the name that it has after the restore.
+    pub target: UsableBucket,
     pub prefix: String,
     /// Whether the prefix is a whole key.
     pub is_exact: bool,
@@ -40,8 +47,19 @@ pub struct RestorePage {
     pub steps: Vec<(ObjectKey, Step)>,
     /// The key after which the next page starts.
     pub next: Option<ObjectKey>,
-    pub(super) added_bytes: u64,
-    pub(super) freed_bytes: u64,
+    /// Versions that were noncurrent at the earlier position and have been removed since.
+    pub noncurrent_left_out: u64,
+    /// See [`key_warnings`].
+    pub key_warnings: BTreeSet<String>,
+    added_bytes: u64,
+    freed_bytes: u64,
+}
+
+impl RestorePage {
+    /// The change of the bytes that quotas count.
+    pub fn growth(&self) -> i64 {
+        self.added_bytes.cast_signed() - self.freed_bytes.cast_signed()
+    }
 }
 
 /// What a restore does with one key.
@@ -64,6 +82,12 @@ pub struct Change {
     pub drops_acl: bool,
     /// Whether a lifecycle rule for expiration matches it.
     pub expires: bool,
+    /// Whether the date of such a rule has passed.
+    pub expires_at_once: bool,
+    /// Whether it keeps a public ACL that has an effect.
+    pub is_public: bool,
+    /// Whether the bucket's owner cannot use its named key.
+    pub is_key_unusable: bool,
     pub(super) version: VersionId,
     /// What it counts towards `MAX_RESTORED_BLOBS`.
     pub(super) blobs: usize,
@@ -113,9 +137,16 @@ impl Scan<'_> {
             if scope.is_exact && entry.key.as_str() != scope.prefix {
                 break;
             }
+            if scope.bucket.record.versioning != Versioning::Off {
+                page.noncurrent_left_out +=
+                    removed_noncurrent(self.tables, scope.bucket.id, &entry, scope.at)?;
+            }
             self.decide(entry, seen.then.map(|past| past.record.version), &mut page)?;
             visited += 1;
-            if visited == KEYS_PER_PAGE || page.added_bytes >= BYTES_PER_PAGE {
+            if visited == KEYS_PER_PAGE
+                || page.added_bytes >= BYTES_PER_PAGE
+                || page.noncurrent_left_out >= NONCURRENT_PER_PAGE
+            {
                 page.next = Some(seen.key);
                 break;
             }
@@ -140,7 +171,7 @@ impl Scan<'_> {
             (Some(_), Some(_)) if !self.scope.overwrites => Step::Overwritten,
             (Some(past), _) => match unreadable(self.tables, past)? {
                 Some(reason) => Step::Skipped(reason),
-                None => Step::Restore(self.change(&key, &past.record, now)),
+                None => Step::Restore(self.change(&key, &past.record, now, page)?),
             },
         };
         if let Step::Restore(change) = step {
@@ -153,34 +184,47 @@ impl Scan<'_> {
         Ok(())
     }
 
-    fn change(&self, key: &ObjectKey, object: &ObjectRecord, replaces: Option<VersionId>) -> Change {
+    fn change(
+        &self,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+        replaces: Option<VersionId>,
+        page: &mut RestorePage,
+    ) -> Result<Change, Fault> {
         let owner = self.scope.bucket.record.owner.as_str();
         let grants = object.attributes().map(|attributes| attributes.grants.clone());
         let acl = self
             .gateway
             .checked_acl(grants.unwrap_or_default(), &[], owner, self.documents);
-        Change {
+        let has_public_acl = acl
+            .as_ref()
+            .is_ok_and(|grants| grants.iter().any(AclGrant::is_public));
+        let warnings = key_warnings(self.tables, &self.scope.target, object)?;
+        let is_key_unusable = !warnings.is_empty();
+        page.key_warnings.extend(warnings);
+        let now = SystemClock.now().0;
+        let rules = self.documents.lifecycle.as_ref();
+        let expiry = rules.and_then(|rules| rules.expiry(key.as_str(), object.size, object.tags(), now));
+        Ok(Change {
             replaces,
             size: object.size,
             drops_acl: acl.is_err(),
-            expires: self.expires(key.as_str(), object),
+            expires: expiry.is_some() || self.expires_by_settings(key.as_str()),
+            expires_at_once: expiry.is_some_and(|(due, _)| due <= now),
+            is_public: has_public_acl && !self.gateway.block(self.documents).ignore_public_acls,
+            is_key_unusable,
             version: object.version,
             blobs: match &object.content {
                 Content::Blobs(list) => list.pieces.len(),
                 _ => 0,
             },
-        }
+        })
     }
 
-    fn expires(&self, key: &str, object: &ObjectRecord) -> bool {
-        let path = format!("{}/{key}", self.scope.bucket.record.name);
+    fn expires_by_settings(&self, key: &str) -> bool {
+        let path = format!("{}/{key}", self.scope.target.record.name);
         let policy = self.gateway.parts.backends.policy();
-        let own_rules = self.documents.lifecycle.as_ref();
-        own_rules.is_some_and(|rules| {
-            rules
-                .expiry(key, object.size, object.tags(), object.modified.0)
-                .is_some()
-        }) || policy
+        policy
             .automation
             .rules
             .iter()
