@@ -375,7 +375,24 @@ def deleted_bucket(ui, s3):
     ui.follow("Start again")
     ui.page.get_by_label("Time (UTC)").fill(before)
     ui.page.get_by_label("New name").fill("back")
+    ui.page.get_by_label("Only the empty bucket").check()
     ui.act("Preview", "comes back as back")
+    ui.sees("no Deny limits them")
+    ui.act("Restore", "The bucket is back")
+    assert s3.list_objects_v2(Bucket="back")["KeyCount"] == 0
+    ui.follow("Restore its objects")
+    ui.act("Preview", "Missing objects brought back: 1")
+    ui.act("Restore", "Restore finished")
+    assert s3.get_object(Bucket="back", Key="kept")["Body"].read() == b"kept"
+
+    # Again, with the bucket and its objects in one run.
+    s3.put_bucket_acl(Bucket="back", ACL="public-read")
+    s3.delete_object(Bucket="back", Key="kept")
+    s3.delete_bucket(Bucket="back")
+    ui.open("restore-past?bucket=back")
+    ui.page.get_by_label("Time (UTC)").fill(before)
+    ui.act("Preview", "is public through its ACL")
+    ui.sees("ACL at deletion")
     ui.act("Restore", "Restore finished")
     assert s3.get_object(Bucket="back", Key="kept")["Body"].read() == b"kept"
 

@@ -1,5 +1,6 @@
 //! A bucket's history: its lookup, snapshots and restores.
 
+mod labels;
 mod report;
 pub(crate) mod restore;
 mod run;
@@ -108,14 +109,7 @@ pub(crate) async fn create_snapshot(context: &ConsoleContext<'_>) -> Result<Done
     Ok(Done::message("Snapshot created."))
 }
 
-/// Replaces the command-line flags in an admin service's error with the labels of the form's fields.
 fn name_fields(mut problem: Problem) -> Problem {
-    for (flag, label) in [
-        ("--as NEWNAME", "“New name”"),
-        ("out --as", "out “New name”"),
-        ("--expires", "“Keep for”"),
-    ] {
-        problem.message = problem.message.replace(flag, label);
-    }
+    problem.message = labels::for_flags(&problem.message);
     problem
 }

@@ -1,6 +1,7 @@
 //! `holdfast admin undelete`, `snapshots` and `buckets history`.
 
 mod connection;
+mod copy;
 mod snapshots;
 mod tally;
 mod time;

@@ -7,14 +7,12 @@ use api_admin::proto::{
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::connection::Connection;
-use super::tally::Tally;
 use super::time::{parse_millis, parse_time};
 use super::undelete::RestoreOptions;
-use super::{Client, windows};
+use super::{Client, copy, windows};
 use crate::connect::Transport;
-use crate::follow::Follower;
 use crate::show::UNKNOWN;
-use crate::table::{bytes, counted, moment, table, text};
+use crate::table::{moment, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
 #[derive(Subcommand)]
@@ -60,6 +58,9 @@ pub(crate) enum SnapshotsCommand {
         snapshot: SnapshotArgs,
         /// Name of the new bucket.
         new_bucket: String,
+        /// Show the preview and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -131,7 +132,17 @@ impl SnapshotsCommand {
                 request.overwrites = true;
                 options.run(node, request, form).await
             }
-            Self::Copy { snapshot, new_bucket } => snapshot.copy(node, new_bucket, form).await,
+            Self::Copy {
+                snapshot,
+                new_bucket,
+                dry_run,
+            } => {
+                let mut request = CopySnapshotRequest::default();
+                request.bucket = snapshot.bucket;
+                request.name = snapshot.name;
+                request.new_bucket = new_bucket;
+                Box::pin(copy::run(node, request, dry_run, form)).await
+            }
         }
     }
 }
@@ -157,42 +168,6 @@ impl SnapshotArgs {
         form.write(client.delete_snapshot(request).await?.get_ref(), |deleted| {
             format!("deleted snapshot {}", deleted.name)
         })
-    }
-
-    async fn copy(
-        self,
-        mut node: Connection<'_>,
-        new_bucket: String,
-        form: OutputFormat,
-    ) -> Result<(), AdminError> {
-        let mut request = CopySnapshotRequest::default();
-        request.bucket = self.bucket;
-        request.name = self.name;
-        request.new_bucket = new_bucket;
-        let mut tally = Tally::default();
-        let mut follower = Follower::new();
-        loop {
-            tally.add(
-                node.call(async |client| client.copy_snapshot(request.clone()).await)
-                    .await?,
-            );
-            request.after.clone_from(&tally.sum.next);
-            if request.after.is_none() {
-                break;
-            }
-            follower.show(
-                1,
-                1,
-                format!(
-                    "copied {} ({})",
-                    counted(tally.changes(), "object"),
-                    bytes(tally.sum.bytes)
-                ),
-            );
-        }
-        drop(follower);
-        form.write(&tally, |tally| tally.show_as("copied"))?;
-        tally.check_complete()
     }
 }
 

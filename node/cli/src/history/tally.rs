@@ -1,6 +1,7 @@
 //! Adds up and shows the pages of a restore or copy.
 
-use api_admin::proto::RestoreProgress;
+use api_admin::proto::{RestoreProgress, RulesAtDeletion};
+use node_common::human::printable;
 use serde::Serialize;
 
 use crate::AdminError;
@@ -18,6 +19,8 @@ pub(super) struct Tally {
     pub(super) dry_run: bool,
     /// The command that undoes the changes.
     pub(super) undo: Option<String>,
+    /// Those of a deleted bucket.
+    rules: Option<RulesAtDeletion>,
 }
 
 impl Tally {
@@ -28,7 +31,50 @@ impl Tally {
         }
     }
 
+    /// The empty tally of the run that follows this preview. It keeps the warnings, and does not print them again.
+    pub(super) fn for_real_run(&self) -> Self {
+        let mut tally = Self {
+            rules: self.rules.clone(),
+            ..Self::default()
+        };
+        tally.sum.warnings.clone_from(&self.sum.warnings);
+        tally
+    }
+
+    /// Prints a warning once, and keeps it for `--json`.
+    pub(super) fn warn(&mut self, warning: String) {
+        if !self.sum.warnings.contains(&warning) {
+            eprintln!("holdfast: warning: {}", printable(&warning));
+            self.sum.warnings.push(warning);
+        }
+    }
+
+    pub(super) fn warn_of_older_node(&mut self) {
+        let warning = "the node runs an older release, which previews no quotas and does not report public access, \
+                       lost rules, noncurrent versions or unusable named keys";
+        self.warn(warning.to_owned());
+    }
+
+    /// Prints the rules of a deleted bucket, and keeps them for `--json`.
+    pub(super) fn add_rules(&mut self, rules: RulesAtDeletion) {
+        for (title, text) in [
+            ("policy", &rules.policy),
+            ("ACL", &rules.acl),
+            ("lifecycle rules", &rules.lifecycle),
+        ] {
+            if !text.is_empty() {
+                // Indented, so that no line of a document passes for a message.
+                let text = printable(text.trim()).replace('\n', "\n    ");
+                eprintln!("holdfast: its {title} at deletion:\n    {text}");
+            }
+        }
+        self.rules = Some(rules);
+    }
+
     pub(super) fn add(&mut self, page: RestoreProgress) {
+        for warning in page.warnings {
+            self.warn(warning);
+        }
         let sum = &mut self.sum;
         sum.restored += page.restored;
         sum.replaced += page.replaced;
@@ -39,6 +85,10 @@ impl Tally {
         sum.changed_later += page.changed_later;
         sum.made_private += page.made_private;
         sum.expiring += page.expiring;
+        sum.noncurrent_left_out += page.noncurrent_left_out;
+        sum.public_by_acl += page.public_by_acl;
+        sum.key_unusable += page.key_unusable;
+        sum.growth = page.growth;
         sum.next = page.next;
         sum.first_keys.extend(page.first_keys);
         sum.first_keys.truncate(FIRST_KEYS);
@@ -83,6 +133,15 @@ impl Tally {
                 sum.expiring,
                 "of those, matching a lifecycle rule, which may delete them again",
             ),
+            (sum.public_by_acl, "of those, public through their own ACL"),
+            (
+                sum.key_unusable,
+                "of those, under a named key that the owner cannot use",
+            ),
+            (
+                sum.noncurrent_left_out,
+                "noncurrent versions of that time, which are left out",
+            ),
             (sum.removed, removal),
             (sum.unchanged, "already there"),
             (
@@ -100,7 +159,7 @@ impl Tally {
                 .filter(|(count, _)| *count > 0)
                 .map(|(count, what)| format!("{what}: {count}")),
         );
-        if self.dry_run && self.changes() > 0 {
+        if self.dry_run && !sum.first_keys.is_empty() {
             lines.push("first keys:".to_owned());
             lines.extend(
                 sum.first_keys

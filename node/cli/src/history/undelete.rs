@@ -33,6 +33,9 @@ pub(crate) struct UndeleteArgs {
     /// Bring a deleted bucket back under another name.
     #[arg(long = "as", value_name = "NEWNAME")]
     new_name: Option<String>,
+    /// Bring a deleted bucket back empty, so that you can correct its policy, ACL and lifecycle rules first.
+    #[arg(long, conflicts_with_all = ["overwrites", "prefix", "remove_new", "until"])]
+    bucket_only: bool,
     #[command(flatten)]
     options: RestoreOptions,
 }
@@ -64,6 +67,9 @@ impl UndeleteArgs {
         request.overwrites = self.overwrites;
         request.new_name = self.new_name;
         let node = Connection::open(transport).await?;
+        if self.bucket_only {
+            return Box::pin(self.options.run_bucket_only(node, request, form)).await;
+        }
         self.options.run(node, request, form).await
     }
 }
@@ -71,15 +77,72 @@ impl UndeleteArgs {
 impl RestoreOptions {
     pub(super) async fn run(
         self,
-        mut node: Connection<'_>,
+        node: Connection<'_>,
         mut request: RestoreRequest,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
         request.prefix = self.prefix.unwrap_or_default();
         request.remove_new = self.remove_new;
         request.until_ms = self.until;
+        let mut tally = Tally::preview();
+        let mut restore = Box::pin(Restore::plan(node, request, &mut tally)).await?;
+        Box::pin(restore.preview(&mut tally)).await?;
+        let has_work = tally.changes() > 0 || restore.plan.is_deleted;
+        if self.dry_run || !has_work {
+            tally.dry_run = self.dry_run;
+            form.write(&tally, Tally::show)?;
+            return tally.check_complete();
+        }
+        eprintln!("{}", printable(&tally.show()));
+        if !self.yes {
+            consent::obtain("make these changes").await?;
+        }
+        Box::pin(restore.apply(&tally, form)).await
+    }
+
+    async fn run_bucket_only(
+        self,
+        node: Connection<'_>,
+        request: RestoreRequest,
+        form: OutputFormat,
+    ) -> Result<(), AdminError> {
+        let mut tally = Tally::preview();
+        let mut restore = Box::pin(Restore::plan(node, request, &mut tally)).await?;
+        tally.dry_run = self.dry_run;
+        let outcome = if !restore.plan.is_deleted {
+            "the bucket is not deleted"
+        } else if self.dry_run {
+            return form.write(&tally, |_| "would bring the bucket back empty".to_owned());
+        } else {
+            if !self.yes {
+                consent::obtain("bring the bucket back empty").await?;
+            }
+            Box::pin(restore.bring_bucket_back()).await?;
+            "the bucket is empty"
+        };
+        let next = command_line(&restore.plan.bucket, &restore.request);
+        form.write(&tally, |_| {
+            format!("{outcome}; check its configuration, then restore its objects with:\n  {next}")
+        })
+    }
+}
+
+struct Restore<'a> {
+    node: Connection<'a>,
+    request: RestoreRequest,
+    plan: RestorePlan,
+    planned_ms: u64,
+}
+
+impl<'a> Restore<'a> {
+    /// Gets the plan, and reports its consequences through `tally`.
+    async fn plan(
+        mut node: Connection<'a>,
+        request: RestoreRequest,
+        tally: &mut Tally,
+    ) -> Result<Self, AdminError> {
         let planned_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-        let plan = node
+        let mut plan = node
             .call(async |client| client.plan_restore(request.clone()).await)
             .await?;
         eprintln!(
@@ -93,43 +156,37 @@ impl RestoreOptions {
                 plan.bucket
             );
         }
-        for warning in &plan.warnings {
-            eprintln!("holdfast: warning: {}", printable(warning));
+        if let Some(rules) = plan.rules.take() {
+            tally.add_rules(rules);
         }
-        let mut restore = Restore {
+        for warning in &plan.warnings {
+            tally.warn(warning.clone());
+        }
+        if plan.is_public.is_none() {
+            tally.warn_of_older_node();
+        }
+        Ok(Self {
             node,
             request,
             plan,
             planned_ms,
-        };
-        let mut tally = restore.preview().await?;
-        let has_work = tally.changes() > 0 || restore.plan.is_deleted;
-        if self.dry_run || !has_work {
-            tally.dry_run = self.dry_run;
-            form.write(&tally, Tally::show)?;
-            return tally.check_complete();
-        }
-        eprintln!("{}", printable(&tally.show()));
-        if !self.yes {
-            consent::obtain("make these changes").await?;
-        }
-        Box::pin(restore.apply(&tally, form)).await
+        })
     }
-}
 
-struct Restore<'a> {
-    node: Connection<'a>,
-    request: RestoreRequest,
-    plan: RestorePlan,
-    planned_ms: u64,
-}
+    async fn bring_bucket_back(&mut self) -> Result<(), AdminError> {
+        self.node
+            .call(async |client| client.restore_bucket(self.plan.clone()).await)
+            .await?;
+        eprintln!("holdfast: bucket {} is back", self.plan.bucket);
+        Ok(())
+    }
 
-impl Restore<'_> {
     async fn next_page(&mut self, tally: &mut Tally) -> Result<(), AdminError> {
         let mut request = RestoreObjectsRequest::default();
         request.plan = Some(self.plan.clone());
         request.after.clone_from(&tally.sum.next);
         request.dry_run = tally.dry_run;
+        request.growth = tally.sum.growth;
         tally.add(
             self.node
                 .call(async |client| client.restore_objects(request.clone()).await)
@@ -146,13 +203,12 @@ impl Restore<'_> {
         Ok(time.time_ms)
     }
 
-    async fn preview(&mut self) -> Result<Tally, AdminError> {
-        let mut tally = Tally::preview();
+    async fn preview(&mut self, tally: &mut Tally) -> Result<(), AdminError> {
         let mut follower = Follower::new();
         loop {
-            self.next_page(&mut tally).await?;
+            self.next_page(tally).await?;
             if tally.sum.next.is_none() {
-                return Ok(tally);
+                return Ok(());
             }
             follower.show(
                 1,
@@ -164,17 +220,14 @@ impl Restore<'_> {
 
     async fn apply(&mut self, preview: &Tally, form: OutputFormat) -> Result<(), AdminError> {
         if self.plan.is_deleted {
-            self.node
-                .call(async |client| client.restore_bucket(self.plan.clone()).await)
-                .await?;
-            eprintln!("holdfast: bucket {} is back", self.plan.bucket);
+            self.bring_bucket_back().await?;
         }
         let began = Instant::now();
         let start = self.next_second().await?;
         let continuation = continuation(&self.plan, self.request.clone(), self.planned_ms.min(start));
         // A process that is killed cannot print it later.
         eprintln!("holdfast: if this is interrupted, continue with: {continuation}");
-        let mut tally = Tally::default();
+        let mut tally = preview.for_real_run();
         let result = self.all_pages(&mut tally, preview.changes()).await;
         if self.plan.window_ms > 0 {
             let estimate = start + (began.elapsed().as_secs() + 1) * 1000;

@@ -1,14 +1,14 @@
 //! Shows the preview, progress and result of a restore.
 
-use api_admin::proto::KeyNote;
+use api_admin::proto::{KeyNote, RulesAtDeletion};
 use maud::{Markup, html};
-use node_common::human::{bytes, moment, span};
+use node_common::human::{bytes, moment, printable, span};
 
 use super::run::{Run, Stage, changes};
-use super::time;
-use crate::html::{count, form, hidden, name, notice, prose, table, url};
+use super::{labels, time};
+use crate::html::{code_block, count, form, hidden, name, notice, prose, table, url};
 
-pub(super) fn show(run: &Run) -> Markup {
+pub(super) fn show(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
     let done = changes(&run.sum);
     let total = changes(&run.confirmed).max(done);
     match run.stage {
@@ -17,7 +17,14 @@ pub(super) fn show(run: &Run) -> Markup {
             p { "Changes found so far: " (count(done)) }
             div data-continues { (next_step(run, "Continue")) }
         },
-        Stage::Confirming => preview(run),
+        Stage::Confirming => preview(run, rules),
+        Stage::ConfirmingBucket => html! {
+            h2 { "Confirm the restore" }
+            p { "The bucket comes back as " strong { (run.plan.bucket) } ", without its objects. Nothing has changed yet." }
+            (consequences(run, rules))
+            (next_step(run, "Restore"))
+        },
+        Stage::BucketIsBack => bucket_is_back(run),
         Stage::Restoring => html! {
             h2 { "Restoring" }
             progress aria-label="Changes made" value=(done) max=(total.max(1)) {}
@@ -37,7 +44,40 @@ fn next_step(run: &Run, label: &str) -> Markup {
     form(label, "restore-step", hidden("run", &run.encode()))
 }
 
-fn preview(run: &Run) -> Markup {
+fn consequences(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
+    let document =
+        |title: &str, text: &str| html! { @if !text.is_empty() { (code_block(title, &printable(text))) } };
+    html! {
+        @for warning in run.plan.warnings.iter().chain(&run.sum.warnings) {
+            (notice("warn", "Warning", prose(&labels::for_flags(warning))))
+        }
+        @if let Some(rules) = rules {
+            (document("Policy at deletion", &rules.policy))
+            (document("ACL at deletion", &rules.acl))
+            (document("Lifecycle rules at deletion", &rules.lifecycle))
+        }
+    }
+}
+
+fn bucket_is_back(run: &Run) -> Markup {
+    let bucket = ("bucket", run.plan.bucket.as_str());
+    let id = run.plan.bucket_id.to_string();
+    let at = time::format(run.plan.at_ms);
+    let objects = url(
+        "restore-past",
+        &[bucket, ("id", id.as_str()), ("time", at.as_str())],
+    );
+    html! {
+        h2 { "The bucket is back" }
+        p { "Check its policy, ACL and lifecycle rules. Then restore its objects, before " (moment(run.plan.at_ms)) " leaves the history window." }
+        div.controls {
+            a.button.primary href=(url("browse", &[bucket])) target="_blank" rel="noopener" { "Open the bucket in a new tab" }
+            a.button href=(objects) { "Restore its objects" }
+        }
+    }
+}
+
+fn preview(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
     let plan = &run.plan;
     let has_work = plan.is_deleted || changes(&run.sum) > 0;
     html! {
@@ -47,7 +87,7 @@ fn preview(run: &Run) -> Markup {
         @if plan.is_deleted && changes(&run.sum) == 0 {
             (notice("warn", "It comes back empty", "To get its objects back, start again with a time before they were deleted."))
         }
-        @for warning in &plan.warnings { (notice("warn", "Warning", prose(warning))) }
+        (consequences(run, rules))
         (totals(run))
         (examples("First changes", "Change", &run.sum.first_keys))
         @if has_work {
@@ -64,6 +104,7 @@ fn preview(run: &Run) -> Markup {
 fn result(run: &Run, title: &str) -> Markup {
     html! {
         h2 { (title) }
+        (consequences(run, None))
         (totals(run))
         div.controls {
             a.button.primary href=(url("browse", &[("bucket", &run.plan.bucket)])) { "Open the bucket" }
@@ -91,6 +132,12 @@ fn totals(run: &Run) -> Markup {
         (
             "Matching a lifecycle rule that may delete them again",
             sum.expiring,
+        ),
+        ("Public through their own ACL", sum.public_by_acl),
+        ("Under a named key that the owner cannot use", sum.key_unusable),
+        (
+            "Noncurrent versions of that time, left out",
+            sum.noncurrent_left_out,
         ),
         ("Skipped", run.skipped),
     ];

@@ -1,6 +1,6 @@
 //! Runs a restore with one page of keys per request. `steps.js` posts the steps, and each can be repeated.
 
-use api_admin::proto::{RestoreObjectsRequest, RestoreRequest};
+use api_admin::proto::{RestoreObjectsRequest, RestoreRequest, RulesAtDeletion};
 use http::StatusCode;
 use node_admin::service::fault;
 use raft_types::BucketId;
@@ -24,19 +24,21 @@ pub(crate) async fn plan(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
     request.overwrites = form.has("overwrites");
     request.remove_new = form.has("remove_new");
     request.new_name = form.optional("new_name");
-    let plan = context
+    let mut plan = context
         .call::<calls::PlanRestore>(request)
         .await
         .map_err(name_fields)?;
     check_same_bucket(form, plan.bucket_id)?;
-    advance(
-        context,
-        Run {
-            plan,
-            ..Run::default()
-        },
-    )
-    .await
+    let rules = plan.rules.take();
+    let mut run = Run {
+        plan,
+        ..Run::default()
+    };
+    if form.has("bucket_only") {
+        run.stage = Stage::ConfirmingBucket;
+        return Ok(Done::details(report::show(&run, rules.as_ref())));
+    }
+    Box::pin(advance(context, run)).await
 }
 
 pub(crate) async fn step(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
@@ -49,7 +51,7 @@ pub(crate) async fn step(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
         let why = "The bucket's history window is now shorter than this preview says. Start again.";
         return Err(Problem::new(StatusCode::CONFLICT, why));
     }
-    advance(context, run).await.map_err(name_fields)
+    Box::pin(advance(context, run)).await.map_err(name_fields)
 }
 
 fn current_window(context: &ConsoleContext<'_>, run: &Run) -> Result<u64, Problem> {
@@ -68,14 +70,31 @@ async fn advance(context: &ConsoleContext<'_>, mut run: Run) -> Result<Done, Pro
             let start = context.call::<calls::AwaitNextSecond>(run.plan.clone()).await?;
             run.start(start.time_ms);
         }
-        Stage::Finished | Stage::Stopped => {}
+        Stage::ConfirmingBucket => {
+            run.plan = context.call::<calls::RestoreBucket>(run.plan.clone()).await?;
+            run.stage = Stage::BucketIsBack;
+        }
+        Stage::Finished | Stage::Stopped | Stage::BucketIsBack => {}
     }
     if matches!(run.stage, Stage::Finished | Stage::Stopped) && run.start_ms.is_some() {
         let end = context.call::<calls::AwaitNextSecond>(run.plan.clone()).await?;
         run.end_ms = Some(end.time_ms);
     }
     run.plan.window_ms = current_window(context, &run)?;
-    Ok(Done::details(report::show(&run)))
+    let rules = rules_to_confirm(context, &run).await?;
+    Ok(Done::details(report::show(&run, rules.as_ref())))
+}
+
+/// Fetches the rules of a deleted bucket again, because they are too large for the state that the browser carries.
+async fn rules_to_confirm(
+    context: &ConsoleContext<'_>,
+    run: &Run,
+) -> Result<Option<RulesAtDeletion>, Problem> {
+    if run.stage != Stage::Confirming || !run.plan.is_deleted {
+        return Ok(None);
+    }
+    let request = run.plan.request.clone().unwrap_or_default();
+    Ok(context.call::<calls::PlanRestore>(request).await?.rules)
 }
 
 async fn next_page(context: &ConsoleContext<'_>, run: &mut Run) -> Result<(), Problem> {
@@ -84,6 +103,7 @@ async fn next_page(context: &ConsoleContext<'_>, run: &mut Run) -> Result<(), Pr
     request.plan = Some(run.plan.clone());
     request.after = run.sum.next.take();
     request.dry_run = is_preview;
+    request.growth = run.sum.growth;
     run.add(context.call::<calls::RestoreObjects>(request).await?);
     if run.sum.next.is_none() {
         run.stage = if is_preview {

@@ -21,6 +21,9 @@ pub(super) enum Stage {
     Restoring,
     Finished,
     Stopped,
+    /// A deleted bucket is to come back without its objects.
+    ConfirmingBucket,
+    BucketIsBack,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -60,6 +63,7 @@ impl Run {
         self.confirmed = std::mem::take(&mut self.sum);
         self.confirmed.first_keys.clear();
         self.confirmed.skipped.clear();
+        self.confirmed.warnings.clear();
         self.skipped = 0;
         self.start_ms = Some(time_ms);
         self.stage = Stage::Restoring;
@@ -77,12 +81,21 @@ impl Run {
             (&mut sum.changed_later, page.changed_later),
             (&mut sum.made_private, page.made_private),
             (&mut sum.expiring, page.expiring),
+            (&mut sum.noncurrent_left_out, page.noncurrent_left_out),
+            (&mut sum.public_by_acl, page.public_by_acl),
+            (&mut sum.key_unusable, page.key_unusable),
             (&mut self.skipped, page.skipped.len() as u64),
         ] {
             *total = total.saturating_add(more);
         }
         add_examples(&mut sum.first_keys, page.first_keys);
         add_examples(&mut sum.skipped, page.skipped);
+        for warning in page.warnings {
+            if sum.warnings.len() < EXAMPLES && !sum.warnings.contains(&warning) {
+                sum.warnings.push(warning);
+            }
+        }
+        sum.growth = page.growth;
         sum.next = page.next;
     }
 }
@@ -109,6 +122,7 @@ mod tests {
         let mut page = RestoreProgress::default();
         page.first_keys = vec![note.clone(); 10];
         page.skipped = vec![note; 20];
+        page.warnings = (0..20).map(|number| format!("{number:300}")).collect();
         page.next = Some(key.clone());
         let mut run = Run::default();
         run.plan.request.get_or_insert_default().prefix.clone_from(&key);

@@ -36,6 +36,7 @@ pub(super) fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         @if let Some(deleted) = deleted {
             p { "The bucket was deleted at " (moment(deleted)) ". Choose a time before it was emptied." }
             (input("New name", "new_name", "", "Needed only if another bucket has its name now."))
+            (checkbox("Only the empty bucket, to correct its policy, ACL and lifecycle rules first", "bucket_only", false))
         } @else {
             p { "Objects that existed then and are missing now are brought back." }
             (checkbox("Also roll back objects that were overwritten", "overwrites", params.has("overwrites")))

@@ -32,6 +32,7 @@ mod operators;
 mod packs;
 mod past;
 mod past_actions;
+mod past_reports;
 mod past_rules;
 mod recoveries;
 mod redundancy;
