@@ -5,6 +5,7 @@
 
 mod deletion;
 mod pending_rebuild;
+pub mod recovery;
 
 pub use deletion::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
 pub use pending_rebuild::PendingRebuild;
