@@ -11,7 +11,7 @@ use node_recovery::rebuild::draft::Draft;
 use node_recovery::rebuild::{
     Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
 };
-use node_recovery::revocations::LaterStates;
+use node_recovery::revocations::{LaterStates, lost_without_backup};
 use raft_machine::queries;
 use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
@@ -158,6 +158,8 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         if let Some(backup) = &backup {
             let access = later.carry_revocations(&config, draft, backup.position(), Some(&backup.secret))?;
             spinner.suspend(|| super::recover::print_access(&access));
+        } else {
+            spinner.suspend(|| warn(lost_without_backup()));
         }
         Ok(())
     };

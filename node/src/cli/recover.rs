@@ -36,7 +36,7 @@ pub(super) struct RecoverArgs {
     /// Configuration file of the stopped node.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Start the new incarnation. Without this flag the command only shows the node's state.
+    /// Start the new incarnation. Without this flag the command only shows the node's state and what would be lost.
     #[arg(long)]
     yes: bool,
     /// Recover although the automatic backups have versions that this node lacks.
@@ -80,25 +80,38 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     print_line(&known(local, &recovery.survey, &recovery.others))?;
     recovery.check_others().map_err(IncarnationError::from)?;
     if !arguments.yes {
+        let committed = recovery.survey.committed;
+        // The survey must succeed on every survivor, so that the operator can choose one.
+        if let Err(error) = preview(&config, recovery) {
+            warn(format!("--yes would fail: {error}"));
+        }
         eprintln!(
             "holdfast: nothing was changed. --yes starts a new incarnation of the cluster with {} as its only \
              member: log entries after {} are committed even if they were never acknowledged to a client, and \
              entries that only the lost nodes had are lost. If several nodes survived, choose the one with the \
              highest term, then the highest last entry",
-            local.name, recovery.survey.committed
+            local.name, committed
         );
         return Ok(());
     }
     let begun = match recovery.completed().map_err(IncarnationError::from)? {
         Some(begun) => begun,
-        None => begin(&config, arguments, recovery)?,
+        None => stage(&config, recovery, arguments.accept_loss)?.commit()?,
     };
     report(local, &begun);
     Ok(())
 }
 
+/// Runs the checks of a recovery and prints its report.
+fn preview(config: &Config, recovery: Recovery) -> Result<(), CommandError> {
+    if recovery.completed().map_err(IncarnationError::from)?.is_none() {
+        stage(config, recovery, false)?;
+    }
+    Ok(())
+}
+
 /// The automatic backups can be ahead of a survivor that was cut off.
-fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result<NewLife, CommandError> {
+fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draft, CommandError> {
     let survey = recovery.survey.clone();
     // A survivor without a `cluster` section has no secret. Its settings then count as not compared.
     let secret = node_recovery::incarnation::earlier_secret(&config.node).ok();
@@ -106,6 +119,7 @@ fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result
     let mut later = LaterStates::default();
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter, &warn));
     let position = (survey.incarnation.counter, survey.last_index);
+    print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
     if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
         let print = |loss: Loss| {
             let line = format!("lost          {}", loss.because("this node is behind the backup"));
@@ -116,21 +130,24 @@ fn begin(config: &Config, arguments: &RecoverArgs, recovery: Recovery) -> Result
             lost: &print,
         };
         let lost = list_absent(&backup.state.view(), &draft.view(), &|_| true, &report)?;
-        if lost > 0 && !arguments.accept_loss {
+        if lost > 0 && !accepts_loss {
             let refusal = "the automatic backups have the listed versions, which this node lacks, so nothing was changed; \
                            run `holdfast restore` instead, or pass --accept-loss";
             return Err(CommandError::Other(refusal.into()));
         }
     }
-    print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
-    Ok(draft.commit()?)
+    Ok(draft)
 }
 
-/// Prints which revocations a recovery has kept, and what it may have undone.
+/// Prints what a recovery takes back, which revocations it keeps, and which it may undo.
 pub(super) fn print_access(report: &AccessReport) {
+    let taken_back = report
+        .taken_back
+        .iter()
+        .map(|what| format!("taken back    {what}"));
     let revoked = report.revoked.iter().map(|what| format!("stays revoked {what}"));
     let valid = report.valid.iter().map(|what| format!("valid         {what}"));
-    for line in revoked.chain(valid) {
+    for line in taken_back.chain(revoked).chain(valid) {
         // A closed output must not interrupt the recovery.
         let _ = print_line(&node_common::human::printable(&line));
     }

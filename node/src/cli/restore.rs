@@ -97,17 +97,18 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         own: destination.old.take(),
         ..LaterStates::default()
     };
-    if !arguments.dry_run {
+    let is_earlier = arguments.until.is_some() || arguments.backup.is_some();
+    // A drill of the newest state takes nothing back.
+    let goes_back = !arguments.dry_run || is_earlier;
+    if goes_back {
         runtime.block_on(later.add_replaced(&config));
     }
-    let is_earlier = arguments.until.is_some() || arguments.backup.is_some();
     if is_earlier {
         runtime.block_on(later.add_backups(&config, about.incarnation.counter, &drop));
     }
     compare_with_later(&mut staged, &source, &later, arguments.until, &report)?;
     print_totals(&staged)?;
-    // A drill of the newest state goes back behind no revocation.
-    if !arguments.dry_run || is_earlier {
+    if goes_back {
         super::recover::print_access(&later.carry_revocations(
             &config,
             &mut staged.draft,
@@ -139,7 +140,10 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         return Err(CommandError::Other(refusal.into()));
     }
     if arguments.dry_run {
-        eprintln!("holdfast: this was a dry run; nothing was changed");
+        eprintln!(
+            "holdfast: this was a dry run; nothing was changed. A real restore also checks that the other members are \
+             stopped, and compares the backup with any metadata that this node has in use"
+        );
         return Ok(());
     }
     super::recover::print_purge_reminder();

@@ -18,7 +18,7 @@ use raft_types::records::{
 };
 use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
 
-use super::{Report, later_history};
+use super::Report;
 use crate::rebuild::backup::blobs_of;
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::{RebuildError, keys_of, named_keys};
@@ -147,7 +147,6 @@ pub fn list_absent(
     is_expected: &dyn Fn(&ObjectRecord) -> bool,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
-    later_history::warn_of_snapshots(newer, restored, report)?;
     let mut count = 0;
     for (bucket, record) in queries::buckets_after(newer, None, usize::MAX)? {
         for row in rows::versions(newer, bucket, VersionStart::Beginning) {

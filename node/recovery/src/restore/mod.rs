@@ -3,7 +3,6 @@
 //! Backends are never changed, so this can run beside a cluster. Listings are kept on the disk.
 
 mod backends;
-mod later_history;
 mod losses;
 mod replicas;
 mod shards;

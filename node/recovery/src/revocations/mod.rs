@@ -1,11 +1,14 @@
-//! Keeps revocations in force when a recovery goes back in time.
+//! Keeps revocations in force when a recovery goes back in time, and names the other changes that it takes back.
+//! `raft_types::rules::recovery` declares which is which.
 //!
 //! The recovered state is compared with every later state at hand. Such a state may be on another branch of history,
 //! after an earlier restore; what it has never known does not count as revoked.
 
 mod buckets;
-pub(crate) mod rules;
+pub(crate) mod documents;
+mod facts;
 mod settings;
+mod taken_back;
 mod users;
 
 use std::collections::BTreeSet;
@@ -16,7 +19,10 @@ use node_crypto::ClusterSecret;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{Fault, queries};
+use raft_types::current::Table;
+use raft_types::rules::recovery::{Carried, OnRestore};
 use raft_types::{IncarnationCounter, MillisUtc};
+pub use taken_back::lost_without_backup;
 
 use crate::destination::replaced_folders;
 use crate::rebuild::draft::Draft;
@@ -32,8 +38,10 @@ pub struct LaterStates {
     pub replaced: Vec<Fetched>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct AccessReport {
+    /// The changes of the newest later state that the recovered one lacks.
+    pub taken_back: Vec<String>,
     pub revoked: BTreeSet<String>,
     /// What gives access, although it may have been revoked.
     pub valid: BTreeSet<String>,
@@ -121,7 +129,6 @@ impl LaterStates {
         position: (IncarnationCounter, u64),
         secret: Option<&ClusterSecret>,
     ) -> Result<AccessReport, RebuildError> {
-        let mut report = AccessReport::default();
         let mut states: Vec<_> = self
             .backups
             .iter()
@@ -130,54 +137,105 @@ impl LaterStates {
             .collect();
         states.retain(|state| state.position() > position);
         states.sort_by_key(|state| state.position());
-        let mut is_complete = self.is_complete(position)?;
-        for state in states {
-            let later = state.state.view();
-            let keys = raft_machine::named_keys::all(&later)?;
-            report.warnings.extend(named_keys::carry(draft, keys)?);
-            let Some(fork) = Fork::between(&draft.view(), &later)? else {
-                continue;
-            };
-            rules::carry(draft, &later, fork.index, &mut report)?;
-            let mut comparison = Comparison {
-                draft,
-                later,
-                fork,
-                secret,
-                config,
-                report: &mut report,
-            };
-            comparison.users()?;
-            is_complete &= comparison.settings()?;
-            comparison.sessions_and_tokens()?;
-            comparison.bucket_access()?;
-        }
-        if !is_complete {
-            report.valid.extend(users::valid(&draft.view())?);
-            report
-                .valid
-                .extend(settings::valid(&draft.view(), secret, &config.cluster)?);
-            report.warnings.insert(
-                "revocations after the last known change may be undone; check the keys and roles listed as valid, and \
-                 revoke them or their sessions again; check the rules, websites, default keys and replication roles of \
-                 buckets too"
-                    .to_owned(),
-            );
-        }
-        Ok(report)
+        let views = states.iter().map(|state| state.state.view());
+        compare(config, draft, views, secret, self.is_complete(position)?)
     }
 }
 
+/// The distinct rules of all tables, in the order in which they apply.
+fn restore_rules() -> BTreeSet<OnRestore> {
+    Table::ALL.iter().map(|table| table.on_restore()).collect()
+}
+
+/// Carries over from `states`, oldest first. `is_complete` says that no change came after them.
+pub(crate) fn compare(
+    config: &Config,
+    draft: &mut Draft,
+    states: impl IntoIterator<Item = View>,
+    secret: Option<&ClusterSecret>,
+    mut is_complete: bool,
+) -> Result<AccessReport, RebuildError> {
+    let mut report = AccessReport::default();
+    let mut newest = None;
+    for later in states {
+        let Some(fork) = Fork::between(&draft.view(), &later)? else {
+            // Named keys pass through the keyring, so even unrelated states can share them.
+            carry_named_keys(draft, &later, &mut report)?;
+            continue;
+        };
+        let mut comparison = Comparison {
+            draft,
+            later,
+            fork,
+            secret,
+            config,
+            report: &mut report,
+        };
+        is_complete &= comparison.carry()?;
+        newest = Some(comparison.later);
+    }
+    let view = draft.view();
+    if let Some(later) = newest {
+        report.taken_back = taken_back::list(&view, &later, config, secret)?;
+    }
+    if !is_complete {
+        report.valid.extend(users::valid(&view)?);
+        report
+            .valid
+            .extend(settings::valid(&view, secret, &config.cluster)?);
+        report.warnings.insert(
+            "revocations after the last known change may be undone; check the keys and roles listed as valid, and \
+             revoke them or their sessions again"
+                .to_owned(),
+        );
+        report.warnings.insert(taken_back::unknown_changes());
+    }
+    Ok(report)
+}
+
+fn carry_named_keys(draft: &mut Draft, later: &View, report: &mut AccessReport) -> Result<(), RebuildError> {
+    let keys = raft_machine::named_keys::all(later)?;
+    report.warnings.extend(named_keys::carry(draft, keys)?);
+    Ok(())
+}
+
 impl Comparison<'_> {
+    /// Returns `false` if a part of the states cannot be compared.
+    fn carry(&mut self) -> Result<bool, RebuildError> {
+        let mut is_complete = true;
+        for rule in restore_rules() {
+            let OnRestore::Carried(subject) = rule else {
+                continue;
+            };
+            match subject {
+                Carried::NamedKeys => carry_named_keys(self.draft, &self.later, self.report)?,
+                Carried::WebsiteHosts => self.website_hosts()?,
+                Carried::ReplicationRoles => self.replication_roles()?,
+                Carried::Users => self.users()?,
+                Carried::Settings => is_complete &= self.settings()?,
+                Carried::Logouts => self.logouts()?,
+                Carried::JoinTokens => self.join_tokens()?,
+                Carried::Objects => self.objects()?,
+                Carried::Buckets => self.owners()?,
+                Carried::Documents => self.documents()?,
+            }
+        }
+        Ok(is_complete)
+    }
+
     fn revoke(&mut self, revocation: Revocation) -> Result<(), RebuildError> {
         self.draft
             .apply(RecoveryStep::Revoke(Box::new(revocation)), "a revocation")
     }
 
-    fn sessions_and_tokens(&mut self) -> Result<(), RebuildError> {
+    fn logouts(&mut self) -> Result<(), RebuildError> {
         for logout in queries::logouts(&self.later)? {
             self.revoke(Revocation::Logout(logout))?;
         }
+        Ok(())
+    }
+
+    fn join_tokens(&mut self) -> Result<(), RebuildError> {
         let remaining = queries::tokens(&self.later)?;
         for token in queries::tokens(&self.draft.view())? {
             if !remaining.contains(&token) {

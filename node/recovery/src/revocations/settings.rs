@@ -150,12 +150,38 @@ fn credentials(settings: &ClusterSettings) -> Vec<String> {
         .collect()
 }
 
+/// Names the keys in which the later settings differ. Their values may be secret.
+pub(super) fn changes(
+    recovered: &View,
+    later: &View,
+    secret: Option<&ClusterSecret>,
+    configured: &ClusterSettings,
+) -> Result<Vec<String>, Fault> {
+    let Some(theirs) = stored(later, secret)? else {
+        return Ok(Vec::new());
+    };
+    let ours = stored(recovered, secret)?;
+    let changes = ours
+        .as_ref()
+        .unwrap_or(configured)
+        .changes_to(&theirs)
+        .unwrap_or_default();
+    Ok(changes
+        .iter()
+        .map(|change| format!("the change of setting {}", change.key))
+        .collect())
+}
+
+fn stored(view: &View, secret: Option<&ClusterSecret>) -> Result<Option<ClusterSettings>, Fault> {
+    Ok(queries::settings(view)?.and_then(|row| agreement::open(&row, secret?).ok()))
+}
+
 pub(super) fn valid(
     view: &View,
     secret: Option<&ClusterSecret>,
     configured: &ClusterSettings,
 ) -> Result<Vec<String>, Fault> {
-    let settings = queries::settings(view)?.and_then(|row| agreement::open(&row, secret?).ok());
+    let settings = stored(view, secret)?;
     let expected = credentials(configured);
     let mut valid = credentials(settings.as_ref().unwrap_or(configured));
     for what in valid.iter_mut().filter(|what| !expected.contains(what)) {

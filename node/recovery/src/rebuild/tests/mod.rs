@@ -1,5 +1,6 @@
 //! Rebuild tests: one test cluster writes, and another is rebuilt from its backends.
 
+mod declarations;
 mod faults;
 mod history;
 mod keyrings;
@@ -31,7 +32,9 @@ use raft_types::records::FindingKind;
 use raft_types::{BackendName, FeatureLevel};
 use tempfile::TempDir;
 
+use super::draft::Draft;
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};
+use crate::revocations::{AccessReport, compare};
 
 /// A cluster that is about to be lost, and what the operator has.
 struct Site {
@@ -104,6 +107,28 @@ impl Site {
         self.backup = Some((copy.about().clone(), content));
     }
 
+    /// Stages a restore of the backup, with the running cluster as the later state.
+    fn restore(&self) -> (Draft, AccessReport) {
+        let beginning = raft::Beginning {
+            address: String::new(),
+            above: self.old.identity.incarnation.counter,
+        };
+        let (_, copy) = self.backup.as_ref().unwrap();
+        let (staging, _) = open_store(&self.folder)
+            .stage_restore(&mut copy.as_slice(), &beginning)
+            .unwrap();
+        let mut draft = Draft::new(staging);
+        let text = "backends: [{name: disk, path: /srv/holdfast}]";
+        let config = node_config::Loader::new()
+            .text("test", text)
+            .load()
+            .unwrap()
+            .config;
+        let report = compare(&config, &mut draft, [self.old.metadata.local()], None, false).unwrap();
+        assert_eq!(violations(&draft.view()).unwrap(), []);
+        (draft, report)
+    }
+
     async fn run(&self) -> Result<Rebuilt, RebuildError> {
         let mut sources = Vec::new();
         for backend in &self.old.backends {
@@ -116,10 +141,17 @@ impl Site {
             ))
         };
         let earlier = self.earlier.lock().unwrap().take();
+        let has_backup = self.backup.is_some() || earlier.is_some();
+        let check_tables = |draft: &mut Draft| -> Result<(), RebuildError> {
+            if !has_backup {
+                declarations::assert_backup_only_tables_are_empty(&draft.view());
+            }
+            Ok(())
+        };
         let rebuild = Rebuild {
             config: None,
             warn: &drop,
-            amend: &|_| Ok(()),
+            amend: &check_tables,
             remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
             master: &master,
             encryption: if self.options.encrypted {

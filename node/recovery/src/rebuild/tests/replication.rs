@@ -6,8 +6,6 @@ use raft_types::website::AssignHost;
 use raft_types::{BucketId, ClusterId, MillisUtc, VersionId};
 
 use super::*;
-use crate::rebuild::draft::Draft;
-use crate::revocations::{AccessReport, rules};
 
 const BUCKET: BucketId = BucketId(1);
 
@@ -81,7 +79,6 @@ async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
     execute(&site.old, assign("kept.test", Some(BUCKET))).await;
     execute(&site.old, assign("freed.test", Some(BUCKET))).await;
     site.back_up().await;
-    let fork = site.old.metadata.local().applied_index() + 1;
     put_documents(&site.old, "").await;
     execute(&site.old, assign("freed.test", None)).await;
     execute(
@@ -90,17 +87,7 @@ async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
     )
     .await;
 
-    let beginning = raft::Beginning {
-        address: String::new(),
-        above: site.old.identity.incarnation.counter,
-    };
-    let (_, copy) = site.backup.take().unwrap();
-    let (staging, _) = open_store(&site.folder)
-        .stage_restore(&mut copy.as_slice(), &beginning)
-        .unwrap();
-    let mut draft = Draft::new(staging);
-    let mut report = AccessReport::default();
-    rules::carry(&mut draft, &site.old.metadata.local(), fork, &mut report).unwrap();
+    let (draft, report) = site.restore();
     assert_eq!(report.revoked.len(), KINDS.len() + 2);
     let hosts = queries::website_hosts(&draft.view()).unwrap();
     assert_eq!(hosts, [("kept.test".to_owned(), BUCKET)]);
@@ -108,6 +95,5 @@ async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
     for &(kind, _) in KINDS {
         assert_eq!(queries::document(&draft.view(), BUCKET, kind).unwrap(), None);
     }
-    assert_eq!(violations(&draft.view()).unwrap(), []);
     site.old.shutdown().await;
 }

@@ -179,6 +179,10 @@ fn recover_refuses_a_survivor_that_is_behind_the_backups() {
     put(&mut world);
     world.node = None;
     world.config["data_dir"] = json!(world.path("behind"));
+    let preview = world.offline("recover").unwrap();
+    for expected in ["this node is behind the backup", "taken back    writes to bucket"] {
+        assert!(preview.contains(expected), "{preview}");
+    }
     assert!(
         world
             .offline("recover --yes")

@@ -1,0 +1,124 @@
+//! Applies each document kind's restore rule.
+
+use node_storage::objects::default_key_name;
+use raft::View;
+use raft_machine::apply::Revocation;
+use raft_machine::{Fault, queries};
+use raft_types::BucketId;
+use raft_types::current::{DocumentKind, Feature};
+use raft_types::records::{BucketDocument, BucketRecord};
+use raft_types::rules::recovery::DocumentOnRestore;
+
+use super::Comparison;
+use crate::rebuild::RebuildError;
+
+/// The text of a document, from the table that holds its kind.
+pub(crate) fn text(view: &View, bucket: BucketId, kind: DocumentKind) -> Result<Option<String>, Fault> {
+    let Some(released) = kind.released() else {
+        return Ok(queries::document(view, bucket, kind)?.map(|row| row.text));
+    };
+    let documents = queries::bucket_documents(view, bucket)?;
+    let found = documents.into_iter().find(|document| document.kind == released);
+    Ok(found.map(|document| document.text))
+}
+
+impl Comparison<'_> {
+    pub(super) fn documents(&mut self) -> Result<(), RebuildError> {
+        for (bucket, record) in queries::live_and_deleted_buckets(&self.draft.view())? {
+            let later = self.later_bucket(bucket, &record)?;
+            for &kind in DocumentKind::ALL {
+                match (kind.on_restore(), &later) {
+                    (DocumentOnRestore::RolledBack, _) => {}
+                    (DocumentOnRestore::LaterKept, Some(later)) => {
+                        self.keep_later(bucket, &record, later, kind)?
+                    }
+                    (DocumentOnRestore::LaterKept, None) => self.report_unknown(bucket, &record, kind)?,
+                    (DocumentOnRestore::Dropped, _) => {
+                        self.drop_changed(bucket, &record, later.as_ref(), kind)?
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn keep_later(
+        &mut self,
+        bucket: BucketId,
+        record: &BucketRecord,
+        later: &BucketRecord,
+        kind: DocumentKind,
+    ) -> Result<(), RebuildError> {
+        // The revision is 0 while a bucket has no documents.
+        let is_newer = match (record.documents_revision, later.documents_revision) {
+            (0, theirs) => theirs >= self.fork.index,
+            (ours, theirs) => !self.fork.is_only_ours(ours, theirs),
+        };
+        let view = self.draft.view();
+        if !is_newer || text(&self.later, bucket, kind)? == text(&view, bucket, kind)? {
+            return Ok(());
+        }
+        let name = &record.name;
+        let what = format!("{} of bucket {name}", kind.description());
+        self.report.revoked.insert(format!("the earlier {what}"));
+        // The later document may also be the more permissive one, or an attacker's.
+        self.report.warnings.insert(format!(
+            "a later change to the {what} stays in force; check that it is wanted, also for the objects that return"
+        ));
+        self.draft.enable(Feature::BucketConfiguration)?;
+        if kind == DocumentKind::Encryption {
+            self.draft.enable(Feature::EncryptionRules)?;
+            if let Some(key) = default_key_name(&self.later, bucket)? {
+                self.draft.enable(Feature::NamedKeys)?;
+                self.report.warnings.insert(format!(
+                    "bucket {name} keeps its later default key {key}; if the key or its grant is later too, writes \
+                     fail until you create or grant it again with `holdfast admin keys named`"
+                ));
+            }
+        }
+        let is_of_kind = |document: &BucketDocument| DocumentKind::from(document.kind) == kind;
+        let mut documents = queries::bucket_documents(&view, bucket)?;
+        documents.retain(|document| !is_of_kind(document));
+        let newer = queries::bucket_documents(&self.later, bucket)?;
+        documents.extend(newer.into_iter().filter(is_of_kind));
+        self.revoke(Revocation::Documents(bucket, record.clone(), documents))
+    }
+
+    fn report_unknown(
+        &mut self,
+        bucket: BucketId,
+        record: &BucketRecord,
+        kind: DocumentKind,
+    ) -> Result<(), RebuildError> {
+        if text(&self.draft.view(), bucket, kind)?.is_some() {
+            let name = &record.name;
+            let what = kind.description();
+            self.report.valid.insert(format!(
+                "the earlier {what} of bucket {name}, which was deleted since"
+            ));
+            self.report.warnings.insert(format!(
+                "the last access rules of the deleted bucket {name} are unknown; check its policy and ACLs"
+            ));
+        }
+        Ok(())
+    }
+
+    fn drop_changed(
+        &mut self,
+        bucket: BucketId,
+        record: &BucketRecord,
+        later: Option<&BucketRecord>,
+        kind: DocumentKind,
+    ) -> Result<(), RebuildError> {
+        let Some(ours) = queries::document(&self.draft.view(), bucket, kind)? else {
+            return Ok(());
+        };
+        let is_unchanged = later.is_some() && text(&self.later, bucket, kind)? == Some(ours.text);
+        if is_unchanged || ours.since.index >= self.fork.index {
+            return Ok(());
+        }
+        let what = format!("the earlier {} of bucket {}", kind.description(), record.name);
+        self.report.revoked.insert(what);
+        self.revoke(Revocation::Rules(bucket, kind))
+    }
+}
