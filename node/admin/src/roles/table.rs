@@ -128,6 +128,7 @@ calls! {
     DeleteSnapshot:        Admin,    Never,           Served;
     SetSnapshotSchedule:   Admin,    Never,           Served;
     CopySnapshot:          Admin,    Always,          Served;
+    PreviewSnapshotCopy:   Admin,    Always,          Served;
 
     // keys.proto
     ListKeys:              Viewer,   Always,          Served;
