@@ -91,7 +91,7 @@ pub(super) fn delete<T: ReadTables>(
     });
     let keeps_documents = history.window_millis > 0 && record.documents_revision != 0;
     if history.versions > 0 || history.newest_mark.is_some() || keeps_documents {
-        super::history::mark_deleted(context, bucket, record, dropped)?;
+        super::history::mark_deleted(context, bucket, record, &dropped)?;
         context.changed(Table::Buckets);
     } else {
         destroy(context, bucket, &record)?;
@@ -128,7 +128,7 @@ pub(super) fn destroy<T: ReadTables>(
         context.delete(&BucketDocumentsKey { bucket });
     }
     super::document::delete_where(context, bucket, |_| true)?;
-    super::history::forget_dropped(context, bucket)?;
+    super::dropped::delete(context, bucket)?;
     if context.get(&HistoryKey { bucket })?.is_some() {
         context.delete(&HistoryKey { bucket });
         context.changed(raft_types::current::Table::History);

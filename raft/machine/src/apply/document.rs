@@ -69,7 +69,7 @@ pub(super) fn delete_rules<T: ReadTables>(
 }
 
 /// Every change of a document passes through here.
-pub(super) fn replace<T: ReadTables>(
+fn replace<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     kind: DocumentKind,
@@ -87,6 +87,7 @@ pub(super) fn replace<T: ReadTables>(
     } else {
         let since = context.point()?.position;
         context.put(&key, &DocumentRecord { text, since });
+        super::dropped::clear(context, bucket, kind)?;
     }
     context.changed(Table::Documents);
     Ok(())

@@ -26,6 +26,7 @@ mod declaration;
 mod delete;
 mod document;
 mod drain;
+mod dropped;
 mod events;
 mod feed;
 mod history;

@@ -36,7 +36,7 @@ pub enum Revocation {
     Logout(LogoutKey),
     /// Deletes a join token.
     Token(TokenId),
-    /// Deletes a notification, replication or website document.
+    /// Records a notification, replication or website document as dropped, and deletes it if it exists.
     #[doc(hidden)]
     Rules(BucketId, DocumentKind),
     /// Replaces a bucket's replication role and user.
@@ -92,7 +92,10 @@ pub(super) fn apply<T: ReadTables>(
                 super::configuration::change_object(context, change)?;
             }
         }
-        Revocation::Rules(bucket, kind) => super::document::replace(context, bucket, kind, String::new())?,
+        Revocation::Rules(bucket, kind) => {
+            super::document::delete_where(context, bucket, |stored| stored == kind)?;
+            super::dropped::record(context, bucket, &[kind])?;
+        }
         Revocation::Role(bucket, role, user) => {
             let mut site = context.get(&SiteKey { bucket })?.unwrap_or_default();
             site.role = role;

@@ -1,9 +1,10 @@
-//! The invariant of the documents of deleted buckets.
+//! The invariant of dropped documents.
 
 use raft_types::current::Feature;
 use raft_types::document::DocumentKey;
 use raft_types::history::DroppedDocumentsKey;
 use raft_types::rules::dropped_with_bucket;
+use raft_types::rules::recovery::DocumentOnRestore;
 
 use super::world::list;
 use crate::fault::Fault;
@@ -20,11 +21,16 @@ pub(super) fn rows_match_buckets(tables: &impl ReadTables) -> Result<Vec<String>
         }
     }
     for (DroppedDocumentsKey { bucket }, row) in list::<DroppedDocumentsKey>(tables)? {
-        let is_sound = queries::has_feature(tables, Feature::DroppedDocuments)?
-            && is_restorable(bucket)?
-            && row.kinds.iter().copied().all(dropped_with_bucket);
+        let mut is_sound = queries::has_feature(tables, Feature::DroppedDocuments)?
+            && history::live_or_deleted_bucket(tables, bucket)?.is_some();
+        for &kind in row.kinds.iter().chain(&row.possible) {
+            let is_droppable = dropped_with_bucket(kind) || kind.on_restore() == DocumentOnRestore::Dropped;
+            is_sound &= is_droppable && queries::document(tables, bucket, kind)?.is_none();
+        }
         if !is_sound {
-            found.push(format!("bucket {bucket}: {row:?} matches no restorable deletion"));
+            found.push(format!(
+                "bucket {bucket}: {row:?} matches no deletion or recovery"
+            ));
         }
     }
     Ok(found)

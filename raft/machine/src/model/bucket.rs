@@ -1,7 +1,7 @@
 //! Buckets and their counters.
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
-use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{
     BucketCounters, BucketRecord, DeadUpload, ReleaseSubject, VersionEntry, Versioning,
@@ -61,7 +61,14 @@ impl Model {
         }
         let dropped = self.rules.remove(&id).unwrap_or_default();
         if self.has(Feature::DroppedDocuments) {
-            self.history_mut(id).dropped = Some(dropped.into_iter().collect());
+            self.history_mut(id).dropped.extend(dropped);
+        } else {
+            let all = [
+                DocumentKind::Notification,
+                DocumentKind::Replication,
+                DocumentKind::Website,
+            ];
+            self.history_mut(id).possibly_dropped.extend(all);
         }
         if !self.keep_deleted(id, &record) {
             self.destroy_bucket(id, &record);

@@ -18,6 +18,9 @@ impl Model {
             kinds.remove(&command.kind);
         } else {
             kinds.insert(command.kind);
+            let history = self.history_mut(command.bucket);
+            history.dropped.remove(&command.kind);
+            history.possibly_dropped.remove(&command.kind);
         }
         Ok(Outcome::Done)
     }

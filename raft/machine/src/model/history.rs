@@ -1,6 +1,6 @@
 //! Bucket history: windows, snapshots and expiry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::history::{
@@ -21,8 +21,10 @@ pub(super) struct BucketHistory {
     pub(super) settings: HistoryRecord,
     pub(super) removed: BTreeMap<(ObjectKey, VersionId), RemovedVersion>,
     pub(super) snapshots: BTreeMap<SnapshotName, SnapshotRecord>,
-    /// The documents that went with the deletion, if it recorded them.
-    pub(super) dropped: Option<Vec<DocumentKind>>,
+    /// The documents that went with a deletion and were not stored again.
+    pub(super) dropped: BTreeSet<DocumentKind>,
+    /// Likewise, those that a deletion below level 8 may have taken.
+    pub(super) possibly_dropped: BTreeSet<DocumentKind>,
     /// Every write and removal of an entry within the window.
     changes: Vec<Point>,
 }

@@ -1,6 +1,6 @@
 //! Restores and purges of versions, and restores of deleted buckets.
 
-use raft_types::current::{DeleteResult, Deletions, Outcome, Rejection};
+use raft_types::current::{DeleteResult, Deletions, Feature, Outcome, Rejection};
 use raft_types::history::{MAX_RESTORED_BLOBS, MAX_TARGETS, RestoreTarget, VersionTarget};
 use raft_types::keys::Table;
 use raft_types::records::{
@@ -162,7 +162,9 @@ impl Model {
             }));
         }
         self.history_mut(bucket).settings.deleted = None;
-        self.history_mut(bucket).dropped = None;
+        if !self.has(Feature::DroppedDocuments) {
+            self.history_mut(bucket).possibly_dropped.clear();
+        }
         if record.lock.is_some() {
             self.lock_clock = self.lock_clock.or(Some(self.now));
         }

@@ -1,10 +1,11 @@
 //! Bucket documents, the lock clock and the event queue.
 
 use raft_types::current::{DocumentKind, Table};
-use raft_types::document::{DocumentKey, DocumentRecord};
-use raft_types::history::DroppedDocumentsKey;
+use raft_types::document::{DocumentKey, DocumentRecord, KINDS};
+use raft_types::history::{DroppedDocuments, DroppedDocumentsKey, HistoryKey};
 use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, KeyRange, LockClockKey};
 use raft_types::records::{BucketDocument, EventQueueRecord, EventsRecord};
+use raft_types::rules::dropped_with_bucket;
 use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, MillisUtc};
 
@@ -47,14 +48,18 @@ pub fn documents_of_kind(
         .collect())
 }
 
-/// The kinds of documents that the deletion of a restorable bucket dropped. `None` if they are unknown because it was
-/// deleted below feature level 8, and for a bucket that is live or has expired.
+/// The documents that a live or restorable bucket has lost. Below feature level 8, a live bucket reports none.
 #[doc(hidden)]
-pub fn dropped_documents(
-    tables: &impl ReadTables,
-    bucket: BucketId,
-) -> Result<Option<Vec<DocumentKind>>, Fault> {
-    Ok(rows::get(tables, &DroppedDocumentsKey { bucket })?.map(|row| row.kinds))
+pub fn dropped_documents(tables: &impl ReadTables, bucket: BucketId) -> Result<DroppedDocuments, Fault> {
+    if let Some(recorded) = rows::get(tables, &DroppedDocumentsKey { bucket })? {
+        return Ok(recorded);
+    }
+    let mut dropped = DroppedDocuments::default();
+    if rows::get(tables, &HistoryKey { bucket })?.is_some_and(|history| history.deleted.is_some()) {
+        let kinds = KINDS.iter().map(|&(kind, _)| kind);
+        dropped.possible = kinds.filter(|&kind| dropped_with_bucket(kind)).collect();
+    }
+    Ok(dropped)
 }
 
 /// The bucket that a custom host name is assigned to. It may have been deleted.

@@ -104,8 +104,8 @@ features! {
     Websites since 7: "static websites",
     /// Objects can be encrypted under named keys.
     NamedKeys since 7: "SSE-KMS",
-    /// The deletion of a restorable bucket records the kinds of documents that it drops.
-    DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had",
+    /// Deletions of restorable buckets and recoveries record the kinds of documents that they drop.
+    DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had, and publishing its website again keeps its access",
     /// `PutDocument` is refused until a rebuild is accepted, like the changes of other documents.
     RulesAwaitRebuild since 8: "replication rules cannot change until a rebuild is accepted",
 }

@@ -81,7 +81,7 @@ row! {
 }
 
 row! {
-    /// A restorable bucket that was deleted at feature level 8 or later.
+    /// A live or restorable bucket that was deleted, undeleted or recovered at feature level 8 or later.
     DroppedDocumentsKey in DroppedDocuments {
         /// The bucket.
         bucket: BucketId,

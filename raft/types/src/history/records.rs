@@ -57,10 +57,22 @@ record! {
 }
 
 record! {
-    /// The documents that the deletion of a bucket dropped. Their texts are not kept.
+    /// The documents that deletions or recoveries took from a bucket, and that were not stored again since. Their
+    /// texts are not kept.
+    #[derive(Default)]
     pub struct DroppedDocuments {
-        /// Empty if the bucket had none.
+        /// Those that it had, sorted.
         1 => kinds: Vec<DocumentKind>,
+        /// Those that it may have had at a deletion below feature level 8.
+        2 => possible: Vec<DocumentKind>,
+    }
+}
+
+impl DroppedDocuments {
+    /// Whether a document of this kind was dropped, or may have been.
+    #[must_use]
+    pub fn may_include(&self, kind: DocumentKind) -> bool {
+        self.kinds.contains(&kind) || self.possible.contains(&kind)
     }
 }
 

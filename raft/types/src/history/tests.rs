@@ -131,8 +131,9 @@ fn record_encoding_is_stable() {
     let key = "k".parse().unwrap();
     assert_record(&RemovalRecord { key }, "0a016b");
     let kinds = vec![DocumentKind::Notification, DocumentKind::Website];
-    assert_record(&DroppedDocuments { kinds }, "0809080b");
-    assert_record(&DroppedDocuments { kinds: Vec::new() }, "");
+    let possible = vec![DocumentKind::Replication];
+    assert_record(&DroppedDocuments { kinds, possible }, "0809080b100a");
+    assert_record(&DroppedDocuments::default(), "");
 }
 
 #[test]

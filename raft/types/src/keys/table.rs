@@ -111,7 +111,7 @@ extensible! {
         0x6b => TimeMarks,
         /// Snapshots of buckets.
         0x6c => Snapshots,
-        /// The kinds of documents that were dropped with each restorable bucket.
+        /// The kinds of documents that each bucket lost to a deletion or recovery.
         0x6d => DroppedDocuments,
         /// Notification, replication and website documents.
         0x70 => Documents,

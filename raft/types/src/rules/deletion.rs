@@ -22,8 +22,8 @@ pub enum TableDeletion {
     DroppedLater,
     /// Each document follows its [`DocumentDeletion`].
     ByKind,
-    /// Deletion writes them. Undelete or expiry removes them.
-    WhileDeleted,
+    /// Deletion writes them. An undeleted bucket keeps them, and expiry removes them.
+    FromDeletion,
     /// They stay even after expiry, until a job or an operator removes them.
     Outlives,
     /// Deletion changes state or counters in them, and undelete may too.
@@ -58,7 +58,7 @@ impl TableDeletion {
             Table::Transfers | Table::Sites | Table::SiteReports => Self::Dropped,
             Table::Skipped | Table::Origins => Self::DroppedLater,
             Table::BucketDocuments | Table::Documents => Self::ByKind,
-            Table::DroppedDocuments => Self::WhileDeleted,
+            Table::DroppedDocuments => Self::FromDeletion,
             Table::WebsiteHosts | Table::FeedEvents | Table::FormerRules => Self::Outlives,
             Table::Cluster
             | Table::Revisions

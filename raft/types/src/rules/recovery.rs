@@ -132,7 +132,9 @@ impl Table {
             Self::Tokens => OnRestore::Carried(Carried::JoinTokens),
             Self::Current | Self::Versions | Self::RemovedVersions => OnRestore::Carried(Carried::Objects),
             Self::Buckets => OnRestore::Carried(Carried::Buckets),
-            Self::BucketDocuments | Self::Documents => OnRestore::Carried(Carried::Documents),
+            Self::BucketDocuments | Self::Documents | Self::DroppedDocuments => {
+                OnRestore::Carried(Carried::Documents)
+            }
             Self::History => OnRestore::RolledBack(RolledBack::History),
             Self::Snapshots => OnRestore::RolledBack(RolledBack::Snapshots),
             Self::Uploads => OnRestore::RolledBack(RolledBack::Uploads),
@@ -181,8 +183,7 @@ impl Table {
             | Self::Tracked
             | Self::Pending
             | Self::Received
-            | Self::SiteReports
-            | Self::DroppedDocuments => OnRestore::Bookkeeping,
+            | Self::SiteReports => OnRestore::Bookkeeping,
         }
     }
 

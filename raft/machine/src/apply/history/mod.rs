@@ -8,8 +8,7 @@ mod snapshot;
 use raft_types::BucketId;
 use raft_types::current::{DocumentKind, Feature, Outcome, Rejection, Table};
 use raft_types::history::{
-    ChangeHistory, DeletedBucket, DroppedDocuments, DroppedDocumentsKey, HistoryChange, HistoryKey,
-    HistoryRecord, MAX_WINDOW, Schedule, Window,
+    ChangeHistory, DeletedBucket, HistoryChange, HistoryKey, HistoryRecord, MAX_WINDOW, Schedule, Window,
 };
 use raft_types::records::BucketRecord;
 
@@ -17,8 +16,8 @@ use super::bucket;
 use super::context::Context;
 use super::numbered::required;
 use super::stop::Stop;
+use crate::history;
 use crate::port::ReadTables;
-use crate::{history, queries};
 
 pub(super) fn change<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -71,14 +70,9 @@ pub(super) fn mark_deleted<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     record: BucketRecord,
-    dropped: Vec<DocumentKind>,
+    dropped: &[DocumentKind],
 ) -> Result<(), Stop> {
-    if queries::has_feature(&*context.tx, Feature::DroppedDocuments)? {
-        context.put(
-            &DroppedDocumentsKey { bucket },
-            &DroppedDocuments { kinds: dropped },
-        );
-    }
+    super::dropped::record(context, bucket, dropped)?;
     let deleted = Box::new(DeletedBucket {
         record,
         time: context.now,
@@ -86,25 +80,14 @@ pub(super) fn mark_deleted<T: ReadTables>(
     configure(context, bucket, |history| history.deleted = Some(deleted))
 }
 
-/// Reverses [`mark_deleted`].
+/// Reverses [`mark_deleted`], but keeps the record of dropped documents.
 pub(super) fn mark_live<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
 ) -> Result<(), Stop> {
-    forget_dropped(context, bucket)?;
+    // A deletion below level 8 left no record, and only the deleted state shows that documents may be lost.
+    super::dropped::record(context, bucket, &[])?;
     configure(context, bucket, |history| history.deleted = None)
-}
-
-/// Writes nothing without a row, so that commands of earlier levels count the same against the row limit.
-pub(super) fn forget_dropped<T: ReadTables>(
-    context: &mut Context<'_, '_, T>,
-    bucket: BucketId,
-) -> Result<(), Stop> {
-    let key = DroppedDocumentsKey { bucket };
-    if context.get(&key)?.is_some() {
-        context.delete(&key);
-    }
-    Ok(())
 }
 
 /// Applies the default window to a bucket without its own. Writes nothing in a cluster that never had a default.

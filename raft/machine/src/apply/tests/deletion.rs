@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_types::commands::{
-    BucketTarget, ConfigureBucket, DeleteBucket, SaveTransfer, SetBucketOwner, TransferChange,
+    BucketTarget, ConfigureBucket, DeleteBucket, RaiseFeatureLevel, SaveTransfer, SetBucketOwner,
+    TransferChange,
 };
 use raft_types::current::{Command, DocumentKind, Outcome, Row, Table};
 use raft_types::document::{DocumentKey, DocumentRecord, PutDocument};
@@ -17,7 +18,7 @@ use raft_types::replication::{
 };
 use raft_types::rules::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
 use raft_types::website::AssignHost;
-use raft_types::{ClusterId, Committed, FeatureLevel, Record, VersionId};
+use raft_types::{BucketId, ClusterId, Committed, FeatureLevel, Record, VersionId};
 
 use super::fixture::{MIB, Machine, key};
 use super::history::{HOUR, expire, set_window};
@@ -78,8 +79,15 @@ fn stored_kinds(machine: &Machine) -> Vec<DocumentKind> {
     })
 }
 
-fn dropped_kinds(machine: &Machine) -> Option<Vec<DocumentKind>> {
+fn dropped(machine: &Machine) -> DroppedDocuments {
     queries::dropped_documents(&machine.tables, machine.bucket).unwrap()
+}
+
+fn known(kinds: &[DocumentKind]) -> DroppedDocuments {
+    DroppedDocuments {
+        kinds: kinds.to_vec(),
+        possible: Vec::new(),
+    }
 }
 
 fn delete_bucket(machine: &mut Machine) {
@@ -267,7 +275,7 @@ fn every_table_follows_its_deletion_rule() {
         let is_exercised = match rule {
             TableDeletion::Independent => true,
             TableDeletion::Empty => !rows(&undelete.filled, table).is_empty(),
-            TableDeletion::WhileDeleted => !deleted.is_empty(),
+            TableDeletion::FromDeletion => !deleted.is_empty(),
             _ => !before.is_empty(),
         };
         assert!(is_exercised, "{table:?} has no row; add one in `fill_bucket`");
@@ -283,7 +291,7 @@ fn every_table_follows_its_deletion_rule() {
             TableDeletion::Dropped => deleted.is_empty() && ends_empty,
             TableDeletion::DroppedLater => deleted == before && ends_empty,
             TableDeletion::ByKind => undeleted == deleted && expired.is_empty(),
-            TableDeletion::WhileDeleted => before.is_empty() && ends_empty,
+            TableDeletion::FromDeletion => before.is_empty() && undeleted == deleted && expired.is_empty(),
             TableDeletion::Outlives => is_unchanged && expired == before,
             TableDeletion::Updated => deleted != before && !deleted.is_empty() && !undeleted.is_empty(),
             TableDeletion::Independent => is_unchanged,
@@ -300,7 +308,7 @@ fn every_document_kind_follows_its_deletion_rule() {
     let mut machine = with_documents(FeatureLevel::NEWEST, DocumentKind::ALL);
     assert_eq!(stored_kinds(&machine), DocumentKind::ALL);
     delete_bucket(&mut machine);
-    assert_eq!(dropped_kinds(&machine), Some(kinds_where(dropped_with_bucket)));
+    assert_eq!(dropped(&machine), known(&kinds_where(dropped_with_bucket)));
     undelete_bucket(&mut machine, "bucket");
     assert_eq!(
         stored_kinds(&machine),
@@ -308,7 +316,6 @@ fn every_document_kind_follows_its_deletion_rule() {
     );
 
     delete_bucket(&mut machine);
-    assert_eq!(dropped_kinds(&machine), Some(Vec::new()));
     undelete_bucket(&mut machine, "renamed");
     let kept = kinds_where(|kind| DocumentDeletion::of(kind) == DocumentDeletion::Kept);
     assert_eq!(stored_kinds(&machine), kept);
@@ -326,14 +333,44 @@ fn every_document_kind_follows_its_owner_rule() {
 }
 
 #[test]
+fn dropped_documents_accumulate_until_stored_again() {
+    let mut machine = with_documents(FeatureLevel::NEWEST, &[DocumentKind::Cors, DocumentKind::Website]);
+    delete_bucket(&mut machine);
+    undelete_bucket(&mut machine, "renamed");
+    assert_eq!(dropped(&machine), known(&[DocumentKind::Website]));
+
+    machine.done(put_document(&machine, DocumentKind::Notification, "text"));
+    delete_bucket(&mut machine);
+    undelete_bucket(&mut machine, "bucket");
+    machine.done(put_document(&machine, DocumentKind::Website, ""));
+    assert_eq!(
+        dropped(&machine),
+        known(&[DocumentKind::Notification, DocumentKind::Website])
+    );
+
+    machine.done(put_document(&machine, DocumentKind::Website, "text"));
+    assert_eq!(dropped(&machine), known(&[DocumentKind::Notification]));
+}
+
+#[test]
 fn dropped_documents_are_recorded_from_level_8() {
-    for (level, recorded) in [(7, None), (8, Some(vec![DocumentKind::Website]))] {
-        let mut machine = with_documents(FeatureLevel(level), &[DocumentKind::Cors, DocumentKind::Website]);
-        delete_bucket(&mut machine);
-        assert_eq!(dropped_kinds(&machine), recorded);
-        undelete_bucket(&mut machine, "bucket");
-        assert_eq!(stored_kinds(&machine), [DocumentKind::Cors]);
-    }
+    let mut machine = with_documents(FeatureLevel(7), &[DocumentKind::Cors, DocumentKind::Website]);
+    delete_bucket(&mut machine);
+    undelete_bucket(&mut machine, "bucket");
+    assert_eq!(stored_kinds(&machine), [DocumentKind::Cors]);
+    delete_bucket(&mut machine);
+    assert!(rows(&machine.tables, Table::DroppedDocuments).is_empty());
+
+    let raise = RaiseFeatureLevel {
+        level: FeatureLevel(8),
+        known_to: vec![machine.session.id],
+    };
+    machine.done(Command::RaiseFeatureLevel(raise));
+    undelete_bucket(&mut machine, "bucket");
+    assert_eq!(dropped(&machine).possible, kinds_where(dropped_with_bucket));
+    assert!(dropped(&machine).kinds.is_empty());
+    machine.done(put_document(&machine, DocumentKind::Website, "text"));
+    assert!(!dropped(&machine).may_include(DocumentKind::Website));
 }
 
 #[test]
@@ -341,12 +378,12 @@ fn a_bucket_without_history_leaves_no_documents() {
     let mut machine = Machine::ready();
     add_documents(&mut machine, DocumentKind::ALL);
     delete_bucket(&mut machine);
-    assert_eq!(dropped_kinds(&machine), None);
+    assert_eq!(dropped(&machine), known(&[]));
     assert!(stored_kinds(&machine).is_empty());
 }
 
 #[test]
-fn undelete_by_a_rebuild_forgets_dropped_documents() {
+fn undelete_by_a_rebuild_remembers_dropped_documents() {
     let mut machine = with_documents(FeatureLevel::NEWEST, DocumentKind::ALL);
     let bucket = machine.bucket;
     let record = queries::bucket(&machine.tables, bucket).unwrap().unwrap();
@@ -355,7 +392,10 @@ fn undelete_by_a_rebuild_forgets_dropped_documents() {
     let step = RecoveryStep::Undelete(Box::new(Undelete::Bucket(bucket, record, documents)));
     let (outcomes, tables) = machine.recover_copy([step]);
     assert_eq!(outcomes, [Outcome::Done]);
-    assert_eq!(queries::dropped_documents(&tables, bucket).unwrap(), None);
+    assert_eq!(
+        queries::dropped_documents(&tables, bucket).unwrap(),
+        known(&kinds_where(dropped_with_bucket))
+    );
 }
 
 fn assert_breaks_i26<K: Row>(machine: &Machine, row: &K, record: &K::Record) {
@@ -370,11 +410,13 @@ fn i26_finds_rows_that_match_no_deletion() {
         let mut machine = with_documents(FeatureLevel(level), &[DocumentKind::Cors]);
         let bucket = machine.bucket;
         let row = DroppedDocumentsKey { bucket };
-        assert_breaks_i26(&machine, &row, &DroppedDocuments { kinds: Vec::new() });
+        machine.done(put_document(&machine, DocumentKind::Website, "text"));
+        assert_breaks_i26(&machine, &row, &known(&[DocumentKind::Website]));
+        let orphan = DroppedDocumentsKey { bucket: BucketId(99) };
+        assert_breaks_i26(&machine, &orphan, &known(&[]));
 
         delete_bucket(&mut machine);
-        let kinds = vec![wrong_kind];
-        assert_breaks_i26(&machine, &row, &DroppedDocuments { kinds });
+        assert_breaks_i26(&machine, &row, &known(&[wrong_kind]));
         let kind = DocumentKind::Website;
         let document = DocumentRecord {
             text: "text".to_owned(),

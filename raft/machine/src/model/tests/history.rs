@@ -131,7 +131,8 @@ impl Oracle {
             };
             assert_eq!(settings, expected.settings);
             let dropped = queries::dropped_documents(&self.tables, bucket).unwrap();
-            assert_eq!(dropped, expected.dropped);
+            assert_eq!(BTreeSet::from_iter(dropped.kinds), expected.dropped);
+            assert_eq!(BTreeSet::from_iter(dropped.possible), expected.possibly_dropped);
             let snapshots = history::snapshots(&self.tables, bucket).unwrap();
             assert_eq!(
                 snapshots.into_iter().collect::<BTreeMap<_, _>>(),
@@ -274,12 +275,8 @@ fn histories_reach_dropped_documents() {
     for _ in 0..200 {
         let mut run = History::with_window();
         run.run_features(history_steps(20).new_tree(&mut runner).unwrap().current());
-        let mut recorded = run
-            .model
-            .histories
-            .values()
-            .filter_map(|history| history.dropped.as_ref());
-        if recorded.any(|kinds| !kinds.is_empty()) {
+        let mut histories = run.model.histories.values();
+        if histories.any(|history| !history.dropped.is_empty()) {
             Oracle::check(&run.log, [0; WORDS]);
             return;
         }
