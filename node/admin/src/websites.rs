@@ -21,8 +21,8 @@ use crate::history::shared::{as_owner, gateway_failed};
 use crate::service::{fault, require};
 
 const MAX_HOSTS: usize = 1_000;
-const KEPT_ACCESS: &str = "access stays as it is, because the bucket already has public objects, or too many keys to \
-                           check; to let everyone read all objects, add --public";
+const KEPT_ACCESS: &str = "access stays as it is, because the bucket may have been a website before an \
+                           undelete or restore; to let everyone read all objects, add --public";
 
 #[tonic::async_trait]
 impl Websites for Administrator {

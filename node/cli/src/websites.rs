@@ -19,7 +19,7 @@ pub(crate) enum WebsiteCommand {
         /// The page for missing and denied objects. If omitted, the current one stays; an empty value removes it.
         #[arg(long, value_name = "KEY")]
         error: Option<String>,
-        /// Let everyone read all objects of an existing website or a partly public bucket. If omitted, its access stays as it is.
+        /// Let everyone read all objects of an existing, undeleted or restored website. If omitted, its access stays as it is.
         #[arg(long)]
         public: bool,
     },

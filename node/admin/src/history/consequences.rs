@@ -3,13 +3,12 @@
 use api_admin::port::Error;
 use api_admin::proto::{RestorePlan, RulesAtDeletion};
 use api_s3::documents::{Policy, PublicAccessBlock};
-use node_storage::objects::{Gateway, UsableBucket};
+use node_storage::objects::{Gateway, UNRECORDED_WEBSITE_ADVICE, UsableBucket};
 use raft::View;
 use raft_machine::{history, queries};
-use raft_types::current::DocumentKind;
+use raft_types::current::{DocumentKind, Feature};
 use raft_types::document::KINDS;
 use raft_types::records::{AclGrant, Versioning};
-use raft_types::rules::dropped_with_bucket;
 
 use super::shared::gateway_failed;
 use crate::service::fault;
@@ -130,23 +129,23 @@ fn add_returning_rules(
 }
 
 fn dropped_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Error> {
-    let known = queries::dropped_documents(tables, bucket.id).map_err(fault)?;
-    let article = if known.is_some() { "the" } else { "any" };
-    let kinds: Vec<DocumentKind> = known.unwrap_or_else(|| {
-        let all = KINDS.iter().map(|(kind, _)| *kind);
-        all.filter(|kind| dropped_with_bucket(*kind)).collect()
-    });
+    let dropped = queries::dropped_documents(tables, bucket.id).map_err(fault)?;
     let mut warnings = Vec::new();
-    if !kinds.is_empty() {
-        let names: Vec<String> = kinds.iter().copied().map(rules_name).collect();
-        warnings.push(format!(
-            "{article} {} were deleted with the bucket, and stay off until you store them again",
-            names.join(" and ")
-        ));
+    for (article, kinds) in [("the", &dropped.kinds), ("any", &dropped.possible)] {
+        if !kinds.is_empty() {
+            let names: Vec<String> = kinds.iter().copied().map(rules_name).collect();
+            warnings.push(format!(
+                "{article} {} that the bucket had stay off until you store them again",
+                names.join(" and ")
+            ));
+        }
     }
-    if kinds.contains(&DocumentKind::Website) {
-        let warning = "PutBucketWebsite turns a website on again and changes no access; `holdfast admin buckets \
-                       website publish` opens every object if none is public";
+    if dropped.may_include(DocumentKind::Website) {
+        let warning = if queries::has_feature(tables, Feature::DroppedDocuments).map_err(fault)? {
+            "`holdfast admin buckets website publish` turns a website on again, and changes no access without --public"
+        } else {
+            UNRECORDED_WEBSITE_ADVICE
+        };
         warnings.push(warning.to_owned());
     }
     Ok(warnings)

@@ -7,7 +7,7 @@ use api_s3::port::{BucketName, BucketSettings, Error};
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_admin::websites::describe;
-use node_storage::objects::may_have_visitors;
+use node_storage::objects::may_have_lost_website;
 use raft_machine::queries;
 use raft_types::current::DocumentKind;
 
@@ -20,10 +20,7 @@ use crate::store::buckets::WebsiteForm;
 
 const UNPUBLISH: &str = "The website's configuration and its policy statement are deleted. Other public statements and ACLs stay.";
 
-/// How many keys the page searches for a public ACL.
-const KEYS_SEARCHED: usize = 256;
-
-/// The site, its configuration, and whether the form proposes to open every object.
+/// The site, its configuration, and whether the bucket may have lost an earlier one.
 fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<(BucketWebsite, Website, bool), Problem> {
     let tables = view.context.tables();
     let bucket = raft_types::BucketName::new(view.bucket.as_str()).map_err(Problem::internal)?;
@@ -32,21 +29,22 @@ fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<(BucketWebsi
     let site = describe(&tables, view.context.console.services.config()?, id).map_err(fault)?;
     let document = queries::document(&tables, id, DocumentKind::Website).map_err(fault)?;
     let website = document.and_then(|document| Website::parse(&document.text).ok());
-    let opens = !site.is_configured
-        && !may_have_visitors(&tables, id, &settings.documents, KEYS_SEARCHED).map_err(fault)?;
-    Ok((site, website.unwrap_or_default(), opens))
+    let was_site =
+        !site.is_configured && may_have_lost_website(&tables, id, &settings.documents).map_err(fault)?;
+    Ok((site, website.unwrap_or_default(), was_site))
 }
 
 pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
-    let (site, website, opens) = match load(view, settings) {
+    let (site, website, was_site) = match load(view, settings) {
         Ok(loaded) => loaded,
         Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
     };
     let fields = html! {
         (input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
         (input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
-        (checkbox("Let anyone read every object in this bucket without a key", "public", opens))
+        (checkbox("Let anyone read every object in this bucket without a key", "public", !site.is_configured && !was_site))
         p.hint { "Otherwise access stays as it is: visitors see what the policy or an ACL makes public." }
+        @if was_site { p.hint { "The box starts unchecked, because the bucket may have been a website before an undelete or restore." } }
     };
     let controls = html! {
         @if view.can(Permission::PutBucketWebsite) && view.can(Permission::PutBucketPolicy) {

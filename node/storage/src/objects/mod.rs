@@ -91,7 +91,7 @@ pub use granted::{Access, Granted, ReadGranted};
 pub use kms::{default_key_name, key_state};
 pub use memory::BodyBudget;
 pub use owners::Owners;
-pub use publish::may_have_visitors;
+pub use publish::{UNRECORDED_WEBSITE_ADVICE, may_have_lost_website};
 pub(crate) use rewrite::{RewriteError, StoredBody};
 pub use rights::BucketRights;
 pub use sessions::{SessionIssuer, SessionRequest, WebIdentity, policy_for};

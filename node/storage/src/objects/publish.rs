@@ -1,19 +1,14 @@
 //! Publishes a bucket as a website: its configuration, and one statement of its policy.
 
-use std::sync::Arc;
-
 use api_s3::documents::website::Website;
 use api_s3::documents::{BucketDocuments, MAX_POLICY_BYTES, Permission};
 use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
 use api_s3::s3::ErrorCode;
-use raft::View;
-use raft_machine::history::{PRESENT, Walk};
-use raft_machine::{Fault, queries};
-use raft_types::records::{AclGrant, BucketDocument, DocumentKind};
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::records::{BucketDocument, DocumentKind};
 use raft_types::{BucketId, current};
 use serde_json::{Value, json};
 
-use super::authorize::Guarded;
 use super::configuration::blocked;
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -21,8 +16,11 @@ use crate::metadata::RequestView;
 
 const SID: &str = "PublishWebsite";
 const WEBSITE: current::DocumentKind = current::DocumentKind::Website;
-/// How many keys `publish` searches for a public ACL.
-const KEYS_SEARCHED: usize = 100_000;
+
+/// The warning for a website that was dropped below feature level 8.
+pub const UNRECORDED_WEBSITE_ADVICE: &str = "turn a website on again with `aws s3 website s3://BUCKET \
+    --index-document index.html`, which changes no access; the feature level is below 8, so `holdfast admin buckets \
+    website publish` may take it for a new site and open every object";
 
 /// What happens to the website's statement.
 #[derive(Clone, Copy, PartialEq)]
@@ -67,47 +65,25 @@ fn having_seen(caller: &Caller, text: &str) -> Caller {
     caller.clone().with_context(context)
 }
 
-/// Whether anonymous clients may already read some objects, through the policy or object ACLs. Such a bucket may be a
-/// partly public site whose configuration was deleted with it. Also true if that takes more than `keys` keys to rule out.
-pub fn may_have_visitors(
-    tables: &View,
+/// Whether a deletion or recovery may have dropped the bucket's website, so that publishing must keep its access.
+///
+/// Below feature level 8 nothing records that, and the only sign is a policy that allows anonymous reads.
+pub fn may_have_lost_website(
+    tables: &impl ReadTables,
     bucket: BucketId,
     documents: &BucketDocuments,
-    keys: usize,
 ) -> Result<bool, Fault> {
+    if queries::has_feature(tables, current::Feature::DroppedDocuments)? {
+        return Ok(queries::dropped_documents(tables, bucket)?.may_include(WEBSITE));
+    }
     let policy = documents.policy.as_ref();
-    if policy.is_some_and(|policy| policy.may_allow_everyone(Permission::GetObject)) {
-        return Ok(true);
-    }
-    if !documents.uses_acls() {
-        return Ok(false);
-    }
-    let mut walk = Walk::new(tables, bucket, b"", PRESENT)?;
-    for _ in 0..=keys {
-        let Some(entry) = walk.next_key()? else {
-            return Ok(false);
-        };
-        let attributes = entry.then.as_ref().and_then(|object| object.record.attributes());
-        if attributes.is_some_and(|attributes| attributes.grants.iter().any(AclGrant::is_public)) {
-            break;
-        }
-    }
-    Ok(true)
-}
-
-async fn search_for_visitors(view: &RequestView, guarded: &Guarded) -> Result<bool, Error> {
-    let tables = view.tables().clone();
-    let bucket = guarded.bucket.id;
-    let documents = Arc::clone(&guarded.documents);
-    let search =
-        tokio::task::spawn_blocking(move || may_have_visitors(&tables, bucket, &documents, KEYS_SEARCHED));
-    search.await.map_err(|_| Error::Internal)?.map_err(state_fault)
+    Ok(policy.is_some_and(|policy| policy.may_allow_everyone(Permission::GetObject)))
 }
 
 impl Gateway {
     /// Sets a website's documents and, with `make_public`, lets everyone read its objects. If that is unset, only a
-    /// new website is opened, unless it [may have visitors](may_have_visitors). Returns whether that exception applied.
-    /// A policy from the settings is left as it is.
+    /// new website is opened, unless the bucket [may have lost one](may_have_lost_website). Returns whether that
+    /// exception applied. A policy from the settings is left as it is.
     ///
     /// An empty `index` and an absent `error` keep the stored documents. An empty `error` removes that document.
     #[doc(hidden)]
@@ -131,12 +107,19 @@ impl Gateway {
             let message = "Give the error document's key without a leading slash, such as 404.html.";
             return Err(Error::refused(ErrorCode::InvalidArgument, message));
         }
-        let stored = view.decide(guarded.bucket.id, |view, id| {
-            let document = queries::document(view.tables(), *id, WEBSITE).map_err(state_fault)?;
-            let declaration = queries::declaration(view.tables(), *id).map_err(state_fault)?;
-            Ok((document.map(|old| old.text).unwrap_or_default(), declaration))
+        let stored = view.decide(guarded, |view, guarded| {
+            let id = guarded.bucket.id;
+            let document = queries::document(view.tables(), id, WEBSITE).map_err(state_fault)?;
+            let declaration = queries::declaration(view.tables(), id).map_err(state_fault)?;
+            let was_site =
+                may_have_lost_website(view.tables(), id, &guarded.documents).map_err(state_fault)?;
+            Ok((
+                document.map(|old| old.text).unwrap_or_default(),
+                declaration,
+                was_site,
+            ))
         });
-        let (old, declaration) = stored.await?.1;
+        let (guarded, (old, declaration, was_site)) = stored.await?;
         let website = Website::parse(&old).unwrap_or_default();
         let index = match index {
             "" => website.index().unwrap_or("index.html"),
@@ -146,8 +129,7 @@ impl Gateway {
         let website = website.with_documents(index, error)?.to_xml();
         let old_policy = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
         let is_declared = declaration.kinds.contains(&DocumentKind::Policy);
-        let keeps_access =
-            make_public.is_none() && old.is_empty() && search_for_visitors(&view, &guarded).await?;
+        let keeps_access = make_public.is_none() && old.is_empty() && was_site;
         let edit = match make_public {
             Some(true) => Some(Edit::Replace),
             None if old.is_empty() && !keeps_access => Some(Edit::AddIfAbsent),
@@ -210,5 +192,29 @@ impl Gateway {
         };
         let resource = Resource::bucket(bucket.clone(), permission);
         Box::pin(self.configure_bucket(view, caller, resource, change)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_machine::MemoryTables;
+
+    use super::*;
+
+    #[test]
+    fn below_level_8_a_public_policy_counts_as_a_lost_website() {
+        // Empty tables have no features.
+        let tables = MemoryTables::new();
+        let policy = BucketDocument {
+            kind: DocumentKind::Policy,
+            text: edited_policy("", &BucketName::new("site").unwrap(), Edit::Replace).unwrap(),
+        };
+        for (stored, expected) in [(Vec::new(), false), (vec![policy], true)] {
+            let documents = BucketDocuments::parse("site", stored).unwrap();
+            assert_eq!(
+                may_have_lost_website(&tables, BucketId(1), &documents).unwrap(),
+                expected
+            );
+        }
     }
 }
