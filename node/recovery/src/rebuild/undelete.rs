@@ -5,14 +5,16 @@
 
 use node_storage::rows;
 use raft::View;
-use raft_machine::apply::{RecoveryStep, Undelete};
+use raft_machine::apply::{RecoveryStep, Revocation, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
 use raft_machine::{Fault, listed};
 use raft_types::commands::{NewReplica, NewShard};
+use raft_types::document::KINDS;
 use raft_types::keys::{PartKey, TransferKey};
 use raft_types::records::{
     BlobContent, BucketRecord, Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName,
 };
+use raft_types::rules::dropped_with_bucket;
 use raft_types::{AttemptAddress, BlobId, BucketId, ObjectKey, TransferId};
 
 use super::backup::{Backup, have_replicas, is_readable, later_replicas, later_shards, listed_replica};
@@ -83,6 +85,19 @@ fn check_keys(earlier: &View, now: &View) -> Result<(), RebuildError> {
     Ok(())
 }
 
+/// Records the documents that do not return. A destroyed bucket has no such record of its own.
+fn record_dropped(draft: &mut Draft, earlier: &View, bucket: BucketId) -> Result<(), RebuildError> {
+    let dropped = queries::dropped_documents(earlier, bucket)?;
+    for &(kind, _) in KINDS {
+        let was_stored = queries::document(earlier, bucket, kind)?.is_some();
+        if dropped_with_bucket(kind) && (was_stored || dropped.may_include(kind)) {
+            let step = RecoveryStep::Revoke(Box::new(Revocation::Rules(bucket, kind)));
+            draft.apply(step, "a dropped document")?;
+        }
+    }
+    Ok(())
+}
+
 fn bring_back_bucket(
     draft: &mut Draft,
     earlier: &View,
@@ -106,6 +121,7 @@ fn bring_back_bucket(
     }
     let row = || Undelete::Bucket(bucket, record.clone(), documents.clone());
     draft.repeat(|| RecoveryStep::Undelete(Box::new(row())), &record.name)?;
+    record_dropped(draft, earlier, bucket)?;
     for (transfer, row) in queries::transfers_of(earlier, bucket, &record)? {
         put_back(draft, Undelete::Transfer(TransferKey { bucket, transfer }, row))?;
     }

@@ -1,6 +1,6 @@
 //! Applies each document kind's restore rule.
 
-use node_storage::objects::default_key_name;
+use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
@@ -111,6 +111,14 @@ impl Comparison<'_> {
         kind: DocumentKind,
     ) -> Result<(), RebuildError> {
         let Some(ours) = queries::document(&self.draft.view(), bucket, kind)? else {
+            let was_added = later.is_some()
+                && (text(&self.later, bucket, kind)?.is_some()
+                    || queries::dropped_documents(&self.later, bucket)?
+                        .kinds
+                        .contains(&kind));
+            if was_added {
+                self.drop_document(bucket, kind)?;
+            }
             return Ok(());
         };
         let is_unchanged = later.is_some() && text(&self.later, bucket, kind)? == Some(ours.text);
@@ -119,6 +127,14 @@ impl Comparison<'_> {
         }
         let what = format!("the earlier {} of bucket {}", kind.description(), record.name);
         self.report.revoked.insert(what);
+        self.drop_document(bucket, kind)
+    }
+
+    fn drop_document(&mut self, bucket: BucketId, kind: DocumentKind) -> Result<(), RebuildError> {
+        let is_recorded = queries::has_feature(&self.draft.view(), Feature::DroppedDocuments)?;
+        if kind == DocumentKind::Website && !is_recorded {
+            self.report.warnings.insert(UNRECORDED_WEBSITE_ADVICE.to_owned());
+        }
         self.revoke(Revocation::Rules(bucket, kind))
     }
 }

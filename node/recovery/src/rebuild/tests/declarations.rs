@@ -1,7 +1,7 @@
 //! Restores and rebuilds do what each table and document kind declares.
 
 use raft::View;
-use raft_machine::{Cursor, ReadTables};
+use raft_machine::{Cursor, ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket, ControlJob, JobChange};
 use raft_types::current::{DocumentKind, Table};
@@ -121,6 +121,9 @@ async fn restore_treats_each_document_as_declared_and_names_it() {
             };
             let text = documents::text(&draft.view(), BUCKET, kind).unwrap();
             assert_eq!(text.unwrap_or_default(), expected, "{kind:?}");
+            let dropped = queries::dropped_documents(&draft.view(), BUCKET).unwrap();
+            let is_dropped = kind.on_restore() == DocumentOnRestore::Dropped;
+            assert_eq!(dropped.may_include(kind), is_dropped, "{kind:?}");
             let what = format!("{} of bucket", kind.description());
             let is_taken_back = report.taken_back.iter().any(|line| line.contains(&what));
             assert_eq!(is_taken_back, expected != later, "{kind:?}: {report:?}");
