@@ -1,6 +1,7 @@
 """A small static site in a browser."""
 
 import mimetypes
+import time
 
 import pytest
 from browser import expect
@@ -52,6 +53,21 @@ def test_console_keeps_the_access_of_an_existing_website(ui, s3, bucket):
     ui.open(f"properties?bucket={bucket}")
     ui.act("Publish", "Website published.", fields={"error": "404.html"})
     assert s3.get_bucket_website(Bucket=bucket)["ErrorDocument"] == {"Key": "404.html"}
+    assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
+
+
+def test_console_keeps_the_access_of_an_undeleted_website(ui, cluster, s3, bucket):
+    cluster.admin("buckets", "history", "set", bucket, "--window", "1h", "--yes")
+    s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
+    s3.put_object(Bucket=bucket, Key="private", Body=b"data")
+    time.sleep(1)  # History goes by whole seconds.
+    at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    s3.delete_object(Bucket=bucket, Key="private")
+    s3.delete_bucket(Bucket=bucket)
+    cluster.admin("undelete", bucket, "--at", at, "--bucket-only", "--yes")
+    ui.open(f"properties?bucket={bucket}")
+    expect(ui.page.locator("body")).to_contain_text("may have been a website")
+    ui.act("Publish", "Website published.", fields={})
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
 

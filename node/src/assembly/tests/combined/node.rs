@@ -314,7 +314,8 @@ impl Node {
         let mut headers = sigv4::headers(headers);
         headers.insert("host", "localhost".parse().unwrap());
         headers.insert("content-length", body.len().into());
-        if method == "PUT" && !body.is_empty() && !target.contains("uploadId") {
+        let is_whole_put = method == "PUT" && !body.is_empty() && !target.contains("uploadId");
+        if is_whole_put || target.ends_with("?delete=") {
             headers.insert(
                 "x-amz-checksum-sha256",
                 BASE64_STANDARD.encode(Sha256::digest(body)).parse().unwrap(),

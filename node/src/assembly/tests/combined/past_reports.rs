@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use api_admin::proto::BucketOwner;
 use api_admin::proto::tenants_client::TenantsClient;
+use api_admin::proto::websites_client::WebsitesClient;
+use api_admin::proto::{BucketOwner, PublishWebsiteRequest};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::past::PAST;
-use super::world::World;
+use super::recoveries::until;
+use super::world::{DAY, World};
 
 const PUBLIC_ACL: [(&str, &str); 1] = [("x-amz-acl", "public-read")];
 const WEBSITE: &[u8] =
@@ -91,27 +93,146 @@ fn ransomware_steps_work_after_the_name_was_reused() {
     assert_eq!(world.get("/recovered/key").text(), "secret");
 }
 
+fn is_opened(world: &World, bucket: &str) -> bool {
+    world
+        .get(&format!("/{bucket}?policy="))
+        .text()
+        .contains("PublishWebsite")
+}
+
+/// The site is off. Publishing it opens nothing and says so, until `--public` is given.
+fn assert_publish_keeps_access(world: &mut World, bucket: &str) {
+    let website = format!("/{bucket}?website=");
+    assert_eq!(world.get(&website).status, 404);
+    let mut request = PublishWebsiteRequest::default();
+    request.bucket = bucket.to_owned();
+    let done = world.call_admin(async |node| {
+        WebsitesClient::new(node.channel())
+            .publish_website(request)
+            .await
+            .unwrap()
+    });
+    assert!(!is_opened(world, bucket));
+    world.get(&website).ok();
+    let warning = done.metadata().get("holdfast-warning").unwrap();
+    assert!(warning.to_str().unwrap().contains("access stays"));
+    world.admin(&format!("buckets website publish {bucket} --public"));
+    assert!(is_opened(world, bucket));
+}
+
+/// Makes the emptied bucket `team` a website, deletes it, and brings it back as `name` with its object.
+fn undelete_site(world: &mut World, at: Timestamp, name: &str) {
+    world.send("PUT /team?website=", &[], WEBSITE).ok();
+    world.send("DELETE /team", &[], b"").ok();
+    let mut line = format!("undelete team --at {at} --bucket-only --yes");
+    if name != "team" {
+        line = format!("{line} --as {name}");
+    }
+    assert!(warns(&world.admin(&line), "no access without --public"));
+    world
+        .restore_objects(json!({"bucket": name, "at_ms": at.as_millisecond()}))
+        .unwrap();
+}
+
 #[test]
-fn publishing_an_undeleted_site_opens_nothing() {
+fn publishing_an_undeleted_private_or_acl_site_opens_nothing() {
     for by_acl in [false, true] {
         let (mut world, at) = emptied(if by_acl { &PUBLIC_ACL } else { &[] });
-        if !by_acl {
-            open_key(&world);
-        }
-        world.send("PUT /team?website=", &[], WEBSITE).ok();
-        world.send("DELETE /team", &[], b"").ok();
-        world.admin(&format!("undelete team --at {at} --bucket-only --yes"));
-        world
-            .restore_objects(json!({"bucket": "team", "at_ms": at.as_millisecond()}))
-            .unwrap();
-        for (option, is_opened) in [("", false), (" --public", true)] {
-            world.admin(&format!("buckets website publish team{option}"));
-            assert_eq!(
-                world.get("/team?policy=").text().contains("PublishWebsite"),
-                is_opened
-            );
-        }
+        undelete_site(&mut world, at, "team");
+        assert_publish_keeps_access(&mut world, "team");
     }
+}
+
+#[test]
+fn publishing_an_undeleted_site_opens_nothing_under_any_name() {
+    for name in ["team", "recovered"] {
+        let (mut world, at) = emptied(&[]);
+        open_key(&world);
+        undelete_site(&mut world, at, name);
+        assert_publish_keeps_access(&mut world, name);
+    }
+}
+
+#[test]
+fn publishing_a_site_that_a_rebuild_undeleted_opens_nothing() {
+    // This seed has a restore window and no history, so the deletion destroys the bucket.
+    let mut world = World::new(2);
+    world.send("PUT /team", &[], b"").ok();
+    world.send("PUT /team?website=", &[], WEBSITE).ok();
+    world.settle();
+    let before = world.moment();
+    world.advance(DAY / 24);
+    world.send("DELETE /team", &[], b"").ok();
+    world.node = None;
+    world.run_rebuild(&until(&before));
+    assert_publish_keeps_access(&mut world, "team");
+}
+
+#[test]
+fn publishing_opens_a_bucket_that_lost_no_website() {
+    for is_undeleted in [false, true] {
+        let (mut world, at) = emptied(&[]);
+        open_key(&world);
+        if is_undeleted {
+            world.send("DELETE /team", &[], b"").ok();
+            world.admin(&format!("undelete team --at {at} --bucket-only --yes"));
+        }
+        world.send("PUT /team/key", &PUBLIC_ACL, b"page").ok();
+        world.admin("buckets website publish team");
+        assert!(is_opened(&world, "team"));
+    }
+}
+
+#[test]
+fn preview_checks_the_owners_quota() {
+    let (mut world, at) = emptied(&[]);
+    world.send("PUT /other", &[], b"").ok();
+    world.send("PUT /other/key", &[], b"four").ok();
+    world.admin("users create ann --quota 9");
+    for bucket in ["team", "other"] {
+        world.admin(&format!("buckets set-owner {bucket} ann"));
+    }
+    let preview = format!("undelete team --at {at} --dry-run");
+    let refusal = crate::cli::captured::run(&world.admin_line(&preview)).unwrap_err();
+    assert!(
+        refusal.contains("user's quota") && refusal.contains("would reach 10 B"),
+        "{refusal}"
+    );
+    world.admin("users update ann --quota 10");
+    assert_eq!(world.admin(&preview)["restored"], 1);
+}
+
+#[test]
+fn preview_sums_two_pages_against_the_quota() {
+    let mut world = World::new(PAST);
+    world.config["buckets"] = json!([{"name": "team", "quota_bytes": 15}]);
+    world.reload();
+    let versioning = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    world.send("PUT /team?versioning=", &[], versioning).ok();
+    for key in ["a", "z"] {
+        world.send(&format!("PUT /team/{key}"), &[], b"four").ok();
+    }
+    world.advance(Duration::from_secs(1));
+    let at = Timestamp::from_millisecond(world.now().cast_signed()).unwrap();
+    // Delete markers fill a page between the two objects much faster than writes would.
+    let between = (0..1024).map(|number| format!("m{number}"));
+    let keys = between.chain(["a", "z"].map(str::to_owned));
+    let targets: Vec<_> = keys
+        .map(|key| format!("<Object><Key>{key}</Key></Object>"))
+        .collect();
+    for batch in targets.chunks(1000) {
+        let body = format!("<Delete>{}</Delete>", batch.concat());
+        world.send("POST /team?delete=", &[], body.as_bytes()).ok();
+    }
+    world.advance(Duration::from_secs(1));
+
+    let preview = world.admin_line(&format!("undelete team --at {at} --dry-run"));
+    let refusal = crate::cli::captured::run(&preview).unwrap_err();
+    assert!(refusal.contains("would reach 16 B"), "{refusal}");
+    let request = json!({"bucket": "team", "at_ms": at.as_millisecond()});
+    let first_page = world.restore_objects(request).unwrap();
+    assert_eq!(first_page.restored, 1);
+    assert!(first_page.next.is_some());
 }
 
 #[test]
