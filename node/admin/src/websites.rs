@@ -67,7 +67,7 @@ impl Websites for Administrator {
             None => None,
         };
         let host = request.host.to_ascii_lowercase();
-        let domain = service.config.lock().cluster.file.website_domain.clone();
+        let domain = service.config.lock().node.settings().website_domain.clone();
         let domain = domain.map(|domain| domain.to_ascii_lowercase());
         let command = service.query(move |tables| assignment(tables, host, bucket, domain.as_deref()));
         service.change_bucket(command.await?).await?;
@@ -124,7 +124,7 @@ pub fn describe(tables: &View, config: &LoadedConfig, id: BucketId) -> Result<Bu
 fn url(config: &LoadedConfig, bucket: &str) -> Option<String> {
     let config = config.lock();
     let scheme = config.node.server.tls.as_ref().map_or("http", |_| "https");
-    let domain = config.cluster.file.website_domain.as_ref()?;
-    let port = config.cluster.file.website_addr.as_ref()?.port;
+    let domain = config.node.settings().website_domain.as_ref()?;
+    let port = config.node.settings().website_addr.as_ref()?.port;
     Some(format!("{scheme}://{bucket}.{domain}:{port}/"))
 }

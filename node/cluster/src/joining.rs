@@ -2,7 +2,7 @@
 //!
 //! With `cluster.discovery`, the token is derived from the cluster secret, and the members keep it in the log.
 
-use node_config::{ClusterConfig, Config, FileSource, JoinConfig, NodeConfig, Secret, TokenSource};
+use node_config::{ClusterConfig, Config, JoinConfig, NodeConfig, Secret, TokenSource};
 use node_crypto::{ClusterSecret, Purpose};
 use node_server::lifecycle::AssembleError;
 use node_storage::metadata::Metadata;
@@ -140,10 +140,14 @@ pub async fn admit_discovered(
 }
 
 /// Restricts the derived token to gateways, unless the voters join by discovery too.
-pub(crate) fn restrict_derived_token(metadata: &Metadata, file: &FileSource, secret: &ClusterSecret) {
+pub fn restrict_derived_token(metadata: &Metadata, node: &NodeConfig, secret: &ClusterSecret) {
     let handle = metadata.handle();
-    if let Some(prefix) = &file.gateway_prefix
-        && (!file.uses_discovery || handle.identity().name.as_str().starts_with(prefix))
+    let discovery = node
+        .cluster
+        .as_ref()
+        .and_then(|cluster| cluster.discovery.as_ref());
+    if let Some(prefix) = &node.settings().gateway_prefix
+        && (discovery.is_none() || handle.identity().name.as_str().starts_with(prefix))
     {
         handle.restrict_to_gateways(derived_token(secret).id, prefix.clone());
     }

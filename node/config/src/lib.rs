@@ -66,6 +66,7 @@ pub use settings::limits::RequestLimits;
 pub use settings::managed::{FileSource, SavedCluster};
 pub use settings::master_key::{MasterKeySource, VaultConfig};
 pub use settings::node::{MetricsConfig, NodeConfig, Remote, RequestLabels};
+pub use settings::node_settings::NodeSettings;
 pub use settings::oidc::{ClaimCondition, IssuerSettings, OidcSettings, RoleSettings};
 pub use text::{MAX_TOKEN_FILE_BYTES, decode_text, read_text};
 pub use values::access::{AllowedBuckets, BucketCreation, CredentialSettings};

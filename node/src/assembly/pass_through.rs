@@ -116,7 +116,7 @@ impl Assemble for PassThroughAssembly {
         (proxy.domain, proxy.region) = (config.cluster.domain.clone(), config.cluster.region.clone());
         (proxy.host_id, proxy.max_put) = (config.node.name.to_string(), config.cluster.max_object_size);
         proxy.options.presigned_v2 = server.presigned_v2;
-        proxy.options.header_v2 = config.cluster.file.header_v2;
+        proxy.options.header_v2 = config.node.settings().header_v2;
         let bodies = BodyResources::new(&BodyConfig {
             idle_timeout: server.read_timeout,
             ..BodyConfig::default()

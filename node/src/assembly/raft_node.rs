@@ -48,17 +48,16 @@ pub(super) async fn open_store(
         Some(peering) => Store::open_or_heal(options, peering, out_of_service).await?,
         None => tokio::task::spawn_blocking(move || Store::open(options)).await??,
     };
-    if let Some(limit) = config.cluster.file.max_round_trip {
+    if let Some(limit) = local.settings().max_round_trip {
         store.set_max_round_trip(limit);
     }
-    if let Some(interval) = config.cluster.file.digest_interval {
+    if let Some(interval) = local.settings().digest_interval {
         store.set_digest_interval(interval);
     }
-    if let Some(size) = config.cluster.file.block_cache_size {
-        store.set_block_cache_size(size);
-        // RocksDB's own LOG has only the size at which the database was opened.
-        tracing::info!(bytes = size, "applied metadata.block_cache_size");
-    }
+    let size = local.settings().block_cache_size;
+    store.set_block_cache_size(size);
+    // RocksDB's own LOG has only the size at which the database was opened.
+    tracing::info!(bytes = size, "applied metadata.block_cache_size");
     Ok(store)
 }
 

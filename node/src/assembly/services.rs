@@ -51,7 +51,7 @@ impl Context<'_> {
         };
         let mut options = S3Options::default();
         options.presigned_v2 = self.local.server.presigned_v2;
-        options.header_v2 = self.own.file.header_v2;
+        options.header_v2 = self.local.settings().header_v2;
         let observer = self.backends.usage().clients.counting(observer);
         S3Service::with_options(
             data.gateway.clone(),

@@ -9,6 +9,7 @@ use node_backend::BodyMemory;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::backup::Backup;
+use node_cluster::joining::restrict_derived_token;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::{buckets, history};
@@ -157,7 +158,7 @@ impl Startup<'_> {
         node: &raft::Node,
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
-        let gateway_prefix = self.own.file.gateway_prefix.as_deref();
+        let gateway_prefix = self.local.settings().gateway_prefix.as_deref();
         let (identity, agreement) = Box::pin(register(node, self.local, gateway_prefix)).await?;
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
         // node to run alone.
@@ -192,6 +193,8 @@ impl Startup<'_> {
         buckets::ensure(&context.metadata, context.settings).await?;
         Box::pin(history::ensure_default(&context.metadata, context.settings)).await?;
         let (data, job_parts) = context.data_path(keys, &attach.access).await?;
+        // Before `Adopted::new` opens admission.
+        restrict_derived_token(&context.metadata, context.local, &context.agreement.secret);
         let adopted = Arc::new(Adopted::new(
             Arc::clone(&context.agreement),
             Arc::clone(&data.access),
@@ -226,7 +229,7 @@ impl Startup<'_> {
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
         tasks.spawn(administrator.clone().finish_replacements());
-        if let Some(prefix) = &context.own.file.gateway_prefix {
+        if let Some(prefix) = &context.local.settings().gateway_prefix {
             tasks.spawn(administrator.clone().remove_stopped_gateways(prefix.clone()));
         }
         let following = KeepAdopted::start(Arc::clone(&adopted), Arc::clone(&context.local_status));

@@ -73,8 +73,6 @@ impl Adopted {
         file: &ClusterSettings,
         started_with: &ClusterSettings,
     ) -> Self {
-        // Before admission opens.
-        crate::joining::restrict_derived_token(&agreement.metadata, &file.file, &agreement.secret);
         admission.send_replace(admission_under(started_with));
         Self {
             agreement,

@@ -1,6 +1,7 @@
 //! Builds the node-local configuration.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use raft_types::NodeName;
 
@@ -14,8 +15,8 @@ use crate::settings::node::{first_segment, reserved_names};
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
-    ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels,
-    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush,
+    ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, NodeSettings,
+    RequestLabels, RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush,
 };
 
 const MIN_TOKEN_LENGTH: usize = 16;
@@ -182,6 +183,7 @@ fn console(root: &RootKeys, findings: &mut Diagnostics) -> ConsoleConfig {
         admin,
         session_secret: ui.session_secret.value(),
         force_secure_cookies: *ui.force_secure_cookies,
+        node_settings: Arc::new(NodeSettings::from_keys(root)),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::schema::field::FromSection;
 use crate::schema::tree::{Origin, Section, Value};
 use crate::schema::{Form, RootKeys, Scope};
 use crate::settings::managed::{FileSource, SavedCluster};
-use crate::{ClusterSettings, Config, JoinConfig, Problem, Secret, TokenSource};
+use crate::{ClusterSettings, Config, JoinConfig, NodeConfig, Problem, Secret, TokenSource};
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
 pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool) -> Result<(), Vec<Problem>> {
@@ -22,23 +22,8 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
         settings_file: key.value(),
         saved: SavedCluster::default(),
         data_dir_warning: crate::build::data_dir_warning(tree),
-        block_cache_size: Some(*root.metadata.block_cache_size),
-        max_round_trip: Some(*root.cluster.max_round_trip),
-        digest_interval: Some(*root.cluster.digest_interval),
-        gateway_prefix: root
-            .cluster
-            .gateway_prefix
-            .value()
-            .filter(|prefix| !prefix.is_empty()),
-        uses_discovery: config
-            .node
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.discovery.is_some()),
-        header_v2: *root.server.header_v2,
-        website_addr: root.website.listen_addr.value(),
-        website_domain: root.website.domain.value(),
         is_standalone,
+        ..deprecated_copies(&config.node)
     };
     if let Some(path) = &file.settings_file
         && let Some(cluster) = &mut config.node.cluster
@@ -74,6 +59,25 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
     }
     config.cluster.file = Arc::new(file);
     Ok(())
+}
+
+#[allow(deprecated, reason = "callers of release 0.4.0 can read these fields")]
+fn deprecated_copies(node: &NodeConfig) -> FileSource {
+    let settings = node.settings();
+    FileSource {
+        block_cache_size: Some(settings.block_cache_size),
+        max_round_trip: Some(settings.max_round_trip.unwrap_or_default()),
+        digest_interval: Some(settings.digest_interval.unwrap_or_default()),
+        gateway_prefix: settings.gateway_prefix.clone(),
+        header_v2: settings.header_v2,
+        website_addr: settings.website_addr.clone(),
+        website_domain: settings.website_domain.clone(),
+        uses_discovery: node
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.discovery.is_some()),
+        ..FileSource::default()
+    }
 }
 
 /// The values that the file sets in the selected scopes, as a file would have them.

@@ -30,7 +30,7 @@ pub const OPERATOR: &str = node_common::OPERATOR;
 #[doc(hidden)]
 pub const NO_NODE: &str = "replaced.invalid";
 
-/// The cluster-wide part of a configuration.
+/// The cluster-wide part of a configuration. It has private fields, so it can gain public ones.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
     /// The region that signatures must name; any when `None`.

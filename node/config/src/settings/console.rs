@@ -1,6 +1,8 @@
 //! Settings of the web console.
 
-use crate::{ListenAddr, Secret};
+use std::sync::Arc;
+
+use crate::{ListenAddr, NodeSettings, Secret};
 
 /// The `ui` section.
 #[derive(Clone, Debug)]
@@ -18,4 +20,7 @@ pub struct ConsoleConfig {
     pub session_secret: Option<Secret>,
     /// Whether cookies are always `Secure`.
     pub force_secure_cookies: bool,
+    /// Storage for `NodeConfig::settings`. `NodeConfig` cannot gain a field, even a private one. This part of it can,
+    /// is always present, and is built only by the loader.
+    pub(crate) node_settings: Arc<NodeSettings>,
 }

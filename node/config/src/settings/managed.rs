@@ -47,22 +47,24 @@ pub struct FileSource {
     pub saved: SavedCluster,
     /// Why the default `data_dir` may not be persistent.
     pub data_dir_warning: Option<crate::Warning>,
-    /// `metadata.block_cache_size`; `None` without a file.
-    pub block_cache_size: Option<usize>,
-    /// `cluster.max_round_trip` and `cluster.digest_interval`; `None` without a file.
-    pub max_round_trip: Option<Duration>,
-    pub digest_interval: Option<Duration>,
-    /// `cluster.gateway_prefix`.
-    pub gateway_prefix: Option<String>,
-    /// Whether `cluster.discovery` is set.
-    pub uses_discovery: bool,
-    /// `server.header_v2`.
-    pub header_v2: bool,
-    /// `website.listen_addr` and `website.domain`.
-    pub website_addr: Option<crate::ListenAddr>,
-    pub website_domain: Option<String>,
     /// Whether `holdfast serve DIR` has generated the keys from the environment.
     pub is_standalone: bool,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub block_cache_size: Option<usize>,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub max_round_trip: Option<Duration>,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub digest_interval: Option<Duration>,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub gateway_prefix: Option<String>,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub header_v2: bool,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub website_addr: Option<crate::ListenAddr>,
+    #[deprecated(note = "use `NodeConfig::settings`")]
+    pub website_domain: Option<String>,
+    #[deprecated(note = "use `ClusterConfig::discovery`")]
+    pub uses_discovery: bool,
 }
 
 impl fmt::Debug for FileSource {

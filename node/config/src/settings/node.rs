@@ -9,7 +9,8 @@ use crate::settings::master_key::{MasterKeySource, VaultConfig};
 use crate::values::backend_secrets::BackendSecrets;
 use crate::values::forms::ListenAddr;
 use crate::{
-    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush,
+    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, NodeSettings, RequestLimits, ServerConfig,
+    UsageFlush,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.
@@ -82,6 +83,11 @@ pub enum Remote {
 }
 
 impl NodeConfig {
+    /// The node keys that have no field here.
+    pub fn settings(&self) -> &NodeSettings {
+        &self.console.node_settings
+    }
+
     /// Whether there is a key to encrypt with.
     pub fn has_master_key(&self) -> bool {
         self.master_key.is_some() || self.vault.is_some()

@@ -285,3 +285,26 @@ fn settings_that_this_release_does_not_understand_are_refused_by_name() {
     let problems = refused.map(|_| ()).unwrap_err().to_string();
     assert!(problems.contains("future_key"), "{problems}");
 }
+
+const NODE_KEYS: &str = "server: {header_v2: true}\nwebsite: {listen_addr: ':8080', domain: pages.test}";
+
+#[test]
+fn node_settings_survive_replaced_cluster_settings() {
+    let mut config = minimal(NODE_KEYS).config;
+    config.cluster = ClusterSettings::read(MINIMAL).unwrap();
+    let settings = config.node.settings();
+    assert!(settings.header_v2);
+    assert_eq!(settings.website_addr.as_ref().unwrap().port, 8080);
+    assert_eq!(settings.website_domain.as_deref(), Some("pages.test"));
+    assert_eq!(settings.block_cache_size, 96 << 20);
+    assert_eq!(settings.digest_interval, None);
+}
+
+#[test]
+#[allow(deprecated, reason = "tests the fields of release 0.4.0")]
+fn deprecated_fields_still_have_the_node_keys() {
+    let file = minimal(NODE_KEYS).config.cluster.file;
+    assert!(file.header_v2);
+    assert_eq!(file.website_domain.as_deref(), Some("pages.test"));
+    assert_eq!(file.block_cache_size, Some(96 << 20));
+}

@@ -1,0 +1,41 @@
+//! The node-local settings that can grow without breaking the Rust API.
+
+use std::time::Duration;
+
+use crate::schema::RootKeys;
+use crate::values::forms::ListenAddr;
+
+/// The node keys that have no field in [`NodeConfig`](crate::NodeConfig) or its sections, which are mostly exhaustive.
+/// [`NodeConfig::settings`](crate::NodeConfig::settings) returns them.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NodeSettings {
+    /// `server.header_v2`.
+    pub header_v2: bool,
+    /// `metadata.block_cache_size`.
+    pub block_cache_size: usize,
+    /// `cluster.max_round_trip`; `None` without a `cluster` section.
+    pub max_round_trip: Option<Duration>,
+    /// `cluster.digest_interval`; `None` without a `cluster` section.
+    pub digest_interval: Option<Duration>,
+    /// `cluster.gateway_prefix`.
+    pub gateway_prefix: Option<String>,
+    /// `website.listen_addr`.
+    pub website_addr: Option<ListenAddr>,
+    /// `website.domain`.
+    pub website_domain: Option<String>,
+}
+
+impl NodeSettings {
+    pub(crate) fn from_keys(root: &RootKeys) -> Self {
+        Self {
+            header_v2: root.server.header_v2.value(),
+            block_cache_size: root.metadata.block_cache_size.value(),
+            max_round_trip: root.cluster.max_round_trip.checked().copied(),
+            digest_interval: root.cluster.digest_interval.checked().copied(),
+            gateway_prefix: root.cluster.gateway_prefix.value(),
+            website_addr: root.website.listen_addr.value(),
+            website_domain: root.website.domain.value(),
+        }
+    }
+}
