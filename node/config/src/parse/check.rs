@@ -281,8 +281,10 @@ impl<'a> Check<'a> {
                     |ratio| read(form, &ratio.to_string()),
                 )
             }
-            (Form::Time(..), Raw::Num(..)) if raw.to_u128() == Some(0) => read(form, "0"),
-            (Form::Choice(_), Raw::Bool(_, flag)) => read(form, &flag.to_string()),
+            (Form::Time(..) | Form::TimeOrOff(_), Raw::Num(..)) if raw.to_u128() == Some(0) => {
+                read(form, "0")
+            }
+            (Form::Choice(_) | Form::TimeOrOff(_), Raw::Bool(_, flag)) => read(form, &flag.to_string()),
             _ => Err(expected(form).to_owned()),
         };
         result.unwrap_or_else(|message| {

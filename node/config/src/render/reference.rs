@@ -124,6 +124,7 @@ fn form(form: Form) -> String {
         Form::Size(low, u64::MAX) => format!("size from {}", format_size(low)),
         Form::Size(low, high) => format!("size, {} to {}", format_size(low), format_size(high)),
         Form::Time(low, high) => format!("duration, {} to {}", format_duration(low), format_duration(high)),
+        Form::TimeOrOff(high) => format!("duration up to {}, or `off`", format_duration(high)),
         Form::Address => "address".to_owned(),
         Form::Endpoint => "host and port".to_owned(),
         Form::Path => "absolute path".to_owned(),

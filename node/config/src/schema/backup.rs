@@ -16,7 +16,7 @@ section! {
         pub log_interval: Duration = key(Form::Time(millis(1000), hours(24))).default("30s").local();
         /// How far back a restore returns everything. Deleted and overwritten objects, and the backups, are kept this
         /// long unless space runs short. With less than `garbage.min_age`, that applies to the objects.
-        pub restore_window: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("0s").local();
+        pub restore_window: Duration = key(Form::TimeOrOff(hours(24 * 3660))).default("0s").local();
         /// Keep the backups this long if `restore_window` is shorter. Older ones lack the objects deleted since.
         pub retention: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("72h").local();
         /// How many backends get each file.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Form, hours, key, seconds};
+use super::{Form, hours, key};
 
 section! {
     struct HistoryKeys {
         /// How long deleted and overwritten objects stay recoverable, in buckets without their own window.
         /// Off if unset or `0s`.
-        window: Option<Duration> = key(Form::Time(seconds(0), hours(24 * 366))).live();
+        window: Option<Duration> = key(Form::TimeOrOff(hours(24 * 366))).live();
     }
 }

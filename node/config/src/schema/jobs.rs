@@ -14,7 +14,7 @@ section! {
         pub max_age: Duration = key(Form::Time(millis(1), hours(24 * 30))).default("24h");
         /// How long a metadata backup stays fully restorable: data that becomes unreferenced after the backup is
         /// kept for this long, or until a newer backup is made. Has no effect without backups.
-        pub backup_hold: Duration = key(Form::Time(seconds(0), hours(24 * 30))).default("48h");
+        pub backup_hold: Duration = key(Form::TimeOrOff(hours(24 * 30))).default("48h");
         /// How often the deletion jobs check for work.
         pub interval: Duration = key(Form::Time(millis(10), hours(1))).default("10s");
     }

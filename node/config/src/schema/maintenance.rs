@@ -5,7 +5,7 @@ use std::time::Duration;
 use node_common::ScrubMode;
 use node_planner::RoutingStrategy;
 
-use super::{ANY_COUNT, ANY_SIZE, ANY_TIME, Form, POSITIVE_TIME, key};
+use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, YEAR, key};
 use crate::schema::field::FieldType;
 
 const ALWAYS_VERIFIED: &str = "all data is always verified on write and on read";
@@ -39,7 +39,7 @@ section! {
         /// Verify data on replication.
         verify_on_replicate = key(Form::Flag).no_effect(ALWAYS_VERIFIED);
         /// Time between two batches; `0s` turns scrubbing off.
-        scrubber_interval: Duration = key(ANY_TIME).default("10m").live();
+        scrubber_interval: Duration = key(Form::TimeOrOff(YEAR)).default("10m").live();
         /// Blobs per batch; 0 means the default, and at most 10000 are used.
         scrubber_batch_size: usize = key(ANY_COUNT).default("100").live();
         /// Verify every replica once in this time, such as `720h`. Each run then takes as many batches as that needs.

@@ -114,6 +114,8 @@ pub(crate) enum Form {
     Size(u64, u64),
     /// A duration between the two, both included.
     Time(Duration, Duration),
+    /// A duration up to this, where zero or `off` disables something. `off` is stored as `0s`, which older nodes parse.
+    TimeOrOff(Duration),
     /// Where to listen.
     Address,
     /// A remote host and port.
@@ -158,7 +160,7 @@ impl Form {
             Self::Flag => Kind::Flag,
             Self::Count(..) | Self::Size(..) => Kind::Number,
             Self::Ratio | Self::Decimal => Kind::Ratio,
-            Self::Time(..) => Kind::Time,
+            Self::Time(..) | Self::TimeOrOff(_) => Kind::Time,
             Self::Address | Self::Endpoint => Kind::Address,
             Self::Path => Kind::Path,
             Self::Choice(_) => Kind::Choice,

@@ -191,6 +191,11 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
             )?;
             Value::Time(time)
         }
+        // `false` too: Helm and other YAML 1.1 tools turn an unquoted `off` into it.
+        Form::TimeOrOff(_) if forms::parse_flag(text) == Ok(false) => Value::Time(Duration::ZERO),
+        Form::TimeOrOff(high) => {
+            read(Form::Time(Duration::ZERO, high), text).map_err(|why| format!("{why}, or `off`"))?
+        }
         Form::Address => Value::Address(forms::parse_address(text)?),
         Form::Endpoint => Value::Address(forms::parse_endpoint(text)?),
         Form::Choice(choices) => match choices.iter().find(|choice| choice.eq_ignore_ascii_case(text)) {
@@ -216,6 +221,7 @@ pub(crate) fn expected(form: Form) -> &'static str {
         Form::Decimal => "expected a number from 0 to 1000000000, such as 0.09",
         Form::Size(..) => "expected a number of bytes, such as 10737418240, 256MB or 10GiB",
         Form::Time(..) => "expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m",
+        Form::TimeOrOff(_) => "expected a duration with a unit, such as 30m, 24h or 7d, or `off`",
         Form::Address => "expected a listen address, such as \":9000\" or \"127.0.0.1:9000\"",
         Form::Endpoint => "expected a host and port, such as \"node-1.example.com:9100\"",
         Form::Choice(_) => "expected a single word; quote numbers",

@@ -308,3 +308,33 @@ fn deprecated_fields_still_have_the_node_keys() {
     assert_eq!(file.website_domain.as_deref(), Some("pages.test"));
     assert_eq!(file.block_cache_size, Some(96 << 20));
 }
+
+#[test]
+fn off_is_stored_as_zero_for_older_nodes() {
+    let with = |value: &str| {
+        let yaml = format!(
+            "history: {{window: {value}}}\nintegrity: {{scrubber_interval: {value}}}\n\
+             garbage: {{backup_hold: {value}}}\nbackup: {{restore_window: {value}}}"
+        );
+        minimal(&yaml).config.cluster
+    };
+    let zero = with("0s");
+    for value in ["off", "'OFF'", "false", "0"] {
+        let off = with(value);
+        assert_eq!(off.document(), zero.document(), "{value}");
+        assert_eq!(off.statement.0.as_slice(), zero.statement.0.as_slice(), "{value}");
+        assert_eq!(off.file.cluster_keys, zero.file.cluster_keys, "{value}");
+        assert_eq!(off.file.node_keys, zero.file.node_keys, "{value}");
+    }
+    for value in ["on", "true", "5", "367d"] {
+        let found = problems_beside_minimal(&format!("history: {{window: {value}}}"));
+        assert!(found[0].ends_with("or `off`"), "{found:?}");
+    }
+}
+
+#[test]
+fn off_is_rejected_where_it_could_mean_no_limit() {
+    for yaml in ["backup: {retention: off}", "server: {drain_timeout: off}"] {
+        assert_eq!(problems_beside_minimal(yaml).len(), 1, "{yaml}");
+    }
+}
