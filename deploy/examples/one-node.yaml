@@ -18,6 +18,10 @@ backends:
     type: fs
     path: /var/lib/holdfast/objects
 
+# How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
+history:
+  window: 24h
+
 encryption:
   enabled: true
   master_key_file: /etc/holdfast/keys/master.key

@@ -19,6 +19,10 @@ backends:
     type: fs
     path: /srv/objects
 
+# How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
+history:
+  window: 24h
+
 encryption:
   enabled: true
   master_key_file: /etc/holdfast/keys/master.key

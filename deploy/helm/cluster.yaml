@@ -8,6 +8,9 @@ settings:
       bucket: holdfast
       access_key_id: ${PROVIDER_ACCESS_KEY}
       secret_access_key: ${PROVIDER_SECRET_KEY}
+  # How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
+  history:
+    window: 24h
   users:
     - name: admin
       access_key_id: ${HOLDFAST_ACCESS_KEY}

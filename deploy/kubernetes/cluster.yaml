@@ -50,6 +50,8 @@ stringData:
     encryption:
       enabled: true
       master_key_file: /etc/holdfast/keys/master.key
+    history:
+      window: 24h
     metrics:
       address: :9090
     node_name: ${POD_NAME}
@@ -135,7 +137,7 @@ spec:
         app.kubernetes.io/instance: holdfast
         app.kubernetes.io/name: holdfast
       annotations:
-        checksum/config: "b7b91301f22e2044a9068d7153147c1a6969d9bcb128c5bb928d49b4f5628ee8"
+        checksum/config: "460efd663efbf86fc0d4efe97b39329841be26640d634f7fb270293edd737724"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

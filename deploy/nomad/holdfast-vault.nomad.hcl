@@ -34,6 +34,13 @@ variable "service_provider" {
   default     = "nomad"
 }
 
+# Empty by default, because a node of an upgraded cluster below feature level 7 does not start with this setting.
+variable "history_window" {
+  description = "How long deletes and overwrites can be undone, such as 24h. If empty, there is no history."
+  type        = string
+  default     = ""
+}
+
 locals {
   args = ["serve", "--config", "$${NOMAD_SECRETS_DIR}/holdfast.yaml"]
 
@@ -218,6 +225,11 @@ encryption:
 
 backup:
   enabled: true
+{{- if "${var.history_window}" }}
+
+history:
+  window: "${var.history_window}"
+{{- end }}
 
 buckets:
   - name: default

@@ -34,6 +34,10 @@ backends:
     path: /srv/holdfast
     shared: true
 
+# How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
+history:
+  window: 24h
+
 encryption:
   enabled: true
   master_key_file: /etc/holdfast/keys/master.key

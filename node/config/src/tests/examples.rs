@@ -51,3 +51,33 @@ fn the_configuration_of_the_readme_is_whole() {
     let (yaml, _) = rest.split_once("```").unwrap();
     check(yaml);
 }
+
+fn sets_history(path: &str) -> bool {
+    let text = fs::read_to_string(repository().join("deploy").join(path)).unwrap();
+    text.lines().any(|line| line.trim() == "window: 24h")
+}
+
+#[test]
+fn templates_for_new_clusters_keep_history() {
+    for path in [
+        "examples/one-node.yaml",
+        "examples/teams.yaml",
+        "helm/cluster.yaml",
+        "nomad/holdfast.nomad.hcl",
+        "three-nodes/node-1.yaml",
+    ] {
+        assert!(sets_history(path), "{path}");
+    }
+}
+
+/// Below feature level 7, a node does not start with `history.window`.
+#[test]
+fn files_that_an_upgrade_replaces_do_not_set_history() {
+    for path in [
+        "container/holdfast.yaml",
+        "helm/holdfast/values.yaml",
+        "package/config.yaml",
+    ] {
+        assert!(!sets_history(path), "{path}");
+    }
+}
