@@ -2,7 +2,7 @@
 //!
 //! All members probe each other, and each probe exchanges two reports. `exchange` builds and evaluates the reports,
 //! `tasks` acts on them, and `findings` describes them for operators. A node that must not serve restarts into
-//! `peering::standby`, where it runs no Raft core. The results are kept in [`crate::health`].
+//! `peering::out_of_service`, where it runs no Raft core. The results are kept in [`crate::health`].
 
 mod digests;
 mod exchange;

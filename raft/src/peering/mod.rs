@@ -3,7 +3,7 @@
 //! ```text
 //! server ─┬─► network::gate ──► member ──► Raft core, handle, snapshot receiver
 //!         ├─► hello, joining
-//!         └─► standby (while the node is out of service)
+//!         └─► out_of_service (until the node may heal)
 //! ```
 
 mod discovery;
@@ -11,14 +11,14 @@ mod hello;
 mod incoming;
 mod joining;
 mod member;
+mod out_of_service;
 mod peer_network;
 mod server;
-mod standby;
 
 pub use discovery::{Join, Witness};
 pub use joining::Admission;
+pub use out_of_service::Divergence;
 pub use peer_network::Peering;
-pub use standby::Divergence;
 
 pub(crate) use hello::Introduction;
 pub(crate) use peer_network::{Invitation, PeerNetwork};

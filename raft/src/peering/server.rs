@@ -17,7 +17,7 @@ use super::Peering;
 use super::hello::Hello;
 use super::incoming::{Caller, Incoming};
 use super::member::Member;
-use super::standby::Standby;
+use super::out_of_service::OutOfService;
 use crate::network::PeerStream;
 use crate::network::gate::CallerTrust;
 use crate::network::links::{CONNECTION_WINDOW, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW};
@@ -31,22 +31,29 @@ const FIRST_MESSAGE_LIMIT: Duration = Duration::from_secs(5);
 const CALLS_PER_CONNECTION: u32 = 256;
 
 /// Serves only `Hello` and `Probe` while `work` runs.
-pub(crate) async fn serve_standby<T>(
+pub(crate) async fn serve_out_of_service<T>(
     peering: &mut Peering,
-    standby: Arc<Standby>,
+    out_of_service: Arc<OutOfService>,
     work: impl Future<Output = T>,
 ) -> T {
     let hello = Hello::new(
         peering.cluster_name.clone(),
         peering.address.clone(),
-        DiskId(standby.identity.disk_id.as_slice().try_into().unwrap_or_default()),
+        DiskId(
+            out_of_service
+                .identity
+                .disk_id
+                .as_slice()
+                .try_into()
+                .unwrap_or_default(),
+        ),
         Vec::new(),
         Arc::default(),
         crate::clock::inherited(),
-        Some(standby.membership.clone()),
+        Some(out_of_service.membership.clone()),
     );
     let service = PeerService {
-        standby: Some(standby),
+        out_of_service: Some(out_of_service),
         ..PeerService::new(Arc::new(hello), Arc::default())
     };
     let streams = stream::poll_fn(|context| peering.incoming.poll_recv(context));
@@ -67,7 +74,7 @@ pub(crate) async fn serve_standby<T>(
 pub(crate) struct PeerService {
     hello: Arc<Hello>,
     member: Arc<OnceLock<Arc<Member>>>,
-    standby: Option<Arc<Standby>>,
+    out_of_service: Option<Arc<OutOfService>>,
 }
 
 impl PeerService {
@@ -76,7 +83,7 @@ impl PeerService {
         Self {
             hello,
             member,
-            standby: None,
+            out_of_service: None,
         }
     }
 
@@ -177,8 +184,10 @@ impl Peer for PeerService {
         &self,
         request: Request<wire::ProbeRequest>,
     ) -> Result<Response<wire::HealthReport>, Status> {
-        if let Some(standby) = &self.standby {
-            return standby.answer_probe(request.into_inner()).map(Response::new);
+        if let Some(out_of_service) = &self.out_of_service {
+            return out_of_service
+                .answer_probe(request.into_inner())
+                .map(Response::new);
         }
         let member = self.member()?;
         let from = member.gate.admit(

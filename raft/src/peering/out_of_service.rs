@@ -10,7 +10,7 @@ use raft_types::current::Proposal;
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::server::serve_standby;
+use super::server::serve_out_of_service;
 use crate::directory::{Identity, Membership, Phase};
 use crate::health::blocking;
 use crate::log::batch::{batch_of, proposals_of};
@@ -34,7 +34,7 @@ const ENVIRONMENT_ERRORS: [&str; 7] = [
 ];
 
 /// Responds to probes.
-pub(crate) struct Standby {
+pub(crate) struct OutOfService {
     pub(crate) identity: Identity,
     pub(crate) membership: Membership,
     report: Mutex<HealthReport>,
@@ -42,7 +42,7 @@ pub(crate) struct Standby {
     permission: watch::Sender<Option<u64>>,
 }
 
-impl Standby {
+impl OutOfService {
     pub(crate) fn answer_probe(&self, request: ProbeRequest) -> Result<HealthReport, Status> {
         network::check_address(&self.membership, self.identity.raft_id, request.header.as_ref())?;
         let own = self.report.lock().clone();
@@ -174,7 +174,7 @@ impl Store {
         blocking(move || retry_opening(&directory)).await?;
         loop {
             if let Some((identity, _)) = read_if_out_of_service(&path).await? {
-                let standby = Arc::new(Standby {
+                let out_of_service = Arc::new(OutOfService {
                     membership: identity
                         .membership()
                         .ok_or_else(|| Error::NotAMember { path: path.clone() })?,
@@ -182,7 +182,12 @@ impl Store {
                     report: Mutex::default(),
                     permission: watch::Sender::new(None),
                 });
-                serve_standby(peering, Arc::clone(&standby), standby.wait(&path, notify)).await?;
+                serve_out_of_service(
+                    peering,
+                    Arc::clone(&out_of_service),
+                    out_of_service.wait(&path, notify),
+                )
+                .await?;
             }
             let options = options.clone();
             let opened = blocking(move || match Self::open(options) {
