@@ -16,9 +16,9 @@ pub struct History {
 /// Something that is no operation: a fault that begins or ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mark {
-    /// When.
+    /// When the fault began or ended.
     pub at: Moment,
-    /// What.
+    /// A description of the fault.
     pub text: Arc<str>,
 }
 

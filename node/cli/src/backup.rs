@@ -30,9 +30,9 @@ pub enum KeepError {
     /// It could not be written.
     #[error("cannot write {}: {source}", path.display())]
     Write {
-        /// What.
+        /// The file being written.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
 }

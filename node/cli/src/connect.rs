@@ -95,7 +95,7 @@ pub enum ConnectError {
     Local {
         /// Its data directory.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// None of the addresses leads to a node.

@@ -105,13 +105,11 @@ impl Inner {
         Ok(())
     }
 
-    /// Writes `batch` to the WAL, unsynced. A failure ends the process: the log in memory and the
-    /// one on the disk might differ from here on.
+    /// Writes `batch` to the WAL without syncing. A failure is fatal, because the log in memory may then differ from
+    /// the log on disk.
     ///
-    /// RocksDB begins another WAL whenever it begins another memtable, and does not sync the old one
-    /// before it writes to the new one. A power cut could then keep later entries and lose earlier
-    /// ones: a gap. So it never comes to that: before its memtables are full, the WAL is synced and
-    /// another one begun, while nothing is being written.
+    /// When a memtable fills, RocksDB starts a new WAL without syncing the old one, so a power cut could leave a gap
+    /// in the log. To prevent that, this syncs and rotates the WAL under its lock, before a memtable can fill.
     pub(super) fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let mut wal = self.wal.lock();
         if wal.bytes > 0 && wal.bytes + batch.size_in_bytes() as u64 > options::WAL_BYTES {

@@ -152,7 +152,7 @@ record! {
     pub struct FeedEvent {
         /// What happened.
         1 => kind: FeedEventKind,
-        /// When.
+        /// The time of the change.
         2 => time: MillisUtc,
         /// The log position of the command.
         3 => position: VersionId,

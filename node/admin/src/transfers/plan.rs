@@ -212,7 +212,9 @@ fn check_options(kind: &str, options: &TransferOptions) -> Result<(), &'static s
     if kind != "migrate" && needs_migration {
         Err("only a migration takes update, deletes, versions and source_bucket")
     } else if kind == "import" && follows {
-        Err("an import cannot follow; enable `reconcile` to repeat it")
+        Err(
+            "an import does not take follow_ms; to repeat imports, set `reconcile.enabled` in the configuration",
+        )
     } else if kind == "migrate" && (follows || options.deletes) && !options.update {
         Err("deletes and follow_ms need update")
     } else if options

@@ -123,10 +123,8 @@ impl Scan<'_> {
     /// Whether a replica must be read. Handles the cases that its key and the backup alone decide.
     fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
         if !draft.adopt_incarnation(seen.listed.key.incarnation)? {
-            draft.note(
-                FindingKind::Skipped,
-                seen.finding(None, "it is of a rival life of the cluster"),
-            )?;
+            let why = "it was written by a conflicting incarnation of the cluster, such as another restore of the same backup";
+            draft.note(FindingKind::Skipped, seen.finding(None, why))?;
             return Ok(false);
         }
         match self.standing(&seen.listed)? {
@@ -134,7 +132,8 @@ impl Scan<'_> {
             AttemptInBackup::Replica => self.catalog.add_listed(&seen.listed)?,
             AttemptInBackup::Garbage => {}
             AttemptInBackup::Orphan => {
-                let why = "nothing referred to it at the time of the backup, and nothing could any more";
+                let why =
+                    "it was unreferenced at the time of the backup, and its write could no longer commit";
                 draft.note(FindingKind::Skipped, seen.finding(None, why))?;
             }
         }

@@ -20,7 +20,7 @@ pub enum PkiError {
     Write {
         /// Which one.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// The CA's certificate or key cannot be read.

@@ -171,7 +171,8 @@ impl Gateway {
     }
 }
 
-/// Whether the feed could end before a cursor issued now is as old as the retention.
+/// Whether the bucket's feed lease is missing or ends within `RETENTION`. Changes are recorded for readers only under
+/// a lease, so it must outlast a cursor issued now.
 fn needs_lease(tables: &View, bucket: BucketId) -> Result<bool, Error> {
     if !queries::has_feature(tables, Feature::Targets).map_err(state_fault)? {
         let level = Feature::Targets.since();

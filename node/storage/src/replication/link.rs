@@ -20,8 +20,8 @@ use crate::objects::{Gateway, retried};
 use crate::targets::Destination;
 
 const UNVERSIONED: &str = "the destination keeps no versions; enable versioning on it";
-const NOT_GRANTED: &str =
-    "no target grants the rule's destination; see `holdfast admin cluster settings targets list`";
+const NOT_GRANTED: &str = "no target allows this bucket to replicate to the rule's destination; \
+    grant one or change the rule (see `holdfast admin cluster settings targets list`)";
 const SET_UP_PAIR: &str = "run `holdfast admin buckets replication setup` at both sites";
 
 /// A bucket's rules and destination, as they were when it was opened.

@@ -153,9 +153,9 @@ pub struct Model {
 /// A broken invariant that was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// Which.
+    /// The invariant that was broken.
     pub kind: IncidentKind,
-    /// When.
+    /// When the violation was found.
     pub at: MillisUtc,
 }
 

@@ -149,9 +149,9 @@ numbered! {
 record! {
     /// An entry of an ACL.
     pub struct AclGrant {
-        /// To whom.
+        /// The user or group that gets the permission.
         1 => grantee: Grantee,
-        /// What.
+        /// The granted permission.
         2 => permission: AclPermission,
     }
 }

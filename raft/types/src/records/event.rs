@@ -58,11 +58,11 @@ record! {
     pub struct EventsRecord {
         /// What happened.
         1 => kind: EventKind,
-        /// Where.
+        /// The bucket that changed.
         2 => bucket: BucketName,
-        /// When.
+        /// The time of the change.
         3 => time: MillisUtc,
-        /// To which keys.
+        /// One event for each changed key.
         4 => events: Vec<Event>,
     }
 }

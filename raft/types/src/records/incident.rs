@@ -22,11 +22,11 @@ numbered! {
 record! {
     /// A broken invariant that was found.
     pub struct IncidentRecord {
-        /// Which.
+        /// The invariant that was broken.
         1 => kind: IncidentKind,
         /// What was found, with the ids concerned.
         2 => detail: String,
-        /// When.
+        /// When the violation was found.
         3 => at: MillisUtc,
     }
 }

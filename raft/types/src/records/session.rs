@@ -48,7 +48,7 @@ record! {
         1 => index: u64,
         /// When it was applied.
         2 => at: MillisUtc,
-        /// Why.
+        /// The reason for fencing.
         3 => cause: SealCause,
     }
 }

@@ -217,7 +217,7 @@ record! {
     pub struct SkippedRecord {
         /// Its key.
         1 => key: String,
-        /// Why.
+        /// Why the transfer skipped it.
         2 => reason: String,
     }
 }

@@ -92,7 +92,7 @@ record! {
         2 => secret: Bytes,
         /// When it was created.
         3 => created: MillisUtc,
-        /// Whether it is rejected.
+        /// Whether the key is disabled, so that requests signed with it are refused.
         4 => disabled: bool,
         /// When it stops working.
         5 => expires: Option<MillisUtc>,

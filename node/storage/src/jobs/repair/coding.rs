@@ -196,7 +196,8 @@ impl Transfer<'_> {
         let copy = put.map_err(|failed| failed.withdraw_if_unsent().cause)?;
         let address = copy.replica.address();
         let Some(&crc) = checksum.get() else {
-            return Err(self.corrupt(address, "the put ended before its last byte".to_owned()));
+            let why = "the backend acknowledged the shard before all its bytes were sent";
+            return Err(self.corrupt(address, why.to_owned()));
         };
         let file = BlobContent {
             stored: copy.stored,

@@ -294,7 +294,7 @@ async fn unfit_destination_gets_nothing() {
     source.there.state.lock().role = Some(Role::Primary);
     source.assert_blocked("both sides accept writes").await;
     source.world.change_policy(|policy| policy.targets.clear());
-    source.assert_blocked("no target grants").await;
+    source.assert_blocked("no target allows").await;
     assert!(source.there.sizes("a").is_empty());
     source.world.shutdown().await;
 }
