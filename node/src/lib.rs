@@ -16,6 +16,8 @@
 //!
 //! Entry points: [`cli::run`] is the whole program; [`config::Loader`] reads a configuration;
 //! [`supervisor::run`] runs a process around anything that implements [`lifecycle::Assemble`].
+//!
+//! Items and crates that rustdoc hides are not API, although they are `pub`: any release may change them.
 
 pub mod assembly;
 pub mod cli;
