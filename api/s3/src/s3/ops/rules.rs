@@ -42,7 +42,8 @@ pub(super) async fn get<G: ObjectGateway>(
         (Some(text), _) => Ok(Reply::xml(text)),
         (None, DocumentKind::Replication) => Err(ErrorCode::NoReplicationConfiguration.into()),
         (None, DocumentKind::Website) => Err(ErrorCode::NoSuchWebsiteConfiguration.into()),
-        (None, _) => Ok(Reply::xml(constant("NotificationConfiguration", ""))),
+        (None, DocumentKind::Notification) => Ok(Reply::xml(constant("NotificationConfiguration", ""))),
+        (None, _) => Err(ErrorCode::NotImplemented.into()),
     }
 }
 
