@@ -1,6 +1,6 @@
-"""Compares two directories of rustdoc JSON, and fails on API breaks.
+"""Compares a directory of rustdoc JSON with that of each baseline, and fails on API breaks.
 
-usage: api_breaks.py CARGO_SEMVER_CHECKS BASELINE CURRENT
+usage: api_breaks.py CARGO_SEMVER_CHECKS BASELINE... CURRENT
 """
 
 import json
@@ -70,29 +70,56 @@ def other_breaks(old: Any, new: Any) -> Iterator[Break]:
             yield Break("reexport_missing", path)
 
 
-def crate_breaks(tool: str, baseline: Path, current: Path, new_crates: Mapping[str, Path]) -> set[Break]:
-    old = json.loads(baseline.read_bytes())
-    if DOC_HIDDEN in old["index"][str(old["root"])]["attrs"]:
-        return set()
-    if not current.exists():
-        return {Break("crate_missing", baseline.stem)}
-    new = json.loads(current.read_bytes())
-    inline_reexports(new, new_crates)
+def crates_in(directory: Path) -> dict[str, Path]:
+    crates = {file.stem: file for file in sorted(directory.glob("*.json"))}
+    if not crates:
+        sys.exit(f"no rustdoc JSON in {directory}")
+    return crates
+
+
+def is_hidden(file: Path) -> bool:
+    crate = json.loads(file.read_bytes())
+    return DOC_HIDDEN in crate["index"][str(crate["root"])]["attrs"]
+
+
+def load(name: str, crates: Mapping[str, Path], checked: set[str]) -> Any:
+    """Reads a crate, and inlines its re-exports from the crates that are not checked on their own."""
+    crate = json.loads(crates[name].read_bytes())
+    inline_reexports(crate, {other: file for other, file in crates.items() if other not in checked})
+    return crate
+
+
+def crate_breaks(tool: str, name: str, old: Any, new: Any) -> set[Break]:
     with tempfile.TemporaryDirectory() as directory:
-        inlined = Path(directory, current.name)
-        inlined.write_text(json.dumps(new, separators=(",", ":")), encoding="utf-8")
-        return {*semver_breaks(tool, baseline, inlined), *other_breaks(old, new)}
+        baseline = Path(directory, f"{name}-baseline.json")
+        current = Path(directory, f"{name}.json")
+        for file, crate in ((baseline, old), (current, new)):
+            file.write_text(json.dumps(crate, separators=(",", ":")), encoding="utf-8")
+        return {*semver_breaks(tool, baseline, current), *other_breaks(old, new)}
 
 
-def main(tool: str, baselines: str, currents: str) -> None:
-    files = sorted(Path(baselines).glob("*.json"))
-    if not files:
-        sys.exit(f"no rustdoc JSON in {baselines}")
-    new_crates = {file.stem: file for file in Path(currents).glob("*.json") if not Path(baselines, file.name).exists()}
+def workspace_breaks(tool: str, baseline: Path, current: Path) -> Iterator[Break]:
+    old_crates = crates_in(baseline)
+    new_crates = crates_in(current)
+    # The items of a hidden or later crate are released only where one of these re-exports them.
+    checked = {name for name, file in old_crates.items() if not is_hidden(file)}
+    for name in sorted(checked):
+        print(f"checking {name} against {baseline.name[:8]}", flush=True)
+        if name not in new_crates:
+            yield Break("crate_missing", name)
+            continue
+        old = load(name, old_crates, checked)
+        new = load(name, new_crates, checked)
+        yield from sorted(crate_breaks(tool, name, old, new))
+
+
+def main(tool: str, *directories: str) -> None:
+    *baselines, current = map(Path, directories)
+    if not baselines:
+        sys.exit(__doc__)
     errors = 0
-    for baseline in files:
-        print(f"checking {baseline.stem}", flush=True)
-        for found in sorted(crate_breaks(tool, baseline, Path(currents, baseline.name), new_crates)):
+    for baseline in baselines:
+        for found in workspace_breaks(tool, baseline, current):
             errors += 1
             print(f"  error: {found.lint}: {found.message}")
     if errors:
