@@ -1,8 +1,19 @@
-//! Imports every public path of release 93a61330, so that removing one fails to compile.
+//! Imports every public path of releases 0.3.0 and 0.4.0, so that removing one fails to compile.
 
 #![expect(unused_imports, reason = "the test is that these compile")]
 #![allow(deprecated, reason = "superseded items keep their paths")]
 
+use api::admin::port::{
+    Admin as _, AdminGateway as _, AdminRole as _, ApplyMode as _, ApplySettings as _, Backend as _,
+    BackendAction as _, BackendGarbage as _, BackendState as _, Backup as _, ChangeBackend as _,
+    ClusterStatus as _, ControlJob as _, Difference as _, Drain as _, Error as _, Finding as _,
+    FindingCount as _, Garbage as _, Hold as _, Incident as _, IssueToken as _, IssuedToken as _, Job as _,
+    JobAction as _, LevelFeature as _, ListFindings as _, ListLosses as _, Loss as _, LossPage as _,
+    NodeLevels as _, NodeReport as _, NodeStatus as _, ObjectStat as _, Probe as _, Problem as _,
+    Quarantine as _, Rebuild as _, RemoveNode as _, ReplaceNode as _, ReplicaState as _, Role as _,
+    Session as _, SetVote as _, Settings as _, SettingsApplied as _, StatObject as _, StoredBlob as _,
+    StoredReplica as _, Token as _, TransferLeadership as _, Upgrade as _, Vote as _,
+};
 use api::admin::proto::accounts_client::AccountsClient as _;
 use api::admin::proto::accounts_server::{Accounts as _, AccountsServer as _, SERVICE_NAME as _};
 use api::admin::proto::buckets_client::BucketsClient as _;
@@ -11,14 +22,22 @@ use api::admin::proto::classes_client::ClassesClient as _;
 use api::admin::proto::classes_server::{Classes as _, ClassesServer as _, SERVICE_NAME as _};
 use api::admin::proto::cluster_client::ClusterClient as _;
 use api::admin::proto::cluster_server::{Cluster as _, ClusterServer as _, SERVICE_NAME as _};
+use api::admin::proto::directory_client::DirectoryClient as _;
+use api::admin::proto::directory_server::{Directory as _, DirectoryServer as _, SERVICE_NAME as _};
+use api::admin::proto::disks_client::DisksClient as _;
+use api::admin::proto::disks_server::{Disks as _, DisksServer as _, SERVICE_NAME as _};
 use api::admin::proto::explain_client::ExplainClient as _;
 use api::admin::proto::explain_server::{Explain as _, ExplainServer as _, SERVICE_NAME as _};
+use api::admin::proto::history_client::HistoryClient as _;
+use api::admin::proto::history_server::{History as _, HistoryServer as _, SERVICE_NAME as _};
 use api::admin::proto::keys_client::KeysClient as _;
 use api::admin::proto::keys_server::{Keys as _, KeysServer as _, SERVICE_NAME as _};
 use api::admin::proto::logging_client::LoggingClient as _;
 use api::admin::proto::logging_server::{Logging as _, LoggingServer as _, SERVICE_NAME as _};
 use api::admin::proto::placement_client::PlacementClient as _;
 use api::admin::proto::placement_server::{Placement as _, PlacementServer as _, SERVICE_NAME as _};
+use api::admin::proto::safety_client::SafetyClient as _;
+use api::admin::proto::safety_server::{SERVICE_NAME as _, Safety as _, SafetyServer as _};
 use api::admin::proto::sign_on_client::SignOnClient as _;
 use api::admin::proto::sign_on_server::{SERVICE_NAME as _, SignOn as _, SignOnServer as _};
 use api::admin::proto::tenants_client::TenantsClient as _;
@@ -34,43 +53,59 @@ use api::admin::proto::usage_server::{SERVICE_NAME as _, Usage as _, UsageServer
 use api::admin::proto::users_client::UsersClient as _;
 use api::admin::proto::users_server::{SERVICE_NAME as _, Users as _, UsersServer as _};
 use api::admin::proto::{
-    AccessDecision as _, AccessExplanation as _, Activity as _, ActivityInterval as _, AdminCertificate as _,
-    BackendPreview as _, BackendUsage as _, BlockedBucket as _, Bucket as _, BucketKey as _,
-    BucketNames as _, BucketOwner as _, BudgetUsage as _, CheckVaultRequest as _, CheckVaultResponse as _,
-    ClassChange as _, ClassList as _, ClassSummary as _, ClassUsage as _, ClientUsage as _, Conversion as _,
-    CopiedBucket as _, CopyBucketRequest as _, CordonRequest as _, CordonResponse as _,
-    CreateAccessKeyRequest as _, DeleteAccessKeyRequest as _, DeleteUserRequest as _, DiskUsage as _,
-    EstimateRunRequest as _, EstimateTransferRequest as _, ExpiredItem as _, ExplainAccessRequest as _,
-    GetActivityRequest as _, GetBackendUsageRequest as _, GetBackendUsageResponse as _,
-    GetConversionRequest as _, GetHealthRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _,
-    GetRecoveryKitRequest as _, GetSignOnRequest as _, Health as _, ImportUserRequest as _, ImportedKey as _,
-    ImportedUser as _, Invitation as _, InviteMachineRequest as _, KeyList as _, LifecyclePreview as _,
-    ListBucketsRequest as _, ListBucketsResponse as _, ListClassesRequest as _, ListClientUsageRequest as _,
-    ListClientUsageResponse as _, ListKeysRequest as _, ListLogLinesRequest as _,
-    ListRemoteBucketsRequest as _, ListRunsRequest as _, ListShardsRequest as _, ListSkippedRequest as _,
-    ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _, LogLineList as _,
-    MasterKey as _, MovePreview as _, NewAccessKey as _, PreviewLifecycleRequest as _,
-    PreviewTransitionsRequest as _, Rebalance as _, RebalanceFlow as _, RecoveryKit as _,
-    RecoveryKitReceipt as _, ReleasedName as _, RemoteBuckets as _, ReplicaVerification as _,
-    RestorableSpan as _, RetireMachineRequest as _, Retirement as _, RotateAccessKeyRequest as _,
-    RotateBucketKeyRequest as _, RunEstimate as _, RunList as _, RunRequest as _, ShardList as _,
-    SignOnChange as _, SignOnCondition as _, SignOnIssuer as _, SignOnName as _, SignOnRole as _,
-    SignOnSettings as _, SkippedList as _, SkippedObject as _, StoredShard as _, Traffic as _, Transfer as _,
+    AccessDecision as _, AccessExplanation as _, Activity as _, ActivityInterval as _, AddDiskRequest as _,
+    AddTargetRequest as _, AddedDisk as _, AdminCertificate as _, BackendPreview as _, BackendUsage as _,
+    BlockedBucket as _, Bucket as _, BucketHistory as _, BucketKey as _, BucketNames as _, BucketOwner as _,
+    BucketSnapshot as _, BucketWebsite as _, BudgetUsage as _, CheckVaultRequest as _,
+    CheckVaultResponse as _, ClassChange as _, ClassList as _, ClassSummary as _, ClassUsage as _,
+    ClientUsage as _, Conversion as _, CopiedBucket as _, CopyBucketRequest as _, CopySnapshotRequest as _,
+    CordonRequest as _, CordonResponse as _, CreateAccessKeyRequest as _, CreateNamedKeyRequest as _,
+    CreateSnapshotRequest as _, DeleteAccessKeyRequest as _, DeleteSnapshotRequest as _,
+    DeleteUserRequest as _, DestroyNamedKeyRequest as _, DiskUsage as _, EstimateRunRequest as _,
+    EstimateTransferRequest as _, ExpiredItem as _, ExplainAccessRequest as _, GetActivityRequest as _,
+    GetBackendUsageRequest as _, GetBackendUsageResponse as _, GetConversionRequest as _,
+    GetHealthRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _, GetRecoveryKitRequest as _,
+    GetSignOnRequest as _, GrantNamedKeyRequest as _, Health as _, HeldJob as _, HeldJobs as _,
+    HeldWork as _, HistoryPage as _, HistoryTime as _, ImportUserRequest as _, ImportedKey as _,
+    ImportedUser as _, Invitation as _, InviteMachineRequest as _, JobNames as _, KeyDestruction as _,
+    KeyList as _, KeyNote as _, LifecyclePreview as _, ListBucketsRequest as _, ListBucketsResponse as _,
+    ListClassesRequest as _, ListClientUsageRequest as _, ListClientUsageResponse as _,
+    ListHeldJobsRequest as _, ListHistoryRequest as _, ListKeysRequest as _, ListLogLinesRequest as _,
+    ListNamedKeysRequest as _, ListPeopleRequest as _, ListRemoteBucketsRequest as _,
+    ListReplicationRequest as _, ListRunsRequest as _, ListShardsRequest as _, ListSkippedRequest as _,
+    ListTargetsRequest as _, ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _,
+    LogLineList as _, MasterKey as _, MovePreview as _, NamedKey as _, NamedKeyList as _,
+    NamedKeyReport as _, NamedKeyRequest as _, NamedKeyUsage as _, NewAccessKey as _, NodeLink as _,
+    People as _, Person as _, PreviewLifecycleRequest as _, PreviewTransitionsRequest as _,
+    PublishWebsiteRequest as _, PurgeKeyRequest as _, PurgeReport as _, Rebalance as _, RebalanceFlow as _,
+    RecoveryKit as _, RecoveryKitReceipt as _, RedundancyChange as _, RedundancyEffect as _,
+    ReleasedName as _, RemoteBuckets as _, RemoveDiskRequest as _, ReplicaVerification as _,
+    ReplicatedBucket as _, ReplicationComparison as _, ReplicationDetail as _, ReplicationGaps as _,
+    ReplicationList as _, ReplicationRequest as _, ReplicationSetup as _, ReplicationSetupResult as _,
+    RestorableSpan as _, RestoreObjectsRequest as _, RestorePlan as _, RestoreProgress as _,
+    RestoreRequest as _, RetireMachineRequest as _, Retirement as _, RotateAccessKeyRequest as _,
+    RotateBucketKeyRequest as _, RunEstimate as _, RunList as _, RunRequest as _, ScheduleChange as _,
+    SetHistoryWindowRequest as _, SetSnapshotScheduleRequest as _, ShardList as _, SignOnChange as _,
+    SignOnCondition as _, SignOnIssuer as _, SignOnName as _, SignOnRole as _, SignOnSettings as _,
+    SkippedList as _, SkippedObject as _, SnapshotSchedule as _, StoredShard as _, TargetGrant as _,
+    TargetList as _, TargetName as _, TargetSummary as _, TargetTest as _, Traffic as _, Transfer as _,
     TransferComparison as _, TransferEstimate as _, TransferList as _, TransferName as _,
-    TransferOptions as _, TransferRequest as _, TransferStatus as _, UpdateAccessKeyRequest as _,
-    UsagePoint as _, User as _, UserAccessKey as _, UserChange as _, UserList as _, VerifyObjectRequest as _,
-    VerifyObjectResponse as _, VerifyTransferRequest as _, VersionLock as _, VersionLocks as _,
-    accounts_client as _, accounts_server as _, buckets_client as _, buckets_server as _,
-    classes_client as _, classes_server as _, cluster_client as _, cluster_server as _, explain_client as _,
-    explain_server as _, keys_client as _, keys_server as _, logging_client as _, logging_server as _,
-    placement_client as _, placement_server as _, sign_on_client as _, sign_on_server as _,
-    tenants_client as _, tenants_server as _, transfer_runs_client as _, transfer_runs_server as _,
-    transfers_client as _, transfers_server as _, usage_client as _, usage_server as _, users_client as _,
-    users_server as _,
+    TransferOptions as _, TransferRequest as _, TransferStatus as _, UnreplicatedVersion as _,
+    UpdateAccessKeyRequest as _, UsagePoint as _, User as _, UserAccessKey as _, UserChange as _,
+    UserList as _, VerifyObjectRequest as _, VerifyObjectResponse as _, VerifyTransferRequest as _,
+    VersionLock as _, VersionLocks as _, WebsiteHost as _, WindowChange as _, accounts_client as _,
+    accounts_server as _, buckets_client as _, buckets_server as _, classes_client as _, classes_server as _,
+    cluster_client as _, cluster_server as _, directory_client as _, directory_server as _,
+    disks_client as _, disks_server as _, explain_client as _, explain_server as _, history_client as _,
+    history_server as _, keys_client as _, keys_server as _, logging_client as _, logging_server as _,
+    placement_client as _, placement_server as _, safety_client as _, safety_server as _,
+    sign_on_client as _, sign_on_server as _, tenants_client as _, tenants_server as _,
+    transfer_runs_client as _, transfer_runs_server as _, transfers_client as _, transfers_server as _,
+    usage_client as _, usage_server as _, users_client as _, users_server as _,
 };
 use api::admin::{
     AdminClient as _, AdminStream as _, BackupPieces as _, CallError as _, PROTO_FILES as _,
-    authenticated_admin as _, proto as _, serve as _, serve_routes as _, serve_with_routes as _,
+    authenticated_admin as _, port as _, proto as _, serve as _, serve_routes as _, serve_with_routes as _,
     with_admin_service as _,
 };
 use api::documents::{
@@ -94,6 +129,7 @@ use api::port::admin::{
     Session as _, SetVote as _, Settings as _, SettingsApplied as _, StatObject as _, StoredBlob as _,
     StoredReplica as _, Token as _, TransferLeadership as _, Upgrade as _, Vote as _,
 };
+use api::port::current::Operation as _;
 use api::port::{
     AuthType as _, BodyError as _, BucketChange as _, BucketInfo as _, BucketList as _, BucketName as _,
     BucketSettings as _, ByteRange as _, Caller as _, Checksum as _, ChecksumAlgorithm as _,
@@ -111,7 +147,7 @@ use api::port::{
     SessionError as _, SessionParent as _, StorageClasses as _, StoredObject as _, StoredPart as _,
     TlsVersion as _, UnixMillis as _, UploadCursor as _, UploadId as _, UploadInfo as _, UploadPage as _,
     UploadPart as _, UploadRef as _, VerifiedBody as _, VersionContent as _, VersionId as _,
-    VersionPage as _, Versioning as _, WriteConditions as _, admin as _,
+    VersionPage as _, Versioning as _, WriteConditions as _, admin as _, current as _,
 };
 use api::s3::auth::{
     AuthConfig as _, AuthError as _, AuthRequest as _, AuthScheme as _, ChunkSigner as _, Mechanism as _,
@@ -135,6 +171,161 @@ use api::s3::{
     ServerSideEncryption as _, TokenKey as _, auth as _, body as _, proxy as _,
 };
 use api::{admin as _, documents as _, port as _, s3 as _};
+use api_admin::port::{
+    Admin as _, AdminGateway as _, AdminRole as _, ApplyMode as _, ApplySettings as _, Backend as _,
+    BackendAction as _, BackendGarbage as _, BackendState as _, Backup as _, ChangeBackend as _,
+    ClusterStatus as _, ControlJob as _, Difference as _, Drain as _, Error as _, Finding as _,
+    FindingCount as _, Garbage as _, Hold as _, Incident as _, IssueToken as _, IssuedToken as _, Job as _,
+    JobAction as _, LevelFeature as _, ListFindings as _, ListLosses as _, Loss as _, LossPage as _,
+    NodeLevels as _, NodeReport as _, NodeStatus as _, ObjectStat as _, Probe as _, Problem as _,
+    Quarantine as _, Rebuild as _, RemoveNode as _, ReplaceNode as _, ReplicaState as _, Role as _,
+    Session as _, SetVote as _, Settings as _, SettingsApplied as _, StatObject as _, StoredBlob as _,
+    StoredReplica as _, Token as _, TransferLeadership as _, Upgrade as _, Vote as _,
+};
+use api_admin::proto::accounts_client::AccountsClient as _;
+use api_admin::proto::accounts_server::{Accounts as _, AccountsServer as _, SERVICE_NAME as _};
+use api_admin::proto::buckets_client::BucketsClient as _;
+use api_admin::proto::buckets_server::{Buckets as _, BucketsServer as _, SERVICE_NAME as _};
+use api_admin::proto::classes_client::ClassesClient as _;
+use api_admin::proto::classes_server::{Classes as _, ClassesServer as _, SERVICE_NAME as _};
+use api_admin::proto::cluster_client::ClusterClient as _;
+use api_admin::proto::cluster_server::{Cluster as _, ClusterServer as _, SERVICE_NAME as _};
+use api_admin::proto::directory_client::DirectoryClient as _;
+use api_admin::proto::directory_server::{Directory as _, DirectoryServer as _, SERVICE_NAME as _};
+use api_admin::proto::disks_client::DisksClient as _;
+use api_admin::proto::disks_server::{Disks as _, DisksServer as _, SERVICE_NAME as _};
+use api_admin::proto::explain_client::ExplainClient as _;
+use api_admin::proto::explain_server::{Explain as _, ExplainServer as _, SERVICE_NAME as _};
+use api_admin::proto::history_client::HistoryClient as _;
+use api_admin::proto::history_server::{History as _, HistoryServer as _, SERVICE_NAME as _};
+use api_admin::proto::keys_client::KeysClient as _;
+use api_admin::proto::keys_server::{Keys as _, KeysServer as _, SERVICE_NAME as _};
+use api_admin::proto::logging_client::LoggingClient as _;
+use api_admin::proto::logging_server::{Logging as _, LoggingServer as _, SERVICE_NAME as _};
+use api_admin::proto::placement_client::PlacementClient as _;
+use api_admin::proto::placement_server::{Placement as _, PlacementServer as _, SERVICE_NAME as _};
+use api_admin::proto::safety_client::SafetyClient as _;
+use api_admin::proto::safety_server::{SERVICE_NAME as _, Safety as _, SafetyServer as _};
+use api_admin::proto::sign_on_client::SignOnClient as _;
+use api_admin::proto::sign_on_server::{SERVICE_NAME as _, SignOn as _, SignOnServer as _};
+use api_admin::proto::tenants_client::TenantsClient as _;
+use api_admin::proto::tenants_server::{SERVICE_NAME as _, Tenants as _, TenantsServer as _};
+use api_admin::proto::transfer_runs_client::TransferRunsClient as _;
+use api_admin::proto::transfer_runs_server::{SERVICE_NAME as _, TransferRuns as _, TransferRunsServer as _};
+use api_admin::proto::transfers_client::TransfersClient as _;
+use api_admin::proto::transfers_server::{SERVICE_NAME as _, Transfers as _, TransfersServer as _};
+use api_admin::proto::usage_client::UsageClient as _;
+use api_admin::proto::usage_server::{SERVICE_NAME as _, Usage as _, UsageServer as _};
+use api_admin::proto::users_client::UsersClient as _;
+use api_admin::proto::users_server::{SERVICE_NAME as _, Users as _, UsersServer as _};
+use api_admin::proto::{
+    AccessDecision as _, AccessExplanation as _, Activity as _, ActivityInterval as _, AddDiskRequest as _,
+    AddTargetRequest as _, AddedDisk as _, AdminCertificate as _, BackendPreview as _, BackendUsage as _,
+    BlockedBucket as _, Bucket as _, BucketHistory as _, BucketKey as _, BucketNames as _, BucketOwner as _,
+    BucketSnapshot as _, BucketWebsite as _, BudgetUsage as _, CheckVaultRequest as _,
+    CheckVaultResponse as _, ClassChange as _, ClassList as _, ClassSummary as _, ClassUsage as _,
+    ClientUsage as _, Conversion as _, CopiedBucket as _, CopyBucketRequest as _, CopySnapshotRequest as _,
+    CordonRequest as _, CordonResponse as _, CreateAccessKeyRequest as _, CreateNamedKeyRequest as _,
+    CreateSnapshotRequest as _, DeleteAccessKeyRequest as _, DeleteSnapshotRequest as _,
+    DeleteUserRequest as _, DestroyNamedKeyRequest as _, DiskUsage as _, EstimateRunRequest as _,
+    EstimateTransferRequest as _, ExpiredItem as _, ExplainAccessRequest as _, GetActivityRequest as _,
+    GetBackendUsageRequest as _, GetBackendUsageResponse as _, GetConversionRequest as _,
+    GetHealthRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _, GetRecoveryKitRequest as _,
+    GetSignOnRequest as _, GrantNamedKeyRequest as _, Health as _, HeldJob as _, HeldJobs as _,
+    HeldWork as _, HistoryPage as _, HistoryTime as _, ImportUserRequest as _, ImportedKey as _,
+    ImportedUser as _, Invitation as _, InviteMachineRequest as _, JobNames as _, KeyDestruction as _,
+    KeyList as _, KeyNote as _, LifecyclePreview as _, ListBucketsRequest as _, ListBucketsResponse as _,
+    ListClassesRequest as _, ListClientUsageRequest as _, ListClientUsageResponse as _,
+    ListHeldJobsRequest as _, ListHistoryRequest as _, ListKeysRequest as _, ListLogLinesRequest as _,
+    ListNamedKeysRequest as _, ListPeopleRequest as _, ListRemoteBucketsRequest as _,
+    ListReplicationRequest as _, ListRunsRequest as _, ListShardsRequest as _, ListSkippedRequest as _,
+    ListTargetsRequest as _, ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _,
+    LogLineList as _, MasterKey as _, MovePreview as _, NamedKey as _, NamedKeyList as _,
+    NamedKeyReport as _, NamedKeyRequest as _, NamedKeyUsage as _, NewAccessKey as _, NodeLink as _,
+    People as _, Person as _, PreviewLifecycleRequest as _, PreviewTransitionsRequest as _,
+    PublishWebsiteRequest as _, PurgeKeyRequest as _, PurgeReport as _, Rebalance as _, RebalanceFlow as _,
+    RecoveryKit as _, RecoveryKitReceipt as _, RedundancyChange as _, RedundancyEffect as _,
+    ReleasedName as _, RemoteBuckets as _, RemoveDiskRequest as _, ReplicaVerification as _,
+    ReplicatedBucket as _, ReplicationComparison as _, ReplicationDetail as _, ReplicationGaps as _,
+    ReplicationList as _, ReplicationRequest as _, ReplicationSetup as _, ReplicationSetupResult as _,
+    RestorableSpan as _, RestoreObjectsRequest as _, RestorePlan as _, RestoreProgress as _,
+    RestoreRequest as _, RetireMachineRequest as _, Retirement as _, RotateAccessKeyRequest as _,
+    RotateBucketKeyRequest as _, RunEstimate as _, RunList as _, RunRequest as _, ScheduleChange as _,
+    SetHistoryWindowRequest as _, SetSnapshotScheduleRequest as _, ShardList as _, SignOnChange as _,
+    SignOnCondition as _, SignOnIssuer as _, SignOnName as _, SignOnRole as _, SignOnSettings as _,
+    SkippedList as _, SkippedObject as _, SnapshotSchedule as _, StoredShard as _, TargetGrant as _,
+    TargetList as _, TargetName as _, TargetSummary as _, TargetTest as _, Traffic as _, Transfer as _,
+    TransferComparison as _, TransferEstimate as _, TransferList as _, TransferName as _,
+    TransferOptions as _, TransferRequest as _, TransferStatus as _, UnreplicatedVersion as _,
+    UpdateAccessKeyRequest as _, UsagePoint as _, User as _, UserAccessKey as _, UserChange as _,
+    UserList as _, VerifyObjectRequest as _, VerifyObjectResponse as _, VerifyTransferRequest as _,
+    VersionLock as _, VersionLocks as _, WebsiteHost as _, WindowChange as _, accounts_client as _,
+    accounts_server as _, buckets_client as _, buckets_server as _, classes_client as _, classes_server as _,
+    cluster_client as _, cluster_server as _, directory_client as _, directory_server as _,
+    disks_client as _, disks_server as _, explain_client as _, explain_server as _, history_client as _,
+    history_server as _, keys_client as _, keys_server as _, logging_client as _, logging_server as _,
+    placement_client as _, placement_server as _, safety_client as _, safety_server as _,
+    sign_on_client as _, sign_on_server as _, tenants_client as _, tenants_server as _,
+    transfer_runs_client as _, transfer_runs_server as _, transfers_client as _, transfers_server as _,
+    usage_client as _, usage_server as _, users_client as _, users_server as _,
+};
+use api_admin::{
+    AdminClient as _, AdminStream as _, BackupPieces as _, CallError as _, PROTO_FILES as _,
+    authenticated_admin as _, port as _, proto as _, serve as _, serve_routes as _, serve_with_routes as _,
+    with_admin_service as _,
+};
+use api_s3::documents::{
+    Audience as _, BucketDocuments as _, ClientStatements as _, ConditionKey as _, Cors as _,
+    DAY_MILLIS as _, Effect as _, Facts as _, Invalid as _, Lifecycle as _, MAX_BUCKET_TAGS as _,
+    MAX_CORS_BYTES as _, MAX_LIFECYCLE_BYTES as _, MAX_OBJECT_TAGS as _, MAX_POLICY_BYTES as _,
+    MAX_SESSION_POLICY_BYTES as _, Ownership as _, Permission as _, Policy as _, PublicAccessBlock as _,
+    Rule as _, ServiceAction as _, SessionPolicy as _, acl_document as _, canned_acl as _, grant_header as _,
+    legal_hold_document as _, lock_document as _, mode_name as _, parse_acl as _, parse_legal_hold as _,
+    parse_lock as _, parse_retention as _, parse_tag_header as _, parse_tags as _, retention_document as _,
+    tags_document as _,
+};
+use api_s3::port::current::Operation as _;
+use api_s3::port::{
+    AuthType as _, BodyError as _, BucketChange as _, BucketInfo as _, BucketList as _, BucketName as _,
+    BucketSettings as _, ByteRange as _, Caller as _, Checksum as _, ChecksumAlgorithm as _,
+    ChecksumType as _, Client as _, CompleteUpload as _, CompletedObject as _, CompletedPart as _,
+    Condition as _, Connection as _, Copied as _, CopyObject as _, CopyPart as _, CopySource as _,
+    CreateBucket as _, CreateUpload as _, CreatedUpload as _, Credential as _, CustomerKey as _,
+    DeleteObject as _, DeleteVersion as _, DeletedObject as _, Digests as _, ETag as _, ETagMatch as _,
+    Encryption as _, Error as _, FindObject as _, Found as _, Intent as _, InvalidName as _,
+    ListBuckets as _, ListCursor as _, ListEntry as _, ListObjects as _, ListPage as _, ListParts as _,
+    ListUploads as _, ListVersions as _, ListedVersion as _, MAX_SESSION_TOKEN_BYTES as _,
+    ObjectChecksum as _, ObjectDescription as _, ObjectDetails as _, ObjectGateway as _, ObjectInfo as _,
+    ObjectKey as _, ObjectMetadata as _, Operation as _, Owner as _, PartInfo as _, PartNumber as _,
+    PartPage as _, PartSpan as _, PutObject as _, ReadConditions as _, ReadVerdict as _, RequestContext as _,
+    RequestId as _, RequestInfo as _, Resource as _, SESSION_KEY_PREFIX as _, SecretKey as _, Session as _,
+    SessionError as _, SessionParent as _, StorageClasses as _, StoredObject as _, StoredPart as _,
+    TlsVersion as _, UnixMillis as _, UploadCursor as _, UploadId as _, UploadInfo as _, UploadPage as _,
+    UploadPart as _, UploadRef as _, VerifiedBody as _, VersionContent as _, VersionId as _,
+    VersionPage as _, Versioning as _, WriteConditions as _, current as _,
+};
+use api_s3::s3::auth::{
+    AuthConfig as _, AuthError as _, AuthRequest as _, AuthScheme as _, ChunkSigner as _, Mechanism as _,
+    PayloadMode as _, SignatureMismatch as _, SigningKeys as _, TrailerMode as _, VerifiedAuth as _,
+    parse as _,
+};
+use api_s3::s3::body::{
+    BodyConfig as _, BodyKind as _, BodyResources as _, BodySpec as _, CopiedBody as _,
+    MAX_SIGNED_CHUNK as _, MIN_BYTES_PER_SECOND as _, MultipartChecksum as _, MultipartMd5 as _, Pace as _,
+    RequestBody as _, SpecError as _, stored_content_encoding as _,
+};
+use api_s3::s3::proxy::document::{Element as _, document as _, root as _};
+use api_s3::s3::proxy::{
+    Body as _, Failure as _, Forward as _, MAX_DOCUMENT as _, Provider as _, ProxyAnswer as _,
+    ProxyConfig as _, ProxyService as _, Response as _, Users as _, document as _, is_reachable as _,
+    resolve_range as _,
+};
+use api_s3::s3::{
+    Answer as _, Ending as _, ErrorCode as _, Limits as _, ReplyBody as _, RequestDetails as _,
+    RequestIds as _, RequestObserver as _, RequestRecord as _, S3Config as _, S3Options as _, S3Service as _,
+    ServerSideEncryption as _, TokenKey as _, auth as _, body as _, proxy as _,
+};
+use api_s3::{documents as _, port as _, s3 as _};
 use node::assembly::{
     LifeSign as _, NewLifeError as _, NodeAssembly as _, Other as _, Others as _, Recovery as _,
     Restore as _, RunningNode as _,
@@ -211,23 +402,23 @@ use node::telemetry::names::{
     DEGRADED_READS as _, DELEGATED_WORK as _, DISK_USABLE as _, DRAIN_ACTIVE as _, DRAINED_BYTES as _,
     EARLY_REJECTIONS as _, ENCRYPT_DURATION as _, ENCRYPTED_EXISTING as _, ENCRYPTION_ERRORS as _,
     ENCRYPTION_KEYS_LOCKED as _, ENCRYPTION_OPERATIONS as _, ENCRYPTION_UNKNOWN_KEYS as _,
-    ERASURE_OPERATIONS as _, ERRORS as _, GARBAGE_STUCK as _, INFLIGHT_REQUESTS as _, INTEGRITY_CHECKS as _,
-    INTEGRITY_ERRORS as _, JOB_PAUSED as _, JOB_SCANNED_ROWS as _, KEY_ROTATIONS as _, Kind as _,
-    LIFECYCLE_DELETED as _, LIFECYCLE_FAILED as _, LIFECYCLE_RUNS as _, LIFECYCLE_TRANSITIONED as _,
-    LOAD_SHED as _, LOG_LINES_DROPPED as _, MASS_SUSPICION as _, METHODS as _, Metric as _,
-    NOTIFICATION_DURATION as _, NOTIFICATION_QUEUE as _, NOTIFICATIONS_DROPPED as _,
-    NOTIFICATIONS_FAILED as _, NOTIFICATIONS_SENT as _, OPERATIONS as _, PASS_THROUGH_READS as _,
-    PEER_CERTIFICATE_EXPIRY as _, PEER_HANDSHAKE_FAILURES as _, PROCESS_CPU_SECONDS as _,
-    PROCESS_MAX_FDS as _, PROCESS_OPEN_FDS as _, PROCESS_RESIDENT_MEMORY as _, PROCESS_START_TIME as _,
-    PROCESS_THREADS as _, QUORUM as _, QUOTA_BYTES_AVAILABLE as _, QUOTA_BYTES_LIMIT as _,
-    QUOTA_BYTES_RESERVED as _, QUOTA_BYTES_USED as _, QUOTA_ORPHAN_BYTES as _, RATE_LIMIT_REJECTIONS as _,
-    READ_HEDGES as _, READY as _, REBALANCE_BYTES as _, REBALANCE_MOVED as _, REBALANCE_PENDING as _,
-    REBALANCE_RUNS as _, REBALANCE_SKIPPED as _, REQUEST_DURATION as _, REQUEST_FIRST_BYTE as _,
-    REQUEST_SIZE as _, REQUESTS as _, RESPONSE_SIZE as _, SERVICE_CRASHES as _, SPANS_DROPPED as _,
-    SPANS_EXPORTED as _, STATUS_PROBLEMS as _, SURVIVABLE_FAILURES as _, TLS_CERTIFICATE_EXPIRY as _,
-    TLS_HANDSHAKE_FAILURES as _, TRANSFER_BYTES as _, USAGE_EGRESS as _, USAGE_INGRESS as _,
-    USAGE_REJECTIONS as _, USAGE_REQUESTS as _, WRITE_FAILOVERS as _, WRITE_RETRIES as _,
-    WRITE_SHORTAGES as _, method_index as _,
+    ERASURE_OPERATIONS as _, ERRORS as _, GARBAGE_STUCK as _, HISTORY_BYTES as _, HISTORY_SHORTENED as _,
+    INFLIGHT_REQUESTS as _, INTEGRITY_CHECKS as _, INTEGRITY_ERRORS as _, JOB_PAUSED as _,
+    JOB_SCANNED_ROWS as _, KEY_ROTATIONS as _, Kind as _, LIFECYCLE_DELETED as _, LIFECYCLE_FAILED as _,
+    LIFECYCLE_RUNS as _, LIFECYCLE_TRANSITIONED as _, LOAD_SHED as _, LOG_LINES_DROPPED as _,
+    MASS_SUSPICION as _, METHODS as _, Metric as _, NOTIFICATION_DURATION as _, NOTIFICATION_QUEUE as _,
+    NOTIFICATIONS_DROPPED as _, NOTIFICATIONS_FAILED as _, NOTIFICATIONS_SENT as _, OPERATIONS as _,
+    PASS_THROUGH_READS as _, PEER_CERTIFICATE_EXPIRY as _, PEER_HANDSHAKE_FAILURES as _,
+    PROCESS_CPU_SECONDS as _, PROCESS_MAX_FDS as _, PROCESS_OPEN_FDS as _, PROCESS_RESIDENT_MEMORY as _,
+    PROCESS_START_TIME as _, PROCESS_THREADS as _, QUORUM as _, QUOTA_BYTES_AVAILABLE as _,
+    QUOTA_BYTES_LIMIT as _, QUOTA_BYTES_RESERVED as _, QUOTA_BYTES_USED as _, QUOTA_ORPHAN_BYTES as _,
+    RATE_LIMIT_REJECTIONS as _, READ_HEDGES as _, READY as _, REBALANCE_BYTES as _, REBALANCE_MOVED as _,
+    REBALANCE_PENDING as _, REBALANCE_RUNS as _, REBALANCE_SKIPPED as _, REQUEST_DURATION as _,
+    REQUEST_FIRST_BYTE as _, REQUEST_SIZE as _, REQUESTS as _, RESPONSE_SIZE as _, SERVICE_CRASHES as _,
+    SPANS_DROPPED as _, SPANS_EXPORTED as _, STATUS_PROBLEMS as _, SURVIVABLE_FAILURES as _,
+    TENANT_REJECTIONS as _, TLS_CERTIFICATE_EXPIRY as _, TLS_HANDSHAKE_FAILURES as _, TRANSFER_BYTES as _,
+    USAGE_EGRESS as _, USAGE_INGRESS as _, USAGE_REJECTIONS as _, USAGE_REQUESTS as _, WRITE_FAILOVERS as _,
+    WRITE_RETRIES as _, WRITE_SHORTAGES as _, method_index as _,
 };
 use node::telemetry::{
     LogError as _, Logs as _, Metrics as _, MetricsError as _, RequestLog as _, has_panicked as _,
@@ -327,29 +518,30 @@ use node_common::names::{
     DEGRADED_READS as _, DELEGATED_WORK as _, DISK_USABLE as _, DRAIN_ACTIVE as _, DRAINED_BYTES as _,
     EARLY_REJECTIONS as _, ENCRYPT_DURATION as _, ENCRYPTED_EXISTING as _, ENCRYPTION_ERRORS as _,
     ENCRYPTION_KEYS_LOCKED as _, ENCRYPTION_OPERATIONS as _, ENCRYPTION_UNKNOWN_KEYS as _,
-    ERASURE_OPERATIONS as _, ERRORS as _, GARBAGE_STUCK as _, INFLIGHT_REQUESTS as _, INTEGRITY_CHECKS as _,
-    INTEGRITY_ERRORS as _, JOB_PAUSED as _, JOB_SCANNED_ROWS as _, KEY_ROTATIONS as _, Kind as _,
-    LIFECYCLE_DELETED as _, LIFECYCLE_FAILED as _, LIFECYCLE_RUNS as _, LIFECYCLE_TRANSITIONED as _,
-    LOAD_SHED as _, LOG_LINES_DROPPED as _, MASS_SUSPICION as _, METHODS as _, Metric as _,
-    NOTIFICATION_DURATION as _, NOTIFICATION_QUEUE as _, NOTIFICATIONS_DROPPED as _,
-    NOTIFICATIONS_FAILED as _, NOTIFICATIONS_SENT as _, OPERATIONS as _, PASS_THROUGH_READS as _,
-    PEER_CERTIFICATE_EXPIRY as _, PEER_HANDSHAKE_FAILURES as _, PROCESS_CPU_SECONDS as _,
-    PROCESS_MAX_FDS as _, PROCESS_OPEN_FDS as _, PROCESS_RESIDENT_MEMORY as _, PROCESS_START_TIME as _,
-    PROCESS_THREADS as _, QUORUM as _, QUOTA_BYTES_AVAILABLE as _, QUOTA_BYTES_LIMIT as _,
-    QUOTA_BYTES_RESERVED as _, QUOTA_BYTES_USED as _, QUOTA_ORPHAN_BYTES as _, RATE_LIMIT_REJECTIONS as _,
-    READ_HEDGES as _, READY as _, REBALANCE_BYTES as _, REBALANCE_MOVED as _, REBALANCE_PENDING as _,
-    REBALANCE_RUNS as _, REBALANCE_SKIPPED as _, REQUEST_DURATION as _, REQUEST_FIRST_BYTE as _,
-    REQUEST_SIZE as _, REQUESTS as _, RESPONSE_SIZE as _, SERVICE_CRASHES as _, SPANS_DROPPED as _,
-    SPANS_EXPORTED as _, STATUS_PROBLEMS as _, SURVIVABLE_FAILURES as _, TLS_CERTIFICATE_EXPIRY as _,
-    TLS_HANDSHAKE_FAILURES as _, TRANSFER_BYTES as _, USAGE_EGRESS as _, USAGE_INGRESS as _,
-    USAGE_REJECTIONS as _, USAGE_REQUESTS as _, WRITE_FAILOVERS as _, WRITE_RETRIES as _,
-    WRITE_SHORTAGES as _, method_index as _,
+    ERASURE_OPERATIONS as _, ERRORS as _, GARBAGE_STUCK as _, HISTORY_BYTES as _, HISTORY_SHORTENED as _,
+    INFLIGHT_REQUESTS as _, INTEGRITY_CHECKS as _, INTEGRITY_ERRORS as _, JOB_PAUSED as _,
+    JOB_SCANNED_ROWS as _, KEY_ROTATIONS as _, Kind as _, LIFECYCLE_DELETED as _, LIFECYCLE_FAILED as _,
+    LIFECYCLE_RUNS as _, LIFECYCLE_TRANSITIONED as _, LOAD_SHED as _, LOG_LINES_DROPPED as _,
+    MASS_SUSPICION as _, METHODS as _, Metric as _, NOTIFICATION_DURATION as _, NOTIFICATION_QUEUE as _,
+    NOTIFICATIONS_DROPPED as _, NOTIFICATIONS_FAILED as _, NOTIFICATIONS_SENT as _, OPERATIONS as _,
+    PASS_THROUGH_READS as _, PEER_CERTIFICATE_EXPIRY as _, PEER_HANDSHAKE_FAILURES as _,
+    PROCESS_CPU_SECONDS as _, PROCESS_MAX_FDS as _, PROCESS_OPEN_FDS as _, PROCESS_RESIDENT_MEMORY as _,
+    PROCESS_START_TIME as _, PROCESS_THREADS as _, QUORUM as _, QUOTA_BYTES_AVAILABLE as _,
+    QUOTA_BYTES_LIMIT as _, QUOTA_BYTES_RESERVED as _, QUOTA_BYTES_USED as _, QUOTA_ORPHAN_BYTES as _,
+    RATE_LIMIT_REJECTIONS as _, READ_HEDGES as _, READY as _, REBALANCE_BYTES as _, REBALANCE_MOVED as _,
+    REBALANCE_PENDING as _, REBALANCE_RUNS as _, REBALANCE_SKIPPED as _, REQUEST_DURATION as _,
+    REQUEST_FIRST_BYTE as _, REQUEST_SIZE as _, REQUESTS as _, RESPONSE_SIZE as _, SERVICE_CRASHES as _,
+    SPANS_DROPPED as _, SPANS_EXPORTED as _, STATUS_PROBLEMS as _, SURVIVABLE_FAILURES as _,
+    TENANT_REJECTIONS as _, TLS_CERTIFICATE_EXPIRY as _, TLS_HANDSHAKE_FAILURES as _, TRANSFER_BYTES as _,
+    USAGE_EGRESS as _, USAGE_INGRESS as _, USAGE_REJECTIONS as _, USAGE_REQUESTS as _, WRITE_FAILOVERS as _,
+    WRITE_RETRIES as _, WRITE_SHORTAGES as _, method_index as _,
 };
 use node_common::{
     AutomationSettings as _, BackgroundSettings as _, Billing as _, BucketOverrides as _, BucketPolicy as _,
-    Budget as _, BudgetSettings as _, CipherTime as _, Failure as _, MaintenanceSettings as _, Price as _,
-    RebalanceSettings as _, ReplicationSettings as _, ScrubMode as _, ScrubSettings as _, Shortage as _,
-    UsageFlush as _, Webhook as _, audit as _, chain as _, event_type as _, names as _, selects_event as _,
+    Budget as _, BudgetSettings as _, CipherTime as _, Failure as _, MaintenanceSettings as _,
+    MinSpread as _, Price as _, RebalanceSettings as _, ReplicationSettings as _, ScrubMode as _,
+    ScrubSettings as _, Shortage as _, UsageFlush as _, Webhook as _, audit as _, chain as _,
+    event_type as _, names as _, selects_event as _,
 };
 use node_config::tls::credentials::{
     Credentials as _, PeerFiles as _, PeerTls as _, Trust as _, client as _, fits as _, judgement as _,
@@ -476,23 +668,23 @@ use node_server::telemetry::names::{
     DEGRADED_READS as _, DELEGATED_WORK as _, DISK_USABLE as _, DRAIN_ACTIVE as _, DRAINED_BYTES as _,
     EARLY_REJECTIONS as _, ENCRYPT_DURATION as _, ENCRYPTED_EXISTING as _, ENCRYPTION_ERRORS as _,
     ENCRYPTION_KEYS_LOCKED as _, ENCRYPTION_OPERATIONS as _, ENCRYPTION_UNKNOWN_KEYS as _,
-    ERASURE_OPERATIONS as _, ERRORS as _, GARBAGE_STUCK as _, INFLIGHT_REQUESTS as _, INTEGRITY_CHECKS as _,
-    INTEGRITY_ERRORS as _, JOB_PAUSED as _, JOB_SCANNED_ROWS as _, KEY_ROTATIONS as _, Kind as _,
-    LIFECYCLE_DELETED as _, LIFECYCLE_FAILED as _, LIFECYCLE_RUNS as _, LIFECYCLE_TRANSITIONED as _,
-    LOAD_SHED as _, LOG_LINES_DROPPED as _, MASS_SUSPICION as _, METHODS as _, Metric as _,
-    NOTIFICATION_DURATION as _, NOTIFICATION_QUEUE as _, NOTIFICATIONS_DROPPED as _,
-    NOTIFICATIONS_FAILED as _, NOTIFICATIONS_SENT as _, OPERATIONS as _, PASS_THROUGH_READS as _,
-    PEER_CERTIFICATE_EXPIRY as _, PEER_HANDSHAKE_FAILURES as _, PROCESS_CPU_SECONDS as _,
-    PROCESS_MAX_FDS as _, PROCESS_OPEN_FDS as _, PROCESS_RESIDENT_MEMORY as _, PROCESS_START_TIME as _,
-    PROCESS_THREADS as _, QUORUM as _, QUOTA_BYTES_AVAILABLE as _, QUOTA_BYTES_LIMIT as _,
-    QUOTA_BYTES_RESERVED as _, QUOTA_BYTES_USED as _, QUOTA_ORPHAN_BYTES as _, RATE_LIMIT_REJECTIONS as _,
-    READ_HEDGES as _, READY as _, REBALANCE_BYTES as _, REBALANCE_MOVED as _, REBALANCE_PENDING as _,
-    REBALANCE_RUNS as _, REBALANCE_SKIPPED as _, REQUEST_DURATION as _, REQUEST_FIRST_BYTE as _,
-    REQUEST_SIZE as _, REQUESTS as _, RESPONSE_SIZE as _, SERVICE_CRASHES as _, SPANS_DROPPED as _,
-    SPANS_EXPORTED as _, STATUS_PROBLEMS as _, SURVIVABLE_FAILURES as _, TLS_CERTIFICATE_EXPIRY as _,
-    TLS_HANDSHAKE_FAILURES as _, TRANSFER_BYTES as _, USAGE_EGRESS as _, USAGE_INGRESS as _,
-    USAGE_REJECTIONS as _, USAGE_REQUESTS as _, WRITE_FAILOVERS as _, WRITE_RETRIES as _,
-    WRITE_SHORTAGES as _, method_index as _,
+    ERASURE_OPERATIONS as _, ERRORS as _, GARBAGE_STUCK as _, HISTORY_BYTES as _, HISTORY_SHORTENED as _,
+    INFLIGHT_REQUESTS as _, INTEGRITY_CHECKS as _, INTEGRITY_ERRORS as _, JOB_PAUSED as _,
+    JOB_SCANNED_ROWS as _, KEY_ROTATIONS as _, Kind as _, LIFECYCLE_DELETED as _, LIFECYCLE_FAILED as _,
+    LIFECYCLE_RUNS as _, LIFECYCLE_TRANSITIONED as _, LOAD_SHED as _, LOG_LINES_DROPPED as _,
+    MASS_SUSPICION as _, METHODS as _, Metric as _, NOTIFICATION_DURATION as _, NOTIFICATION_QUEUE as _,
+    NOTIFICATIONS_DROPPED as _, NOTIFICATIONS_FAILED as _, NOTIFICATIONS_SENT as _, OPERATIONS as _,
+    PASS_THROUGH_READS as _, PEER_CERTIFICATE_EXPIRY as _, PEER_HANDSHAKE_FAILURES as _,
+    PROCESS_CPU_SECONDS as _, PROCESS_MAX_FDS as _, PROCESS_OPEN_FDS as _, PROCESS_RESIDENT_MEMORY as _,
+    PROCESS_START_TIME as _, PROCESS_THREADS as _, QUORUM as _, QUOTA_BYTES_AVAILABLE as _,
+    QUOTA_BYTES_LIMIT as _, QUOTA_BYTES_RESERVED as _, QUOTA_BYTES_USED as _, QUOTA_ORPHAN_BYTES as _,
+    RATE_LIMIT_REJECTIONS as _, READ_HEDGES as _, READY as _, REBALANCE_BYTES as _, REBALANCE_MOVED as _,
+    REBALANCE_PENDING as _, REBALANCE_RUNS as _, REBALANCE_SKIPPED as _, REQUEST_DURATION as _,
+    REQUEST_FIRST_BYTE as _, REQUEST_SIZE as _, REQUESTS as _, RESPONSE_SIZE as _, SERVICE_CRASHES as _,
+    SPANS_DROPPED as _, SPANS_EXPORTED as _, STATUS_PROBLEMS as _, SURVIVABLE_FAILURES as _,
+    TENANT_REJECTIONS as _, TLS_CERTIFICATE_EXPIRY as _, TLS_HANDSHAKE_FAILURES as _, TRANSFER_BYTES as _,
+    USAGE_EGRESS as _, USAGE_INGRESS as _, USAGE_REJECTIONS as _, USAGE_REQUESTS as _, WRITE_FAILOVERS as _,
+    WRITE_RETRIES as _, WRITE_SHORTAGES as _, method_index as _,
 };
 use node_server::telemetry::{
     LogError as _, Logs as _, Metrics as _, MetricsError as _, RequestLog as _, has_panicked as _,
@@ -501,11 +693,11 @@ use node_server::telemetry::{
 use node_server::{http as _, lifecycle as _, peers as _, pki as _, supervisor as _, telemetry as _};
 use raft::failpoint::{Points as _, Verdict as _, folder as _, reach as _};
 use raft::{
-    Admission as _, Applied as _, BarrierError as _, Beginning as _, Boot as _, Clock as _,
-    ClockVerdict as _, CompactionLimits as _, Condition as _, CopyAbout as _, CopyError as _, Damage as _,
-    Dial as _, Error as _, ExecuteError as _, FakeClock as _, Fatal as _, FatalCause as _, Join as _,
-    Leadership as _, LogSegment as _, Member as _, MemberRole as _, MetadataHandle as _, NewLife as _,
-    Node as _, NodeIdentity as _, NodeOptions as _, NotInMemory as _, OpenOptions as _,
+    Admission as _, Applied as _, AppliedCommand as _, BarrierError as _, Beginning as _, Boot as _,
+    Clock as _, ClockVerdict as _, CompactionLimits as _, Condition as _, CopyAbout as _, CopyError as _,
+    Damage as _, Dial as _, Error as _, ExecuteError as _, FakeClock as _, Fatal as _, FatalCause as _,
+    Join as _, Leadership as _, LogSegment as _, Member as _, MemberRole as _, MetadataHandle as _,
+    NewLife as _, Node as _, NodeIdentity as _, NodeOptions as _, NotInMemory as _, OpenOptions as _,
     OpenSessionError as _, OtherNode as _, Overview as _, OverviewError as _, PeerIo as _, PeerStream as _,
     Peering as _, ProposeError as _, ReadIndex as _, Rebuilding as _, Replacement as _, Report as _,
     ReportError as _, Role as _, RollForward as _, RowWatch as _, Scratch as _, ScratchRow as _,
@@ -513,7 +705,7 @@ use raft::{
     TOLERANCE as _, TransferError as _, View as _, Whereabouts as _, Witness as _, check_copy as _,
     failpoint as _,
 };
-use raft_machine::apply::{EntryContext as _, apply as _};
+use raft_machine::apply::{EntryContext as _, apply as _, apply_command as _};
 use raft_machine::invariants::{ALL as _, Invariant as _, Violation as _, World as _, violations as _};
 use raft_machine::listed::{contains as _, count as _, encode as _, is_valid as _, nth as _};
 use raft_machine::queries::{
@@ -540,9 +732,9 @@ use raft_machine::queries::{
     wrapped_blobs as _,
 };
 use raft_machine::{
-    Applied as _, Cursor as _, Effect as _, EntryContext as _, Fault as _, Halt as _, MemoryCursor as _,
-    MemoryTables as _, MergedCursor as _, ReadTables as _, StorageFault as _, Transaction as _, apply as _,
-    invariants as _, listed as _, queries as _,
+    Applied as _, AppliedCommand as _, Cursor as _, Effect as _, EntryContext as _, Fault as _, Halt as _,
+    MemoryCursor as _, MemoryTables as _, MergedCursor as _, ReadTables as _, StorageFault as _,
+    Transaction as _, apply as _, apply_command as _, invariants as _, listed as _, queries as _,
 };
 use raft_trace::{
     Instrument as _, Sampler as _, Span as _, TARGET as _, TRACEPARENT as _, current as _, fail as _,
@@ -566,21 +758,26 @@ use raft_types::commands::{
     CopiedContent as _, CopiedOriginal as _, CopiedParts as _, CopyReference as _, CordonBackend as _,
     CreateBucket as _, CreateUpload as _, DataKey as _, DeclaredBucket as _, DeleteBucket as _,
     DeleteObjects as _, DeleteTarget as _, DismissIncident as _, DrainBackend as _, ETagCondition as _,
-    ETags as _, EndQuarantine as _, EndShortage as _, Envelope as _, ExpireCompletions as _,
+    ETags as _, Edit as _, EndQuarantine as _, EndShortage as _, Envelope as _, ExpireCompletions as _,
     ExpireObjects as _, ExpireTarget as _, ForgetRebuild as _, FoundOriginal as _, FoundOriginals as _,
-    GarbageRow as _, GiveUpAttempts as _, IssueToken as _, JobChange as _, JoinCluster as _, LogOut as _,
-    MarkSuspect as _, MemberChange as _, MoveCursor as _, NewBlob as _, NewFinding as _, NewObject as _,
-    NewReplica as _, NewShard as _, Numbered as _, ObjectChange as _, ObjectKeys as _, OpenEpoch as _,
-    OpenSession as _, OrderStamp as _, PartsDigest as _, Proposal as _, ProposeDeclarations as _,
-    ProposeSettings as _, ProveKey as _, PutBucketKey as _, PutFormerName as _, PutMasterKey as _,
-    PutUser as _, RaiseFeatureLevel as _, RecordKeyring as _, RecordSweep as _, RegisterNode as _,
-    RelabelParts as _, Release as _, RemoveNode as _, RemoveReplica as _, ReplaceBlobs as _,
-    ReplaceNode as _, ReportUsage as _, Reserve as _, RetireNode as _, RetireReplica as _,
-    RevokeRoleSessions as _, RevokeToken as _, RewrapBucketKeys as _, RewrapDataKeys as _, SaveTransfer as _,
-    SealEpoch as _, SealSession as _, SetBackendState as _, SetBucketOwner as _, SetClass as _,
-    SetNodeVote as _, SetVersioning as _, SettingsProposal as _, Settle as _, SweepMark as _, TagSet as _,
-    TakeOver as _, TransferChange as _, TrimReservation as _, UploadTarget as _, UsageEntry as _,
-    Written as _,
+    GarbageRow as _, GiveUpAttempts as _, IfUnchanged as _, IssueToken as _, JobChange as _,
+    JoinCluster as _, LogOut as _, MarkSuspect as _, MemberChange as _, MoveCursor as _, NewBlob as _,
+    NewFinding as _, NewObject as _, NewReplica as _, NewShard as _, Numbered as _, ObjectChange as _,
+    ObjectKeys as _, OpenEpoch as _, OpenSession as _, OrderStamp as _, PartsDigest as _, Proposal as _,
+    ProposeDeclarations as _, ProposeSettings as _, ProveKey as _, PutBucketKey as _, PutFormerName as _,
+    PutMasterKey as _, PutPerson as _, PutUser as _, RaiseFeatureLevel as _, RecordKeyring as _,
+    RecordSweep as _, RegisterNode as _, RelabelParts as _, Release as _, RemoveNode as _,
+    RemoveReplica as _, ReplaceBlobs as _, ReplaceNode as _, ReportUsage as _, Reserve as _, RetireNode as _,
+    RetireReplica as _, RevokeRoleSessions as _, RevokeToken as _, RewrapBucketKeys as _,
+    RewrapDataKeys as _, SaveTransfer as _, SealEpoch as _, SealSession as _, SetBackendState as _,
+    SetBucketOwner as _, SetClass as _, SetNodeVote as _, SetVersioning as _, SettingsProposal as _,
+    Settle as _, SweepMark as _, TagSet as _, TakeOver as _, TransferChange as _, TrimReservation as _,
+    UploadTarget as _, UsageEntry as _, Written as _,
+};
+use raft_types::current::{
+    Command as _, DeleteResult as _, Deletions as _, DocumentKind as _, Envelope as _, Feature as _,
+    Numbered as _, Outcome as _, OutcomeKey as _, PersonKey as _, Proposal as _, Rejection as _,
+    RevisionKey as _, Row as _, Table as _,
 };
 use raft_types::feature_level::{Feature as _, FeatureLevel as _, FeatureV2 as _, UnknownLevel as _};
 use raft_types::ids::{
@@ -615,6 +812,7 @@ use raft_types::limits::{
 };
 use raft_types::names::{
     BackendName as _, BucketName as _, InvalidName as _, NodeName as _, ObjectKey as _, PrincipalName as _,
+    SnapshotName as _,
 };
 use raft_types::records::{
     AccessKeyRecord as _, AclGrant as _, AclPermission as _, Action as _, AdminRole as _,
@@ -632,14 +830,15 @@ use raft_types::records::{
     LockClockRecord as _, LogoutRecord as _, ManifestRecord as _, MasterKeyRecord as _,
     MasterKeysRecord as _, MetadataPair as _, NameKind as _, NodeNameRecord as _, NodeRecord as _,
     NullVersionRecord as _, ObjectAttributes as _, ObjectRecord as _, OriginRecord as _, Original as _,
-    PartRecord as _, PendingAttempt as _, Piece as _, Pieces as _, RebuildRecord as _, RelabelRecord as _,
-    ReleaseRecord as _, ReleaseSubject as _, Replica as _, ReplicaState as _, ReservationRecord as _,
-    Resource as _, Retention as _, RetentionMode as _, RevisionRecord as _, RoleStamp as _, Seal as _,
-    SealCause as _, Sealing as _, SessionRecord as _, SettingsRecord as _, Shard as _, SkippedRecord as _,
-    StorageClass as _, Subject as _, Suite as _, Sweep as _, SweepPass as _, SystemHeaders as _, Tally as _,
-    TokenRecord as _, TransferPhase as _, TransferProgress as _, TransferRecord as _, TransferSpec as _,
-    UploadRecord as _, UsageRecord as _, UsageSample as _, UserRecord as _, VersionEntry as _,
-    VersionName as _, Versioning as _, VoteWish as _, WorkKind as _, WorkRecord as _, WrapRecord as _,
+    PartRecord as _, PendingAttempt as _, PersonRecord as _, Piece as _, Pieces as _, RebuildRecord as _,
+    RelabelRecord as _, ReleaseRecord as _, ReleaseSubject as _, Replica as _, ReplicaState as _,
+    ReservationRecord as _, Resource as _, Retention as _, RetentionMode as _, RevisionRecord as _,
+    RoleStamp as _, Seal as _, SealCause as _, Sealing as _, SessionRecord as _, SettingsRecord as _,
+    Shard as _, SkippedRecord as _, StorageClass as _, Subject as _, Suite as _, Sweep as _, SweepPass as _,
+    SystemHeaders as _, Tally as _, TokenRecord as _, TransferPhase as _, TransferProgress as _,
+    TransferRecord as _, TransferSpec as _, UploadRecord as _, UsageRecord as _, UsageSample as _,
+    UserRecord as _, VersionEntry as _, VersionName as _, Versioning as _, VoteWish as _, WorkKind as _,
+    WorkRecord as _, WrapRecord as _,
 };
 use raft_types::{
     Attempt as _, AttemptAddress as _, BackendId as _, BackendName as _, BackendNonce as _, BlobAttempt as _,
@@ -651,8 +850,8 @@ use raft_types::{
     Numbered as _, ObjectKey as _, Outcome as _, PartNumber as _, PhysicalKey as _, PrincipalName as _,
     Proposal as _, Record as _, Refusal as _, Rejection as _, Released as _, RowId as _, SessionId as _,
     SettingsVerdict as _, TokenId as _, TransferId as _, UnknownLevel as _, UploadId as _, VersionId as _,
-    address as _, checksum as _, codec as _, commands as _, feature_level as _, ids as _, keys as _,
-    limits as _, names as _, records as _,
+    address as _, checksum as _, codec as _, commands as _, current as _, feature_level as _, ids as _,
+    keys as _, limits as _, names as _, records as _,
 };
 
 // A new field can remove an auto trait from a released type.
