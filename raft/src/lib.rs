@@ -53,6 +53,7 @@ mod members;
 mod monitor;
 mod network;
 mod node;
+mod opaque;
 mod peering;
 mod random;
 mod replication;
@@ -88,6 +89,8 @@ pub use incarnation::{
 pub use monitor::{Finding, PeerLink};
 pub use network::{Dial, PeerIo, PeerStream};
 pub use node::{Node, NodeOptions};
+#[doc(hidden)]
+pub use opaque::Opaque;
 pub use peering::{Admission, Divergence, Join, Peering, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};
 pub use state::{NotInMemory, RowWatch, StatePosition, View};

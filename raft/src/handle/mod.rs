@@ -40,6 +40,7 @@ pub(crate) use reads::RoutedReads;
 pub(crate) use reports::Reports;
 pub(crate) use sole_leader::SoleLeader;
 
+use crate::opaque::Opaque;
 use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
 use crate::directory::Identity;
 use crate::error::Error;
@@ -81,7 +82,7 @@ pub struct Boot {
 /// Futures returned here may be awaited on any runtime.
 #[derive(Clone)]
 pub struct MetadataHandle {
-    shared: Arc<Shared>,
+    shared: Arc<Opaque<Shared>>,
 }
 
 pub(crate) struct Shared {
@@ -121,7 +122,7 @@ pub(crate) struct Boots {
 impl MetadataHandle {
     pub(crate) fn new(shared: Shared) -> Self {
         Self {
-            shared: Arc::new(shared),
+            shared: Arc::new(Opaque::new(shared)),
         }
     }
 

@@ -15,6 +15,7 @@ use foyer::{
     HybridCachePolicy, S3FifoConfig,
 };
 use node_backend::BodyMemory;
+use raft::Opaque;
 use node_backend::space::Reserve;
 use node_common::names;
 use raft_types::BlobId;
@@ -38,9 +39,9 @@ pub(super) struct CacheKey {
 /// Caches what clients read.
 #[derive(Debug)]
 pub struct ReadCache {
-    memory: Cache<CacheKey, Bytes>,
+    memory: Opaque<Cache<CacheKey, Bytes>>,
     /// Used for its disk tier alone, so that every entry in memory is charged to `alive`.
-    disk: Option<HybridCache<CacheKey, Bytes>>,
+    disk: Option<Opaque<HybridCache<CacheKey, Bytes>>>,
     disk_lock: Option<File>,
     disk_gauge: Option<Arc<DiskGauge>>,
     reserve: Reserve,
@@ -86,7 +87,7 @@ impl ReadCache {
             .with_event_listener(Arc::new(CountEvictions))
             .build();
         Self {
-            memory,
+            memory: Opaque::new(memory),
             disk: None,
             disk_lock: None,
             disk_gauge: None,
@@ -123,7 +124,7 @@ impl ReadCache {
             .with_shards(1)
             .storage()
             .with_engine_config(engine);
-        self.disk = Some(disk.build().await.map_err(io::Error::other)?);
+        self.disk = Some(Opaque::new(disk.build().await.map_err(io::Error::other)?));
         cache_files::allocate(directory)?;
         self.disk_gauge = Some(DiskGauge::new(directory));
         Ok(self)
@@ -159,7 +160,7 @@ impl ReadCache {
             let key = key.clone();
             let alive = self.alive.clone();
             let has_fetched = Arc::clone(&has_fetched);
-            let disk = self.disk.clone().filter(|_| is_encrypted);
+            let disk = self.disk.as_deref().filter(|_| is_encrypted).cloned();
             // A copy-on-write file system needs free space even to overwrite allocated blocks.
             let space = self
                 .disk_gauge

@@ -18,6 +18,7 @@ use node_common::chain;
 pub use node_common::targets::Destination;
 use node_common::targets::{Grant, Target, TargetKind};
 use parking_lot::{Mutex, MutexGuard};
+use raft::Opaque;
 use raft_types::BackendName;
 use raft_types::records::BucketRecord;
 use tokio::sync::OnceCell;
@@ -30,7 +31,7 @@ type Store = Arc<dyn PlainStore>;
 #[derive(Debug)]
 pub struct Targets {
     backends: Arc<Backends>,
-    cache: Mutex<Cache>,
+    cache: Opaque<Mutex<Cache>>,
     /// Stores that replace S3 targets, by the target's name.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fakes: Mutex<HashMap<String, Store>>,
@@ -49,7 +50,7 @@ impl Targets {
     pub(crate) fn new(backends: Arc<Backends>) -> Self {
         Self {
             backends,
-            cache: Mutex::default(),
+            cache: Opaque::new(Mutex::default()),
             #[cfg(any(test, feature = "testing"))]
             fakes: Mutex::default(),
         }
