@@ -12,8 +12,6 @@ mod admin_json;
 mod backends_of_the_file;
 mod encryption_switched;
 mod front_end;
-mod golden_directories;
-mod golden_releases;
 mod history;
 mod racing_creates;
 mod shell;

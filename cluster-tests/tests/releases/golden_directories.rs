@@ -1,7 +1,7 @@
 //! Data directories written by earlier releases open in this release with their contents intact.
 //!
 //! Add to `cluster-tests/golden/*.tar.gz`, but never change an existing archive.
-//! `UPDATE_GOLDEN=name cargo test --test one_node golden_directories` writes a new one with the current binary.
+//! `UPDATE_GOLDEN=name cargo test --test releases golden_directories` writes a new one with the current binary.
 //! Each holds a node's data directory after a kill, its backend, its master key, and `contents`, the objects that a
 //! client saw.
 

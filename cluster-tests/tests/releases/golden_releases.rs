@@ -2,10 +2,13 @@
 //!
 //! `cluster-tests/tools/write_golden_release.py` writes the fixtures in `cluster-tests/golden/releases`: an archive, and
 //! a JSON file with requests and the release's responses. Never change an existing archive.
+//!
+//! The tests do not depend on the date, because the archives have paused the jobs that would expire their contents.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -13,13 +16,13 @@ use cluster_tests::node::binary;
 use cluster_tests::port::Port;
 use cluster_tests::s3::etag_of;
 use cluster_tests::tools::succeed;
-use cluster_tests::{Client, Node, NodeConfig, backend, say, wait};
+use cluster_tests::{Client, Node, NodeConfig, backend, wait};
 use http::Method;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -45,6 +48,31 @@ struct Expected {
     webhook: String,
     /// The type and subject of each queued event.
     events: Vec<String>,
+    /// The name and key of each event that a notification rule has queued for the same address.
+    #[serde(default)]
+    rule_events: Vec<String>,
+    #[serde(default)]
+    pages: Vec<Page>,
+    #[serde(default)]
+    recoveries: Vec<Recovery>,
+}
+
+/// A page of a website.
+#[derive(Deserialize)]
+struct Page {
+    host: String,
+    path: String,
+    status: u16,
+    /// Part of the response's headers or body.
+    text: String,
+}
+
+/// An admin command that brings back an object.
+#[derive(Deserialize)]
+struct Recovery {
+    command: String,
+    path: String,
+    body: String,
 }
 
 #[derive(Deserialize)]
@@ -68,45 +96,65 @@ struct Response {
     sha256: Option<String>,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_data_directories_open() {
-    check_releases(Source::DataDirectory).await;
+/// Declares the tests of each release.
+macro_rules! releases {
+    ($($module:ident: $version:literal,)+) => {
+        const VERSIONS: &[&str] = &[$($version),+];
+
+        $(mod $module {
+            use super::{Source, check_release};
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn data_directory_opens() {
+                Box::pin(check_release($version, Source::DataDirectory)).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn slow_raft_log_replays() {
+                Box::pin(check_release($version, Source::RaftLog)).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn slow_backup_file_restores() {
+                Box::pin(check_release($version, Source::BackupFile)).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn slow_automatic_backups_restore() {
+                Box::pin(check_release($version, Source::AutomaticBackups)).await;
+            }
+        })+
+    };
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_raft_logs_replay() {
-    check_releases(Source::RaftLog).await;
+releases! {
+    v0_4_0: "0.4.0",
+    v0_3_0: "0.3.0",
+    v0_2_0: "0.2.0",
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_backup_files_restore() {
-    check_releases(Source::BackupFile).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn released_automatic_backups_restore() {
-    check_releases(Source::AutomaticBackups).await;
-}
-
-async fn check_releases(source: Source) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/releases");
-    let files: Vec<_> = fs::read_dir(folder)
-        .expect("the fixtures")
-        .map(|entry| entry.expect("an entry").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
+#[test]
+fn every_release_has_golden_data() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../CHANGELOG.md");
+    let changelog = fs::read_to_string(path).expect("the changelog");
+    let released: Vec<&str> = changelog
+        .lines()
+        .filter(|line| !line.ends_with("(unreleased)"))
+        .filter_map(|line| line.strip_prefix("## ")?.split(' ').next())
+        // `golden_directories` opens its data.
+        .filter(|version| *version != "0.1.0")
         .collect();
-    assert!(!files.is_empty(), "no fixture found");
-    for file in files {
-        let json = fs::read(&file).expect("the expected responses");
-        let expected: Expected = serde_json::from_slice(&json).expect("valid JSON");
-        let archive = file.with_extension("tar.gz");
-        say(&format!("checking {source:?} of {}", archive.display()));
-        Box::pin(check_release(&archive, &expected, source)).await;
-    }
+    assert_eq!(
+        released, VERSIONS,
+        "add the release's stored data, as CONTRIBUTING.md describes"
+    );
 }
 
-async fn check_release(archive: &Path, expected: &Expected, source: Source) {
-    let mut fixture = Fixture::unpack(archive);
+async fn check_release(version: &str, source: Source) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/releases");
+    let json = fs::read(folder.join(format!("{version}.json"))).expect("the expected responses");
+    let expected = &serde_json::from_slice::<Expected>(&json).expect("valid JSON");
+    let mut fixture = Fixture::unpack(&folder.join(format!("{version}.tar.gz")));
     fixture.prepare_metadata(source);
     fixture.start().await;
     // Before any S3 request, which would add to the usage counters and expire those older than two years.
@@ -124,7 +172,9 @@ async fn check_release(archive: &Path, expected: &Expected, source: Source) {
     fixture.start().await;
     let node = &fixture.node;
     assert_s3_responses(node, expected).await;
+    assert_pages_served(fixture.website_port.address(), &expected.pages).await;
     assert_events_delivered(node, expected).await;
+    assert_objects_recover(node, &expected.recoveries).await;
     assert_upload_completes(&node.client(), &expected.upload).await;
     assert_placement_holds(node).await;
 
@@ -134,9 +184,8 @@ async fn check_release(archive: &Path, expected: &Expected, source: Source) {
     if is_restored {
         admin(node, "quarantine end 1 --yes").await;
     }
-    let node_disk = node.folder().join("node-disk");
-    let cordoned = node.folder().join("cordoned");
-    let backends = [node.backend(), node_disk.as_path(), cordoned.as_path()];
+    let backends = fixture.backends();
+    let backends: Vec<&Path> = backends.iter().map(PathBuf::as_path).collect();
     node.assert_no_orphans_in(&backends).await;
 }
 
@@ -145,6 +194,7 @@ struct Fixture {
     node: Node,
     peer_port: Port,
     admin_port: Port,
+    website_port: Port,
 }
 
 impl Fixture {
@@ -153,6 +203,7 @@ impl Fixture {
             node: Node::prepare(&NodeConfig::default()),
             peer_port: Port::reserve(),
             admin_port: Port::reserve(),
+            website_port: Port::reserve(),
         };
         let folder = fixture.node.folder();
         succeed(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder));
@@ -169,8 +220,17 @@ impl Fixture {
             .current_dir(self.node.folder())
             .env("S3_ADDR", self.node.address().to_string())
             .env("PEER_ADDR", self.peer_port.address().to_string())
-            .env("ADMIN_ADDR", self.admin_port.address().to_string());
+            .env("ADMIN_ADDR", self.admin_port.address().to_string())
+            .env("WEBSITE_ADDR", self.website_port.address().to_string());
         command
+    }
+
+    fn backends(&self) -> Vec<PathBuf> {
+        fs::read_dir(self.node.folder())
+            .expect("the unpacked archive")
+            .map(|entry| entry.expect("an entry").path())
+            .filter(|path| path.join(".holdfast/identity").exists())
+            .collect()
     }
 
     fn prepare_metadata(&self, source: Source) {
@@ -278,6 +338,36 @@ async fn assert_s3_responses(node: &Node, expected: &Expected) {
     }
 }
 
+async fn assert_pages_served(address: SocketAddr, pages: &[Page]) {
+    for page in pages {
+        let request = format!(
+            "GET {} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n",
+            page.path, page.host
+        );
+        let mut stream = TcpStream::connect(address).await.expect("a connection");
+        stream
+            .write_all(request.as_bytes())
+            .await
+            .expect("a sent request");
+        let mut response = String::new();
+        wait::within(&request, TIMEOUT, stream.read_to_string(&mut response))
+            .await
+            .expect("a response");
+        let status_line = format!("HTTP/1.1 {} ", page.status);
+        assert!(response.starts_with(&status_line), "{request}{response}");
+        assert!(response.contains(&page.text), "{request}{response}");
+    }
+}
+
+async fn assert_objects_recover(node: &Node, recoveries: &[Recovery]) {
+    let s3 = node.client();
+    for Recovery { command, path, body } in recoveries {
+        assert_ne!(s3.get(path).await.text(), *body, "before {command}");
+        admin(node, command).await;
+        assert_eq!(s3.get(path).await.text(), *body, "after {command}");
+    }
+}
+
 /// The tests take turns at the webhook's fixed address. Delivery is paused in the archive, so a node sends events only
 /// while its test holds that address.
 async fn assert_events_delivered(node: &Node, expected: &Expected) {
@@ -289,12 +379,20 @@ async fn assert_events_delivered(node: &Node, expected: &Expected) {
     })
     .await;
     admin(node, "jobs resume notify").await;
-    for wanted in &expected.events {
-        let event = wait::within(wanted, TIMEOUT, receive_event(&listener)).await;
-        let kind = event["type"].as_str().expect("a type");
-        let subject = event["subject"].as_str().expect("a subject");
-        assert_eq!(format!("{kind} {subject}"), *wanted);
+    let text = |value: &Value| value.as_str().expect("a string").to_owned();
+    let mut events = Vec::new();
+    let mut rule_events = Vec::new();
+    for _ in 0..expected.events.len() + expected.rule_events.len() {
+        let event = wait::within("a queued event", TIMEOUT, receive_event(&listener)).await;
+        if let Some(record) = event.pointer("/Records/0") {
+            let key = text(&record["s3"]["object"]["key"]);
+            rule_events.push(format!("{} {key}", text(&record["eventName"])));
+        } else {
+            events.push(format!("{} {}", text(&event["type"]), text(&event["subject"])));
+        }
     }
+    assert_eq!(events, expected.events);
+    assert_eq!(rule_events, expected.rule_events);
     admin(node, "jobs pause notify").await;
 }
 
