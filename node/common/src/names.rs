@@ -1079,9 +1079,15 @@ mod tests {
         for folder in ["node", "raft/src"] {
             sources(&repository().join(folder), &mut files);
         }
-        let elsewhere: String = files
+        let code: String = files
             .iter()
             .map(|file| fs::read_to_string(file).unwrap())
+            .collect();
+        // Searched once per metric, so keep only the lines that can match.
+        let markers = ["names::", "\"s3o_", "\"holdfast_", "\"process_"];
+        let elsewhere: String = code
+            .split_inclusive('\n')
+            .filter(|line| markers.iter().any(|marker| line.contains(marker)))
             .collect();
         for Metric { name, .. } in CATALOGUE {
             // Once where it is listed or named, and once where it is recorded by that name.

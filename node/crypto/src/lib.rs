@@ -36,6 +36,7 @@ pub mod frame;
 mod ids;
 mod kdf;
 pub mod keys;
+mod keystream;
 mod secret;
 pub mod shard;
 #[cfg(test)]
@@ -46,4 +47,6 @@ pub use chunk::EncryptionDisabled;
 pub use cluster_secret::{ClusterSecret, MAC_LEN, Purpose, SEALED_OVERHEAD, SealError};
 pub use encryption::Encryption;
 pub use ids::{BlobId, BucketId, ClusterId, DomainId, KeyId, KeyRef, KeyVersion, MasterVersion};
+#[doc(hidden)]
+pub use keystream::Keystream;
 pub use secret::{NoEntropy, SecretKey, WeakKey};

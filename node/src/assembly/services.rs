@@ -133,10 +133,12 @@ impl Context<'_> {
         schedule: Schedule,
     ) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        if let Some(shipper) = shipper.filter(|_| schedule == Schedule::Timed) {
-            tasks.spawn(shipper.run());
+        if schedule == Schedule::Timed {
+            if let Some(shipper) = shipper {
+                tasks.spawn(shipper.run());
+            }
+            tasks.spawn(node_cluster::ballast::keep(self.local.data_dir.clone()));
         }
-        tasks.spawn(node_cluster::ballast::keep(self.local.data_dir.clone()));
         let data_dir_problem = self.own.file.data_dir_warning.as_ref().map(ToString::to_string);
         self.local_status
             .set_problem("default data_dir", data_dir_problem);

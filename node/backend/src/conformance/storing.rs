@@ -432,10 +432,14 @@ pub async fn a_long_body_takes_flat_memory(fixture: Fixture) {
     let key = fixture.attempt(1, 1);
     let live = Arc::new(AtomicU64::new(0));
     let most = Arc::new(AtomicU64::new(0));
+    // Each piece is another window on one pattern, because generating 64 MiB would take most of the test's time.
+    let source = pattern(1, 128 << 10);
+    let content = move |number: u64| Bytes::copy_from_slice(&source[number as usize..][..64 << 10]);
     let pieces = {
         let live = Arc::clone(&live);
         let most = Arc::clone(&most);
-        (0..PIECES).map(move |number| Ok(Tracked::piece(pattern(number, 64 << 10), &live, &most)))
+        let content = content.clone();
+        (0..PIECES).map(move |number| Ok(Tracked::piece(content(number), &live, &most)))
     };
     let body = Body::from_stream(LENGTH, stream::iter(pieces));
     let stored = fixture
@@ -463,10 +467,7 @@ pub async fn a_long_body_takes_flat_memory(fixture: Fixture) {
         rest.extend_from_slice(&piece);
         let whole = rest.len() / (64 << 10);
         for piece in rest.chunks_exact(64 << 10) {
-            assert!(
-                piece == pattern(number, 64 << 10),
-                "piece {number} came back otherwise"
-            );
+            assert!(piece == content(number), "piece {number} came back otherwise");
             number += 1;
         }
         rest.drain(..whole * (64 << 10));

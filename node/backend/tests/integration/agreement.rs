@@ -227,10 +227,7 @@ async fn act(backend: &dyn Backend, step: &Step, number: usize) -> String {
 }
 
 fn content(number: usize, length: usize) -> Bytes {
-    (0..length)
-        .map(|at| (at * 31 + number * 7) as u8)
-        .collect::<Vec<u8>>()
-        .into()
+    cluster_tests_kit::data::random_bytes(number as u64, length).into()
 }
 
 fn pieces(bytes: &Bytes, announced: u64) -> Body {

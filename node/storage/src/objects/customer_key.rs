@@ -5,13 +5,11 @@
 
 use std::collections::VecDeque;
 
-use aes::Aes256;
 use api_s3::port::{BodyError, Caller, ChecksumAlgorithm, CustomerKey, Digests, Error, VerifiedBody};
 use api_s3::s3::ErrorCode;
 use bytes::Bytes;
-use ctr::Ctr128BE;
-use ctr::cipher::{KeyIvInit as _, StreamCipher as _, StreamCipherSeek as _};
 use hkdf::Hkdf;
+use node_crypto::Keystream;
 use raft_types::records::{CustomerKeyCheck, ObjectAttributes};
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
@@ -79,15 +77,15 @@ pub(super) fn unlock(
 }
 
 impl ContentKey {
-    fn cipher(&self, counter: [u8; 16]) -> Box<Ctr128BE<Aes256>> {
-        Box::new(Ctr128BE::new(&(*self.0.0).into(), &counter.into()))
+    fn cipher(&self, counter: [u8; 16], offset: u64) -> Keystream {
+        Keystream::new(&self.0.0, counter, offset)
     }
 }
 
 /// A body as it is stored: encrypted if there is a customer key, and otherwise unchanged.
 pub(super) struct Layered<B> {
     body: B,
-    cipher: Option<Box<Ctr128BE<Aes256>>>,
+    cipher: Option<Keystream>,
     /// Reported instead of the MD5.
     counter: Option<[u8; 16]>,
 }
@@ -97,7 +95,7 @@ impl<B> Layered<B> {
         let counter = key.map(|_| random()).transpose()?;
         Ok(Self {
             body,
-            cipher: key.zip(counter).map(|(key, counter)| key.cipher(counter)),
+            cipher: key.zip(counter).map(|(key, counter)| key.cipher(counter, 0)),
             counter,
         })
     }
@@ -129,7 +127,7 @@ impl<B: VerifiedBody> VerifiedBody for Layered<B> {
         Ok(match (self.body.next().await?, &mut self.cipher) {
             (Some(piece), Some(cipher)) => {
                 let mut piece = Vec::from(piece);
-                cipher.apply_keystream(&mut piece);
+                cipher.apply(&mut piece);
                 Some(piece.into())
             }
             (piece, _) => piece,
@@ -177,10 +175,8 @@ impl Decryptor {
                 continue;
             }
             let length = (size - self.offset).min(rest.len() as u64);
-            let mut cipher = self.key.cipher(counter);
             let (own, later) = rest.split_at_mut(length as usize);
-            cipher.seek(self.offset);
-            cipher.apply_keystream(own);
+            self.key.cipher(counter, self.offset).apply(own);
             (rest, self.offset) = (later, self.offset + length);
         }
         Ok(piece.into())

@@ -74,17 +74,7 @@ pub(crate) async fn poll_times<F: Future>(future: F, times: usize) -> Option<F::
 
 /// Pseudo-random bytes, the same for the same seed.
 pub fn bytes(seed: u64, length: usize) -> bytes::Bytes {
-    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    (0..length)
-        .map(|_| {
-            // xorshift64: enough to tell any two places of a body apart.
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            (state >> 24) as u8
-        })
-        .collect::<Vec<u8>>()
-        .into()
+    cluster_tests_kit::data::random_bytes(seed, length).into()
 }
 
 /// Whether a request got a 507 whose message names `limit`.

@@ -205,13 +205,19 @@ impl World {
             .encrypted
             .then(|| *MasterKey::generate().unwrap().expose());
         let backends = options.empty_backends();
-        Self::on(options, tempfile::tempdir().unwrap(), backends, master).await
+        Self::on(
+            options,
+            cluster_tests_kit::data::scratch_folder(),
+            backends,
+            master,
+        )
+        .await
     }
 
     /// Another node that goes on from a copy of this one's state, with the same backends and keys, in a life above
     /// this one.
     pub async fn next_life(&self, copy: &mut dyn std::io::Read, above: u32, options: Options) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = cluster_tests_kit::data::scratch_folder();
         let beginning = Beginning {
             above: IncarnationCounter(above),
             ..Beginning::default()

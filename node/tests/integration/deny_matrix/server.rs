@@ -114,7 +114,7 @@ fn form(signer: &Signer, mut fields: Pairs, size: usize) -> String {
 
 impl Server {
     pub(super) async fn start() -> Self {
-        let folder = TempDir::new().unwrap();
+        let folder = cluster_tests_kit::data::scratch_folder();
         let root = folder.path();
         let address = free_address();
         let website = free_address();

@@ -72,7 +72,9 @@ impl Cluster {
         Self {
             net: Net::default(),
             names: (1..=count).map(name).collect(),
-            folders: (0..count).map(|_| tempfile::tempdir().unwrap()).collect(),
+            folders: (0..count)
+                .map(|_| cluster_tests_kit::data::scratch_folder())
+                .collect(),
             nodes: (0..count).map(|_| None).collect(),
             options,
             fatal: Arc::default(),

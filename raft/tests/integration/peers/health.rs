@@ -53,7 +53,7 @@ impl Cluster {
 
     async fn snapshot(&mut self, number: usize) -> TempDir {
         self.stop(number).await;
-        let snapshot = tempfile::tempdir().unwrap();
+        let snapshot = cluster_tests_kit::data::scratch_folder();
         copy(&self.data(number), snapshot.path());
         self.start(&[number]).await;
         snapshot

@@ -62,7 +62,7 @@ impl Site {
             configured: old.rows().backends.into_values().map(|row| row.name).collect(),
             old,
             options,
-            folder: tempfile::tempdir().unwrap(),
+            folder: cluster_tests_kit::data::scratch_folder(),
             backup: None,
             choices: Choices::default(),
             level: None,

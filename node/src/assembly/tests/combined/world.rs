@@ -89,7 +89,7 @@ impl World {
             node: None,
             standby: None,
             // Syncs would take most of the time, and nothing here depends on them.
-            folder: scratch_folder(),
+            folder: cluster_tests_kit::data::scratch_folder(),
             clock,
             addresses: Vec::new(),
             config: Value::Null,
@@ -373,15 +373,5 @@ impl World {
             time: self.now(),
             state: self.model.clone(),
         }
-    }
-}
-
-/// A folder in memory if there is enough of that, which in a container there may not be.
-fn scratch_folder() -> TempDir {
-    match rustix::fs::statvfs("/dev/shm") {
-        Ok(memory) if memory.f_bavail * memory.f_frsize > 2 << 30 => {
-            tempfile::tempdir_in("/dev/shm").unwrap()
-        }
-        _ => tempfile::tempdir().unwrap(),
     }
 }
