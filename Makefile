@@ -1,6 +1,4 @@
-# make demo · make test · make test-all · make verify (never writes) · make fix · make release · make bench
-# make book · make deb · make tarball · make test-deploy · make test-install · make screenshot · make fuzz FUZZ_SECONDS=120 · make check-api FROM=COMMIT
-# make campaign BUDGET=3600 · make crash-points · make mutants · make test-upgrade FROM=COMMIT · make test-backends
+# `make help` prints the ## comment of each target.
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
 # only rustup's stable toolchain. With micromamba on PATH, RocksDB is downloaded instead of compiled.
@@ -12,7 +10,7 @@ export HOLDFAST_VENV ?= $(CACHE)/venv
 # Tests that are skipped on this machine write their names here. `make test` prints them at the end.
 export HOLDFAST_SKIP_REPORT ?= $(CARGO_TARGET_DIR)/skipped-tests
 
-CARGO ?= cargo
+export CARGO ?= cargo
 PREBUILT = deploy/with-prebuilt
 BUILD_RELEASE = deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --bin holdfast
 DEMO_ARGS ?=
@@ -31,61 +29,70 @@ CAMPAIGN_TEST = $(if $(NODE_DISKS),jobs_on_node_disks,a_campaign_of_all_faults)
 # written data, and power cuts are simulated above the disk.
 IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1 > 8000000 { print "/dev/shm" }')
 
-.PHONY: help build-deps test-deps bench-deps demo release optimized test test-all verify fix test-upgrade test-backends bench campaign crash-points mutants
+.PHONY: help build-deps test-deps slow-deps bench-deps demo release optimized test test-all verify fix test-upgrade test-backends bench campaign crash-points mutants
 
-help:
-	@sed -n '1,6p' Makefile
+help: ## List the targets
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' Makefile
 
-build-deps:
+build-deps: ## Install the packages that a build needs
 	@deploy/install-build-deps build
 
-test-deps: build-deps
+test-deps: build-deps ## Install the packages that `make test` needs
 	@deploy/install-build-deps test
 
-bench-deps: build-deps
+slow-deps: test-deps ## Install the Debian servers and clients of the slower tests
+	@deploy/install-build-deps slow
+
+client-deps: test-deps ## Install the data clients and the OIDC provider of the slower tests
+	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
+	@deploy/install-build-deps oidc
+
+broker-deps: ## Install NATS and Kafka
+	@deploy/install-build-deps brokers
+
+bench-deps: build-deps ## Install the packages that benchmarks need
 	@deploy/install-build-deps bench
 
-# A binary to ship: RocksDB is linked statically.
-release: build-deps
+release: build-deps ## Build a binary to ship, with RocksDB linked statically
 	@ROCKSDB_STATIC=1 $(BUILD_RELEASE)
 
 .PHONY: deb tarball test-deploy test-install
 deb test-deploy: export HOLDFAST_TOOLS = $(CACHE)/tools
-WITH_TOOLS = CARGO="$(CARGO)" PATH="$(HOLDFAST_TOOLS)/cargo-deb/bin:$(HOLDFAST_TOOLS)/helm/bin:$$PATH"
+WITH_TOOLS = PATH="$(HOLDFAST_TOOLS)/cargo-deb/bin:$(HOLDFAST_TOOLS)/helm/bin:$$PATH"
 
 # The Debian package, and a tarball with an install script. See docs/guides/install.md.
-deb: release
+deb: release ## Build the Debian package
 	@$(WITH_TOOLS) deploy/install-build-deps deb
 	@$(WITH_TOOLS) deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" deb
 
-tarball: release
+tarball: release ## Build a tarball with an install script
 	@deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" tarball
 
 # Installs, upgrades and purges packages of the debug binary in private namespaces, forms and restores a cluster of three
 # machines there, checks the Helm chart, and runs the Nomad job.
-test-deploy: build-deps
+test-deploy: build-deps ## Test the packages, the Helm chart and the Nomad job with a debug binary
 	@$(WITH_TOOLS) deploy/install-build-deps deb
 	@$(WITH_TOOLS) deploy/install-build-deps deploy
-	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+	$(PREBUILT) .ci/build-debug
 	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
 	$(PREBUILT) deploy/nomad/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 
 # Runs the release binary as it is shipped: the package and the image in an emulated machine, the chart on a Kubernetes API
 # server, and the Nomad job. The newest package is the one that `deb` has just written. See CONTRIBUTING.md.
-test-install: deb
+test-install: deb ## Test the release binary under systemd, Docker, Kubernetes and Nomad
 	@deploy/install-build-deps guest
 	$(PREBUILT) .ci/install/guest "$$(ls -t "$(CARGO_TARGET_DIR)"/dist/holdfast_*.deb | head -n 1)" "$(CARGO_TARGET_DIR)/release/holdfast"
 	.ci/install/kubernetes "$(CARGO_TARGET_DIR)/release/holdfast"
 	.ci/install/nomad "$(CARGO_TARGET_DIR)/release/holdfast"
 
 # A release build for this machine, which may load a prebuilt RocksDB. Silent, because `make demo` owns standard output.
-optimized: build-deps
+optimized: build-deps ## Build an optimized binary for this machine
 	@$(PREBUILT) $(BUILD_RELEASE)
 
 # Starts three nodes in ./demo-data. Ctrl-C stops them; the data is kept for the next run.
-# The cargo command is that of deploy/run-tests, so the two share a build. Debug builds have test hooks, which stay off.
-demo: build-deps
+# Debug builds have test hooks, which stay off.
+demo: build-deps ## Start three nodes with a web console (OPTIMIZED=1, DEMO_ARGS)
 ifeq ($(OPTIMIZED),1)
 	@echo "Building an optimized binary. The first build takes about half an hour on two cores." >&2
 	@$(MAKE) --no-print-directory optimized
@@ -93,62 +100,68 @@ ifeq ($(OPTIMIZED),1)
 else
 	@echo "Building a debug binary, which 'make test' reuses. Do not benchmark or deploy it." >&2
 	@echo "For an optimized binary, run 'make demo OPTIMIZED=1', or 'make release' for one to install." >&2
-	@$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+	@$(PREBUILT) .ci/build-debug
 	@exec env -u HOLDFAST_TEST_HOOKS "$(CARGO_TARGET_DIR)/debug/holdfast" demo $(DEMO_ARGS)
 endif
 
 # Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
 .PHONY: screenshot
-screenshot: test-deps optimized
+screenshot: test-deps optimized ## Retake the README's screenshot
 	AWS_EC2_METADATA_DISABLED=true "$(HOLDFAST_VENV)/bin/python" -B cluster-tests/tests/clients/screenshot.py \
 		"$(CARGO_TARGET_DIR)/release/holdfast" docs/images/console.png
 
 define run-tests
 	@mkdir -p "$(dir $(HOLDFAST_SKIP_REPORT))" && : > "$(HOLDFAST_SKIP_REPORT)"
-	CARGO="$(CARGO)" $(PREBUILT) deploy/run-tests $(1)
-	"$(HOLDFAST_VENV)/bin/python" docs/reference/blob_reader.py --self-test node/crypto/tests/golden
-	$(MUTANTS) check
+	$(PREBUILT) deploy/run-tests $(1)
 	@deploy/report-skipped-tests "$(HOLDFAST_SKIP_REPORT)"
 endef
 
-# Unit and in-process tests, and a smoke test of real processes.
-test: test-deps
+test: test-deps ## Run the unit and in-process tests, and a smoke test of real processes
+	"$(HOLDFAST_VENV)/bin/python" docs/reference/blob_reader.py --self-test node/crypto/tests/golden
+	$(MUTANTS) check
 	$(call run-tests,quick)
 
-# Every test: also fault injection, deployments, third-party clients and servers, and the test tools' own tests.
-test-all: test-deps
-	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
-	@deploy/install-build-deps oidc
-	@deploy/install-build-deps brokers
-	$(call run-tests,all)
-	@if unshare --mount --net true 2>/dev/null && command -v micromamba >/dev/null; then $(MAKE) test-deploy; \
-	else echo "skipped: make test-deploy, which needs root and micromamba"; fi
+TEST_PARTS = slow nodes features clients faults disks tools
+.PHONY: $(TEST_PARTS:%=test-%) client-deps broker-deps
+
+test-all: ## Run test, the seven parts below and test-deploy; a failure does not stop the other parts
+	@if unshare --mount --net true 2>/dev/null && command -v micromamba >/dev/null; then deploy=test-deploy; \
+	else echo "skipped: make test-deploy, which needs root and micromamba"; fi; \
+	$(MAKE) --no-print-directory --keep-going -j1 test $(TEST_PARTS:%=test-%) $$deploy
+
+test-slow: ## Run the slow in-process tests, and the replays and restores of each release's data
+test-nodes: ## Test the basics on one and three real processes
+test-features: client-deps broker-deps ## Test each feature on real processes, beside real servers
+test-clients: client-deps ## Test third-party clients, the console in a browser, the demo and the shipped files
+test-faults: ## Kill, pause and partition nodes, and sample the crash points and the campaign
+test-disks: ## Cut the power, and make disks and links fail, hang or slow down
+test-tools: ## Test the test tools and the examples in doc comments
+$(TEST_PARTS:%=test-%): test-%: slow-deps
+	$(call run-tests,$*)
 
 # Tests upgrade and downgrade in a cluster that mixes this commit with FROM (default: the main branch commit that this
 # checkout is based on). LD_LIBRARY_PATH is set because a 0.1.0 binary cannot locate a prebuilt RocksDB.
-test-upgrade: test-deps
+test-upgrade: test-deps ## Test a cluster that mixes this checkout with an earlier commit (FROM)
 	@$(PREBUILT) sh -c 'LD_LIBRARY_PATH=$$ROCKSDB_LIB_DIR exec deploy/test-upgrade $(FROM)'
 
-# Fails if this checkout breaks the public Rust API of FROM, normally the last release. See CONTRIBUTING.md.
 .PHONY: check-api
-check-api: build-deps
-	@CARGO="$(CARGO)" HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
+check-api: build-deps ## Compare the public Rust API with the releases, or with one commit (FROM)
+	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
 
 # Runs the combined test on new seeds for MINUTES. SEED=N MINUTES=0 replays one, and HISTORY="put:1 restore" a history.
 # NODES=1 or NODES=3 selects the seeds with that many nodes.
 .PHONY: test-combined
-test-combined: build-deps
+test-combined: build-deps ## Run random histories of all features (MINUTES, SEED, HISTORY, NODES)
 	HOLDFAST_NODES="$(NODES)" HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) $(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") \
 		$(PREBUILT) $(CARGO) test --locked --workspace --lib -- --ignored --nocapture combined::new_seeds
 
 # Tests every crash point in every mode, or only those in POINTS, for example POINTS=p5,r1:partition.
-crash-points: test-deps
-	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+crash-points: test-deps ## Inject a failure at every crash point (POINTS)
+	$(PREBUILT) .ci/build-debug --bins
 	HOLDFAST_CRASH_POINTS="$(or $(POINTS),all)" $(PREBUILT) $(CARGO) test --locked --workspace --test crash_points
 
-# Injects known bugs; each must be caught by its test.
-mutants: test-deps
-	binary=$$(CARGO="$(CARGO)" $(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
+mutants: test-deps ## Inject known bugs, which their tests must catch
+	binary=$$($(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
 
 # Runs each of FUZZ_TARGETS for FUZZ_SECONDS. The flags are those of `cargo fuzz --sanitizer none`, which stable Rust
 # accepts. --target keeps them away from build scripts.
@@ -159,7 +172,7 @@ FUZZ_FEATURE = --features cluster-tests-fuzz/libfuzzer
 FUZZ_FLAGS = -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 	$(addprefix -Cllvm-args=-sanitizer-coverage-,inline-8bit-counters pc-table trace-compares)
 FUZZ_HOST = $(shell rustc --print host-tuple)
-fuzz: build-deps
+fuzz: build-deps ## Fuzz the parsers (FUZZ_SECONDS, FUZZ_TARGETS)
 	RUSTFLAGS="$(FUZZ_FLAGS)" $(CARGO) build --locked --profile fuzz --target $(FUZZ_HOST) --package cluster-tests-fuzz $(FUZZ_FEATURE)
 	set -e; for target in $(FUZZ_TARGETS); do \
 		corpus="$(CARGO_TARGET_DIR)/fuzz-corpus/$$target"; mkdir -p "$$corpus"; \
@@ -168,38 +181,35 @@ fuzz: build-deps
 	done
 
 # Runs the conformance suite and a cluster against MinIO, Garage and moto, and updates the table in docs/reference/backends.md.
-test-backends: test-deps
+test-backends: slow-deps ## Test against MinIO, Garage and moto, and update the compatibility tables
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
 
-# Builds the manual, and fails on mdBook warnings and dead links.
 .PHONY: book
-book:
-	@CARGO="$(CARGO)" HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
+book: ## Build the manual, and fail on warnings and dead links
+	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
 	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 deploy/build_book.py "$(CARGO_TARGET_DIR)/book"
 
-verify: test-deps
+verify: test-deps ## Check formatting, lints, docs and dependencies; never writes
 	@$(MAKE) --no-print-directory book
 	@deploy/install-venv "$(HOLDFAST_VENV)-lint" deploy/lint-tools.txt
 	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
 	@deploy/install-build-deps lint
 	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
-	CARGO="$(CARGO)" $(PREBUILT) .ci/check-dependencies licenses bans sources
+	$(PREBUILT) .ci/check-dependencies licenses bans sources
 	$(CARGO) fmt --all --check
 	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets $(FUZZ_FEATURE) -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(PREBUILT) $(CARGO) doc --locked --workspace --no-deps --quiet
 	$(PREBUILT) $(CARGO) test --locked --workspace --test house --quiet
 
-fix: build-deps
+fix: build-deps ## Apply formatting and lint fixes, and regenerate the reference pages
 	$(PREBUILT) $(CARGO) clippy --workspace --all-targets $(FUZZ_FEATURE) --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
 
 # Runs release-build clusters under all kinds of faults and checks every response. The report in target/campaign is
 # updated every minute. To rerun a failing seed: HOLDFAST_SEED=… make campaign.
-#
-# One test target is built with the binaries. Otherwise the dependencies get different features and are recompiled.
-campaign: test-deps optimized
-	$(PREBUILT) $(CARGO) build --locked --workspace --bins --examples --test house
+campaign: test-deps optimized ## Check every response under kills and power cuts (KILLS, CUTS, REQUESTS, BUDGET, NODE_DISKS=1)
+	$(PREBUILT) .ci/build-debug --bins --examples
 	TMPDIR="$(or $(IN_MEMORY),$(TMPDIR),/tmp)" HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" \
 		HOLDFAST_KILLS=$(KILLS) HOLDFAST_POWER_CUTS=$(CUTS) HOLDFAST_REQUESTS=$(REQUESTS) HOLDFAST_BUDGET=$(BUDGET) \
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
@@ -207,25 +217,26 @@ campaign: test-deps optimized
 
 # Half-failed disks, links and machines on a cluster from `init`: whole rounds of all kinds, at least FAULTS in all.
 FAULTS ?= 100
+campaign-gray: ## Check a cluster under half-failed disks, links and machines (FAULTS)
+bench-stalls: ## Measure how long each kind of gray failure stalls clients
 campaign-gray: REPORTS = campaign
 campaign-gray: export HOLDFAST_REQUIRE_FUSE = 1
 bench-stalls: REPORTS = bench
 bench-stalls: FAULTS = 1
 .PHONY: campaign-gray bench-stalls
 campaign-gray bench-stalls: test-deps optimized
-	$(PREBUILT) $(CARGO) build --locked --workspace --bins --test house
+	$(PREBUILT) .ci/build-debug --bins
 	HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" HOLDFAST_FAULTS=$(FAULTS) \
 		HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/$(REPORTS)" \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test gray_failures -- --nocapture --ignored campaign
 
 # Benchmarks Holdfast beside nginx, MinIO and SeaweedFS, and writes the reports to target/bench.
-bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls)
+bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls) ## Build and run the benchmarks (BENCH_ARGS)
 	$(PREBUILT) deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --package raft --bin holdfast --bin raft-state-size
 	$(CARGO) build --release --locked --package cluster-tests-bench --package cluster-tests-powercut
 	@$(MAKE) --no-print-directory bench-run
 
-# The same with the binaries that are already built.
 .PHONY: bench-run
 BENCH_BINARY ?= $(CARGO_TARGET_DIR)/release/holdfast
-bench-run:
+bench-run: ## Run the benchmarks on the binaries that are already built
 	$(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(BENCH_BINARY)" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)

@@ -10,22 +10,9 @@
 use std::fs;
 use std::time::Duration;
 
-use cluster_tests::history::chance::assert_has_copies_and_version_deletes;
 use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed_within};
-use cluster_tests::trial::strike::{LEADER_KILLED, POWER_CUT};
-use cluster_tests::{Cluster, Disk, Rng, Trial, budget, console, cut};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_versioned_bucket_stays_linearizable_while_leaders_are_killed() {
-    let mut trial = Trial::versioned("a_versioned_bucket_stays_linearizable_while_leaders_are_killed").await;
-    while trial.faults.count(LEADER_KILLED) < budget("HOLDFAST_KILLS", 3) {
-        trial.until_answered(200).await;
-        trial.kill_leader().await;
-    }
-    let page = trial.crowd.page();
-    trial.finish().await;
-    assert_has_copies_and_version_deletes(&page.history());
-}
+use cluster_tests::trial::strike::POWER_CUT;
+use cluster_tests::{Cluster, Disk, Rng, Trial, console, cut};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_a_power_cut() {
@@ -82,18 +69,4 @@ async fn the_console_uploads_a_file_and_shows_every_section() {
         &[],
     );
     cluster.assert_no_orphans().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_from_one_machine_and_replaces_it() {
-    let ([mut first, second, _third], key) = cluster_tests::machine::grown().await;
-    first.client(&key).put("/bucket/key", "kept").await.expect(200);
-    first.wipe(&["etc", "var"]);
-    first.join(&second.invite("--replace node-1").await);
-    first.until_status("can survive 1 node failure").await;
-    first.until_healthy().await;
-    assert_eq!(
-        first.client(&key).get("/bucket/key").await.expect(200).text(),
-        "kept"
-    );
 }

@@ -23,6 +23,6 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_stores_pass_the_storage_suite_of_openraft() {
+async fn slow_the_stores_pass_the_storage_suite_of_openraft() {
     Suite::test_all(Builder).await.expect("the suite passes");
 }

@@ -100,22 +100,6 @@ fn every_target_of_make_that_a_document_names_exists() {
 }
 
 #[test]
-fn demo_shares_the_test_build() {
-    let script = read(&root().join("deploy/run-tests"));
-    let build = script
-        .lines()
-        .find_map(|line| line.strip_prefix("\"$cargo\" build "))
-        .unwrap();
-    let makefile = read(&root().join("Makefile"));
-    let (_, rest) = makefile.split_once("\ndemo:").unwrap();
-    let (recipe, _) = rest.split_once("\n\n").unwrap();
-    assert!(
-        recipe.lines().any(|line| line.ends_with(build)),
-        "`make demo` must build with `{build}`, or `make test` compiles everything again"
-    );
-}
-
-#[test]
 fn link_targets_are_found_in_text_but_not_in_code() {
     let text = "see [a](one.md) and [b](two.md#x)\n```\n[c](three.md)\n```\n`[d](four.md)`\n\
                 ![e](five.png \"title\") [f][g]\n\n[g]: six.md\n    [h](seven.md)\n";

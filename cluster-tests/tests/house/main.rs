@@ -10,6 +10,7 @@
 
 mod crates;
 mod documents;
+mod makefile;
 mod modules;
 
 use std::path::{Path, PathBuf};

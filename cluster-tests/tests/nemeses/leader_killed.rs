@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_tests::history::chance::assert_has_copies_and_version_deletes;
 use cluster_tests::trial::strike::LEADER_KILLED;
 use cluster_tests::{Trial, budget, say};
 
@@ -26,4 +27,16 @@ async fn clients_see_one_order_while_leaders_are_killed() {
         say(&format!("a new leader took {slowest:?}, more than {GOAL:?}"));
     }
     trial.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_versioned_bucket_stays_linearizable_while_leaders_are_killed() {
+    let mut trial = Trial::versioned("a_versioned_bucket_stays_linearizable_while_leaders_are_killed").await;
+    while trial.faults.count(LEADER_KILLED) < budget("HOLDFAST_KILLS", 3) {
+        trial.until_answered(200).await;
+        trial.kill_leader().await;
+    }
+    let page = trial.crowd.page();
+    trial.finish().await;
+    assert_has_copies_and_version_deletes(&page.history());
 }

@@ -40,11 +40,11 @@ pub(crate) use reads::RoutedReads;
 pub(crate) use reports::Reports;
 pub(crate) use sole_leader::SoleLeader;
 
-use crate::opaque::Opaque;
 use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
 use crate::directory::Identity;
 use crate::error::Error;
 use crate::network::{PeerResolver, wire, within};
+use crate::opaque::Opaque;
 use crate::snapshot::SnapshotStore;
 use crate::state::{RowWatch, StateStore, View};
 use crate::state_machine::RaftCore;

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_syncs_count_once_they_add_up_to_a_stall() {
+    fn long_syncs_count_once_they_add_up_to_a_stall() {
         assert_eq!(sync_time(None, [1100, 1000, 1, 1, 1]), 1000);
         assert_eq!(sync_time(None, [300; 5]), 300);
         assert!(sync_time(Some(0), [1100, 1000, 1, 1, 1]) >= 1000);

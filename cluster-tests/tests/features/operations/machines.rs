@@ -259,3 +259,17 @@ async fn a_joined_machine_inherits_tls_and_the_console() {
         "{config}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_grows_from_one_machine_and_replaces_it() {
+    let ([mut first, second, _third], key) = grown().await;
+    first.client(&key).put("/bucket/key", "kept").await.expect(200);
+    first.wipe(&["etc", "var"]);
+    first.join(&second.invite("--replace node-1").await);
+    first.until_status("can survive 1 node failure").await;
+    first.until_healthy().await;
+    assert_eq!(
+        first.client(&key).get("/bucket/key").await.expect(200).text(),
+        "kept"
+    );
+}

@@ -15,9 +15,9 @@ use foyer::{
     HybridCachePolicy, S3FifoConfig,
 };
 use node_backend::BodyMemory;
-use raft::Opaque;
 use node_backend::space::Reserve;
 use node_common::names;
+use raft::Opaque;
 use raft_types::BlobId;
 use tracing::Instrument;
 

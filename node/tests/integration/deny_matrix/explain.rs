@@ -122,7 +122,7 @@ async fn compare(server: &Server, admin: &AdminClient, table: &Table, case: &Cas
 }
 
 #[tokio::test]
-async fn explain_agrees_with_every_row() {
+async fn slow_explain_agrees_with_every_row() {
     let table = Table::load();
     let mut server = Server::start().await;
     let admin = server.admin().await;

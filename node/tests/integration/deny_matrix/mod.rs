@@ -124,7 +124,7 @@ async fn a_deny_holds_with_header_signatures() {
 }
 
 #[tokio::test]
-async fn a_deny_holds_on_every_other_path() {
+async fn slow_a_deny_holds_on_every_other_path() {
     check_entries(|entry| !is_signed_in_header(entry)).await;
 }
 

@@ -27,7 +27,7 @@ pub(super) fn assert_all_passed(cases: &[Case], results: Vec<Result<(), String>>
 }
 
 #[tokio::test]
-async fn a_deny_holds_for_sessions() {
+async fn slow_a_deny_holds_for_sessions() {
     let table = Table::load();
     let server = Server::start().await;
     let mut cases = table.cases_through(&S3_ENTRIES);
@@ -38,7 +38,7 @@ async fn a_deny_holds_for_sessions() {
 }
 
 #[tokio::test]
-async fn a_deny_holds_for_roles() {
+async fn slow_a_deny_holds_for_roles() {
     let table = Table::load();
     let mut server = Server::start().await;
     let person = server.sign_on("creator").await.unwrap();
@@ -73,7 +73,7 @@ async fn check_session_policy(server: &Server, table: &Table, case: &Case) -> Re
 }
 
 #[tokio::test]
-async fn a_session_policy_deny_holds() {
+async fn slow_a_session_policy_deny_holds() {
     const ALLOW_ALL: &str =
         r#"{"Statement": {"Effect": "Allow", "Action": ["s3:*", "holdfast:ReadHistory"], "Resource": "*"}}"#;
     let table = Table::load();

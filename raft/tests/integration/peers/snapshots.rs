@@ -46,7 +46,7 @@ async fn a_node_that_missed_more_than_the_log_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_arrives_over_links_that_break_again_and_again() {
+async fn slow_a_snapshot_arrives_over_links_that_break_again_and_again() {
     let mut cluster = Cluster::found_with(Cluster::compaction(short_log())).await;
     let away = (cluster.leader(0).await + 1) % 3;
     cluster.shut_down(away).await;

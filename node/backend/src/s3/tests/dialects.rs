@@ -71,7 +71,7 @@ async fn every_dialect_is_probed_and_stores_and_frees_objects() {
 }
 
 #[tokio::test]
-async fn slow_down_is_reported_with_its_delay_after_one_request() {
+async fn throttling_is_reported_with_its_delay_after_one_request() {
     let (backend, running) = open_double(Dialect::Aws, Payload::Unsigned).await;
     running.double.set_fault(Fault::SlowDown { seconds: 60 });
     let error = backend.get(&key("a"), GetOptions::default()).await.unwrap_err();

@@ -71,7 +71,7 @@ async fn a_backend_that_falters_costs_no_object() {
 }
 
 #[tokio::test]
-async fn a_run_that_fails_or_is_cut_off_leaves_no_cluster_and_the_next_reads_only_the_rest() {
+async fn slow_a_run_that_fails_or_is_cut_off_leaves_no_cluster_and_the_next_reads_only_the_rest() {
     let site = Site::new(Options::two_copies()).await;
     // More than a page of a listing.
     let keys = 0..u64::from(node_backend::listing::MAX_PAGE) + 10;

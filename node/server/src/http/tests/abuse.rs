@@ -129,7 +129,7 @@ async fn stalled_reader_times_out() {
 }
 
 #[tokio::test]
-async fn slow_reader_is_served() {
+async fn a_slow_reader_is_served() {
     let running = start(ServerOptions {
         write_timeout: Duration::from_secs(2),
         ..impatient()

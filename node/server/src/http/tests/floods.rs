@@ -413,7 +413,7 @@ async fn stalled_stream_times_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_stream_is_served() {
+async fn a_slow_stream_is_served() {
     use http_body_util::BodyExt;
     let (running, der, _certificate) = serve(ServerOptions {
         write_timeout: Duration::from_secs(2),

@@ -165,7 +165,7 @@ const STANDBY_ACTIONS: &[Action] = actions! {
 };
 
 #[test]
-fn fixed_seeds() {
+fn slow_fixed_seeds() {
     for seed in [1, 2, 4] {
         let events = History::generate(seed).check();
         assert!(events.is_empty(), "{events:?} with the default settings");

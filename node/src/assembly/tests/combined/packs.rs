@@ -10,7 +10,7 @@ use super::coverage::Event;
 use super::world::World;
 
 #[test]
-fn node_disks_pack_only_small_replicas() {
+fn slow_node_disks_pack_only_small_replicas() {
     let mut world = World::new(THREE_NODES + 1);
     put_coded_text(&mut world, 5_000).unwrap();
     // The action may choose the disk that has no replica.

@@ -34,8 +34,8 @@ scenarios! {
     lost_imports_stay_listed: (2, "import commit_imports wait undo_factor wait"),
     announced_salvage_follows_a_loss: (0, "toggle_versioning put:1 put:4 put:5 put:6 put:7 add_backend back_up_to_file rebalance:1 empty_backend:6", Salvaged),
     intact_chunks_are_merged: (1, "change_factor put put put put put put put put corrupt_both_replicas", Merged),
-    three_nodes_recover: (19, "put upload_in_parts drill undo_export"),
-    packed_shards_are_rebuilt_and_replaced: (25, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Packed, Reconstructed),
+    slow_three_nodes_recover: (19, "put upload_in_parts drill undo_export"),
+    slow_packed_shards_are_rebuilt_and_replaced: (25, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Packed, Reconstructed),
     shards_are_replaced: (9, "put_coded corrupt_shard empty_backend remove_backend", Compressed, Encoded, Reconstructed),
     classes_change_and_change_back: (8, "put_coded wait change_class wait change_class toggle_standard wait toggle_standard write_with_default", Encoded, Decoded),
     locked_versions_keep_their_shards: (9, "enable_lock put_coded:1 lock_version wait transition wait", Encoded),
@@ -46,7 +46,7 @@ scenarios! {
     shards_suffice_for_a_rebuild: (9, "put_coded wait_a_month rebuild_without_backup corrupt_shard", Compressed, Reconstructed),
 }
 
-// The quick tier skips names that start with `with_history_`.
+// The quick tier skips names that start with `with_history_` or `slow_`.
 scenarios! {
     with_history_replicas_move: (PAST, "put snapshot delete change_factor wait_a_month corrupt_replica empty_backend remove_backend rebalance restore_snapshot", Undeleted),
     with_history_keys_change: (PAST, "upload_in_parts snapshot delete toggle_encryption wait rotate_bucket_keys rotate_master_key wait_a_month toggle_encryption wait restore_snapshot", Undeleted),

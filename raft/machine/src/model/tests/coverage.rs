@@ -220,7 +220,7 @@ impl Seen {
 }
 
 #[test]
-fn random_histories_come_by_everything_that_can_happen() {
+fn slow_random_histories_come_by_everything_that_can_happen() {
     // Always the same ones: this is about what is generated, not about the machine.
     let mut runner = TestRunner::deterministic();
     let mut seen = Seen::default();

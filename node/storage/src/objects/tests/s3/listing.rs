@@ -218,7 +218,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn pages_together_are_the_listing(
+    fn slow_pages_together_are_the_listing(
         keys in proptest::collection::btree_set("[ab/&+ é\u{1}]{1,6}", 0..25),
         prefix in "[ab/é]{0,2}",
         delimiter in proptest::option::of(prop_oneof![Just("/"), Just("b"), Just("&+"), Just("é")]),
