@@ -299,18 +299,24 @@ pub mod accounts_server {
         async fn list_remote_buckets(
             &self,
             request: tonic::Request<super::ListRemoteBucketsRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoteBuckets>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::RemoteBuckets>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Creates a bucket with the name and configuration of a remote's bucket. Copies no objects. If the bucket exists,
         /// only sets what is unset.
         async fn copy_bucket(
             &self,
             request: tonic::Request<super::CopyBucketRequest>,
-        ) -> std::result::Result<tonic::Response<super::CopiedBucket>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::CopiedBucket>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Creates a user with given access keys and MinIO policies. An existing user is never changed.
         async fn import_user(
             &self,
             request: tonic::Request<super::ImportUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::ImportedUser>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ImportedUser>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct AccountsServer<T> {
@@ -810,7 +816,9 @@ pub mod buckets_server {
         ) -> std::result::Result<
             tonic::Response<super::ListBucketsResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Shows what the lifecycle rules would delete in a bucket, and deletes nothing.
         async fn preview_lifecycle(
             &self,
@@ -818,7 +826,9 @@ pub mod buckets_server {
         ) -> std::result::Result<
             tonic::Response<super::LifecyclePreview>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct BucketsServer<T> {
@@ -1420,27 +1430,37 @@ pub mod classes_server {
         async fn list_classes(
             &self,
             request: tonic::Request<super::ListClassesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClassList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ClassList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Defines, replaces or removes a class in the cluster settings.
         async fn change_class(
             &self,
             request: tonic::Request<super::ClassChange>,
-        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// What ChangeClass would move. Changes nothing.
         async fn preview_class(
             &self,
             request: tonic::Request<super::ClassChange>,
-        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// What the lifecycle transitions of a bucket would move. Changes nothing.
         async fn preview_transitions(
             &self,
             request: tonic::Request<super::PreviewTransitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::MovePreview>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Which of the replicas that StatObject lists are shards.
         async fn list_shards(
             &self,
             request: tonic::Request<super::ListShardsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ShardList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ShardList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct ClassesServer<T> {
@@ -2278,22 +2298,30 @@ pub mod cluster_server {
         async fn get_health(
             &self,
             request: tonic::Request<super::GetHealthRequest>,
-        ) -> std::result::Result<tonic::Response<super::Health>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Health>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Creates a single-use invitation, with which `holdfast join` gets the cluster's keys and settings.
         async fn invite_machine(
             &self,
             request: tonic::Request<super::InviteMachineRequest>,
-        ) -> std::result::Result<tonic::Response<super::Invitation>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Invitation>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Takes the next step of moving a machine's data away and removing its node. Repeat it until it is done.
         async fn retire_machine(
             &self,
             request: tonic::Request<super::RetireMachineRequest>,
-        ) -> std::result::Result<tonic::Response<super::Retirement>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Retirement>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// The keys and settings that a restore or a rebuild needs on empty machines.
         async fn get_recovery_kit(
             &self,
             request: tonic::Request<super::GetRecoveryKitRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecoveryKit>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::RecoveryKit>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Records that a kit is stored, so that GetStatus can report when it is out of date.
         async fn confirm_recovery_kit(
             &self,
@@ -2301,7 +2329,9 @@ pub mod cluster_server {
         ) -> std::result::Result<
             tonic::Response<super::RecoveryKitReceipt>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Issues a certificate with the name, role and key of the given one, for another year.
         async fn renew_admin_certificate(
             &self,
@@ -2309,12 +2339,16 @@ pub mod cluster_server {
         ) -> std::result::Result<
             tonic::Response<super::AdminCertificate>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Those of up to 1,000 versions that Object Lock protects.
         async fn find_locks(
             &self,
             request: tonic::Request<super::VersionLocks>,
-        ) -> std::result::Result<tonic::Response<super::VersionLocks>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::VersionLocks>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -2922,12 +2956,16 @@ pub mod disks_server {
         async fn add_disk(
             &self,
             request: tonic::Request<super::AddDiskRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddedDisk>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::AddedDisk>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Takes the next step of moving a disk's data away and removing it. Repeat it until it is done.
         async fn remove_disk(
             &self,
             request: tonic::Request<super::RemoveDiskRequest>,
-        ) -> std::result::Result<tonic::Response<super::Retirement>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Retirement>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct DisksServer<T> {
@@ -3328,7 +3366,9 @@ pub mod explain_server {
         ) -> std::result::Result<
             tonic::Response<super::AccessExplanation>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct ExplainServer<T> {
@@ -3708,8 +3748,42 @@ pub struct RestorePlan {
     /// For how long the restore can be undone.
     #[prost(uint64, tag = "8")]
     pub window_ms: u64,
+    /// The consequences for the whole bucket. Each page adds those for its objects.
     #[prost(string, repeated, tag = "9")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the bucket's policy or ACL is public. If false, RestoreObjects refuses a bucket that has become public.
+    /// Unset by releases before 0.5.0, which report fewer consequences and preview no quotas.
+    #[prost(bool, optional, tag = "10")]
+    pub is_public: ::core::option::Option<bool>,
+    /// Set for a deleted bucket. Later calls do not need it.
+    #[prost(message, optional, tag = "11")]
+    pub rules: ::core::option::Option<RulesAtDeletion>,
+}
+/// Documents in the form of the S3 API; empty if the bucket had none.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RulesAtDeletion {
+    /// Does not return under a new name.
+    #[prost(string, tag = "1")]
+    pub policy: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub acl: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub lifecycle: ::prost::alloc::string::String,
+}
+/// What the pages of a preview so far would add to the bytes that quotas count. The last page checks the quotas.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaGrowth {
+    #[prost(int64, tag = "1")]
+    pub net_bytes: i64,
+    /// The highest `net_bytes` after a page that adds bytes.
+    #[prost(int64, optional, tag = "2")]
+    pub peak_bytes: ::core::option::Option<i64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -3723,6 +3797,9 @@ pub struct RestoreObjectsRequest {
     pub after: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
+    /// In a dry run, `growth` of the previous page.
+    #[prost(message, optional, tag = "4")]
+    pub growth: ::core::option::Option<QuotaGrowth>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -3762,6 +3839,21 @@ pub struct RestoreProgress {
     pub skipped: ::prost::alloc::vec::Vec<KeyNote>,
     #[prost(string, optional, tag = "12")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// Versions that were noncurrent at that time, and that the bucket or the copy will not have.
+    #[prost(uint64, tag = "13")]
+    pub noncurrent_left_out: u64,
+    /// Restored objects whose own ACL is public.
+    #[prost(uint64, tag = "14")]
+    pub public_by_acl: u64,
+    /// Restored or copied objects whose named key the bucket's owner cannot use.
+    #[prost(uint64, tag = "15")]
+    pub key_unusable: u64,
+    /// Consequences and their remedies. Several pages may have the same one.
+    #[prost(string, repeated, tag = "16")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set in a preview.
+    #[prost(message, optional, tag = "17")]
+    pub growth: ::core::option::Option<QuotaGrowth>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -3857,6 +3949,9 @@ pub struct CopySnapshotRequest {
     /// `next` of the previous page.
     #[prost(string, optional, tag = "4")]
     pub after: ::core::option::Option<::prost::alloc::string::String>,
+    /// In a preview, `growth` of the previous page.
+    #[prost(message, optional, tag = "5")]
+    pub growth: ::core::option::Option<QuotaGrowth>,
 }
 /// Generated client implementations.
 pub mod history_client {
@@ -4190,6 +4285,33 @@ pub mod history_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.History", "CopySnapshot"));
             self.inner.unary(req, path, codec).await
         }
+        /// Runs the checks of one page of CopySnapshot, and reports what it would do. Changes nothing.
+        pub async fn preview_snapshot_copy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopySnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreProgress>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/PreviewSnapshotCopy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.admin.v1.History", "PreviewSnapshotCopy"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4209,57 +4331,95 @@ pub mod history_server {
         async fn list_history(
             &self,
             request: tonic::Request<super::ListHistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::HistoryPage>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::HistoryPage>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Sets how long a bucket keeps deleted and overwritten objects. Refused for access keys.
         async fn set_history_window(
             &self,
             request: tonic::Request<super::SetHistoryWindowRequest>,
-        ) -> std::result::Result<tonic::Response<super::WindowChange>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::WindowChange>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Erases every version of a key, also in deleted buckets of that name. Refused for access keys.
         async fn purge_key(
             &self,
             request: tonic::Request<super::PurgeKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::PurgeReport>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::PurgeReport>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Finds the bucket of an undelete or a snapshot restore, and fixes which changes it undoes. Changes nothing.
         async fn plan_restore(
             &self,
             request: tonic::Request<super::RestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Brings the deleted bucket of a plan back, empty. Can be repeated.
         async fn restore_bucket(
             &self,
             request: tonic::Request<super::RestorePlan>,
-        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Previews or restores one page of keys. Can be repeated.
         async fn restore_objects(
             &self,
             request: tonic::Request<super::RestoreObjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreProgress>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreProgress>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Waits for the cluster's next second. Two such times around a restore are the `at_ms` and `until_ms` that undo it.
         async fn await_next_second(
             &self,
             request: tonic::Request<super::RestorePlan>,
-        ) -> std::result::Result<tonic::Response<super::HistoryTime>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::HistoryTime>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Creates a snapshot without copying anything.
         async fn create_snapshot(
             &self,
             request: tonic::Request<super::CreateSnapshotRequest>,
-        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Deletes a snapshot. Refused for access keys.
         async fn delete_snapshot(
             &self,
             request: tonic::Request<super::DeleteSnapshotRequest>,
-        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BucketSnapshot>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Sets how many scheduled snapshots a bucket keeps. Refused for access keys.
         async fn set_snapshot_schedule(
             &self,
             request: tonic::Request<super::SetSnapshotScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::ScheduleChange>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ScheduleChange>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Copies one page of a snapshot into a new bucket, which the first page creates. Never overwrites. Can be repeated.
         async fn copy_snapshot(
             &self,
             request: tonic::Request<super::CopySnapshotRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreProgress>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreProgress>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Runs the checks of one page of CopySnapshot, and reports what it would do. Changes nothing.
+        async fn preview_snapshot_copy(
+            &self,
+            request: tonic::Request<super::CopySnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreProgress>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct HistoryServer<T> {
@@ -4824,6 +4984,51 @@ pub mod history_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.admin.v1.History/PreviewSnapshotCopy" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewSnapshotCopySvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::CopySnapshotRequest>
+                    for PreviewSnapshotCopySvc<T> {
+                        type Response = super::RestoreProgress;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CopySnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::preview_snapshot_copy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewSnapshotCopySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -5180,12 +5385,16 @@ pub mod keys_server {
         async fn list_keys(
             &self,
             request: tonic::Request<super::ListKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeyList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::KeyList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Gives a bucket a new key version. The `rewrap` job then moves the bucket's data keys to it.
         async fn rotate_bucket_key(
             &self,
             request: tonic::Request<super::RotateBucketKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::BucketKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BucketKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Checks Vault for a new key version now instead of at the next `renew_interval`. Does nothing without Vault.
         async fn check_vault(
             &self,
@@ -5193,12 +5402,16 @@ pub mod keys_server {
         ) -> std::result::Result<
             tonic::Response<super::CheckVaultResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// The current or last run of the job `encrypt-existing` or `decrypt-existing`. `ControlJob` starts one.
         async fn get_conversion(
             &self,
             request: tonic::Request<super::GetConversionRequest>,
-        ) -> std::result::Result<tonic::Response<super::Conversion>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Conversion>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct KeysServer<T> {
@@ -5704,17 +5917,23 @@ pub mod logging_server {
         async fn get_log_level(
             &self,
             request: tonic::Request<super::GetLogLevelRequest>,
-        ) -> std::result::Result<tonic::Response<super::LogLevel>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LogLevel>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Changes it until that node's next reload or restart.
         async fn set_log_level(
             &self,
             request: tonic::Request<super::LogLevel>,
-        ) -> std::result::Result<tonic::Response<super::LogLevel>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LogLevel>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// That node's most recent log lines. It keeps 2000 of each kind in memory.
         async fn list_log_lines(
             &self,
             request: tonic::Request<super::ListLogLinesRequest>,
-        ) -> std::result::Result<tonic::Response<super::LogLineList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LogLineList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct LoggingServer<T> {
@@ -6100,7 +6319,6 @@ pub struct DestroyNamedKeyRequest {
     pub dry_run: bool,
 }
 /// Generated client implementations.
-#[doc(hidden)]
 pub mod named_keys_client {
     #![allow(
         unused_variables,
@@ -6398,7 +6616,6 @@ pub mod named_keys_client {
     }
 }
 /// Generated server implementations.
-#[doc(hidden)]
 pub mod named_keys_server {
     #![allow(
         unused_variables,
@@ -6415,47 +6632,65 @@ pub mod named_keys_server {
         async fn list_named_keys(
             &self,
             request: tonic::Request<super::ListNamedKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKeyList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKeyList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// A key and what it encrypts. Scans the metadata.
         async fn describe_named_key(
             &self,
             request: tonic::Request<super::NamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKeyReport>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKeyReport>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Creates a key without grants. A name is never reused.
         async fn create_named_key(
             &self,
             request: tonic::Request<super::CreateNamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Adds or revokes a grant.
         async fn grant_named_key(
             &self,
             request: tonic::Request<super::GrantNamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Gives a key a new version.
         async fn rotate_named_key(
             &self,
             request: tonic::Request<super::NamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Refuses reads and writes under a key.
         async fn disable_named_key(
             &self,
             request: tonic::Request<super::NamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Undoes `DisableNamedKey`.
         async fn enable_named_key(
             &self,
             request: tonic::Request<super::NamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Disables a key now, and destroys it after the waiting period. Refused while a locked version needs the key.
         async fn destroy_named_key(
             &self,
             request: tonic::Request<super::DestroyNamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Ends the waiting period. The key stays disabled.
         async fn cancel_key_destruction(
             &self,
             request: tonic::Request<super::NamedKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NamedKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct NamedKeysServer<T> {
@@ -7261,12 +7496,16 @@ pub mod placement_server {
         async fn get_rebalance(
             &self,
             request: tonic::Request<super::GetRebalanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rebalance>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Rebalance>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Stops or resumes the placement of new replicas on a backend.
         async fn cordon(
             &self,
             request: tonic::Request<super::CordonRequest>,
-        ) -> std::result::Result<tonic::Response<super::CordonResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::CordonResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Reads every replica of one blob of an object. Damaged replicas are reported to the repair job.
         async fn verify_object(
             &self,
@@ -7274,7 +7513,9 @@ pub mod placement_server {
         ) -> std::result::Result<
             tonic::Response<super::VerifyObjectResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct PlacementServer<T> {
@@ -7966,38 +8207,54 @@ pub mod users_server {
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::UserList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::UserList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn create_user(
             &self,
             request: tonic::Request<super::UserChange>,
-        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn update_user(
             &self,
             request: tonic::Request<super::UserChange>,
-        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Deletes a user and its keys. Refused while the user owns a bucket.
         async fn delete_user(
             &self,
             request: tonic::Request<super::DeleteUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn create_access_key(
             &self,
             request: tonic::Request<super::CreateAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NewAccessKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NewAccessKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Disables or enables a key.
         async fn update_access_key(
             &self,
             request: tonic::Request<super::UpdateAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::UserAccessKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::UserAccessKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Replaces a key with a new one that has the same limits and expiry.
         async fn rotate_access_key(
             &self,
             request: tonic::Request<super::RotateAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::NewAccessKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::NewAccessKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn delete_access_key(
             &self,
             request: tonic::Request<super::DeleteAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::UserAccessKey>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::UserAccessKey>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct UsersServer<T> {
@@ -8635,7 +8892,6 @@ pub struct ReplicationComparison {
     pub pending_since_ms: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
-#[doc(hidden)]
 pub mod replication_client {
     #![allow(
         unused_variables,
@@ -8930,7 +9186,6 @@ pub mod replication_client {
     }
 }
 /// Generated server implementations.
-#[doc(hidden)]
 pub mod replication_server {
     #![allow(
         unused_variables,
@@ -8947,21 +9202,30 @@ pub mod replication_server {
         async fn list_replication(
             &self,
             request: tonic::Request<super::ListReplicationRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReplicationList>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReplicationList>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn get_replication(
             &self,
             request: tonic::Request<super::ReplicationRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReplicationDetail>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn setup_replication(
             &self,
             request: tonic::Request<super::ReplicationSetup>,
         ) -> std::result::Result<
             tonic::Response<super::ReplicationSetupResult>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Compares keys for a few seconds.
         async fn verify_replication(
             &self,
@@ -8969,7 +9233,9 @@ pub mod replication_server {
         ) -> std::result::Result<
             tonic::Response<super::ReplicationComparison>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Makes the job compare both sides, and send what is missing.
         async fn repair_replication(
             &self,
@@ -8977,21 +9243,27 @@ pub mod replication_server {
         ) -> std::result::Result<
             tonic::Response<super::ReplicationDetail>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn promote_bucket(
             &self,
             request: tonic::Request<super::ReplicationRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReplicationDetail>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         async fn demote_bucket(
             &self,
             request: tonic::Request<super::ReplicationRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReplicationDetail>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the state before the removal.
         async fn remove_replication(
             &self,
@@ -8999,7 +9271,9 @@ pub mod replication_server {
         ) -> std::result::Result<
             tonic::Response<super::ReplicatedBucket>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct ReplicationServer<T> {
@@ -9723,12 +9997,16 @@ pub mod safety_server {
         async fn list_held_jobs(
             &self,
             request: tonic::Request<super::ListHeldJobsRequest>,
-        ) -> std::result::Result<tonic::Response<super::HeldJobs>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::HeldJobs>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Resumes the named jobs, and returns those that are still held. A job that is not held is left as it is.
         async fn resume_held_jobs(
             &self,
             request: tonic::Request<super::JobNames>,
-        ) -> std::result::Result<tonic::Response<super::JobNames>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::JobNames>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Shows the effect of new settings, or of abandoning a backend, on redundancy and space. Changes nothing.
         async fn preview_redundancy(
             &self,
@@ -9736,7 +10014,9 @@ pub mod safety_server {
         ) -> std::result::Result<
             tonic::Response<super::RedundancyEffect>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct SafetyServer<T> {
@@ -10365,42 +10645,58 @@ pub mod sign_on_server {
         async fn get_sign_on(
             &self,
             request: tonic::Request<super::GetSignOnRequest>,
-        ) -> std::result::Result<tonic::Response<super::SignOnSettings>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnSettings>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Adds an issuer.
         async fn add_issuer(
             &self,
             request: tonic::Request<super::SignOnChange>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Changes, disables or enables an issuer.
         async fn update_issuer(
             &self,
             request: tonic::Request<super::SignOnChange>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Removes an issuer that has no roles.
         async fn remove_issuer(
             &self,
             request: tonic::Request<super::SignOnName>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Adds a role.
         async fn add_role(
             &self,
             request: tonic::Request<super::SignOnChange>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Changes, disables or enables a role.
         async fn update_role(
             &self,
             request: tonic::Request<super::SignOnChange>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Removes a role and ends its sessions.
         async fn remove_role(
             &self,
             request: tonic::Request<super::SignOnName>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Ends the current sessions of a role. New ones can start at once.
         async fn revoke_role_sessions(
             &self,
             request: tonic::Request<super::SignOnName>,
-        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SignOnName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Reads and edits the `oidc` section of the cluster settings. Changes need feature level 6, and hold on every node when
     /// the call returns.
@@ -10963,7 +11259,6 @@ pub struct TargetTest {
     pub result: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
-#[doc(hidden)]
 pub mod targets_client {
     #![allow(
         unused_variables,
@@ -11133,7 +11428,6 @@ pub mod targets_client {
     }
 }
 /// Generated server implementations.
-#[doc(hidden)]
 pub mod targets_server {
     #![allow(
         unused_variables,
@@ -11149,22 +11443,30 @@ pub mod targets_server {
         async fn list_targets(
             &self,
             request: tonic::Request<super::ListTargetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::TargetList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TargetList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Adds or replaces a target in the cluster settings. Warns of the rules that this stops.
         async fn add_target(
             &self,
             request: tonic::Request<super::AddTargetRequest>,
-        ) -> std::result::Result<tonic::Response<super::TargetList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TargetList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Warns of the rules that this stops.
         async fn remove_target(
             &self,
             request: tonic::Request<super::TargetName>,
-        ) -> std::result::Result<tonic::Response<super::TargetList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TargetList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Sends a test event from this node, or reads a listing of an S3 target.
         async fn test_target(
             &self,
             request: tonic::Request<super::TargetName>,
-        ) -> std::result::Result<tonic::Response<super::TargetTest>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TargetTest>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct TargetsServer<T> {
@@ -11683,17 +11985,23 @@ pub mod tenants_server {
         async fn set_bucket_owner(
             &self,
             request: tonic::Request<super::BucketOwner>,
-        ) -> std::result::Result<tonic::Response<super::BucketOwner>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BucketOwner>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Turns on all four flags of a bucket's public access block. Only an admin can turn them off again.
         async fn block_public_access(
             &self,
             request: tonic::Request<super::BlockedBucket>,
-        ) -> std::result::Result<tonic::Response<super::BlockedBucket>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BlockedBucket>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Lets the next user of a name inherit the buckets and grants of the earlier one.
         async fn release_user_name(
             &self,
             request: tonic::Request<super::ReleasedName>,
-        ) -> std::result::Result<tonic::Response<super::ReleasedName>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::ReleasedName>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct TenantsServer<T> {
@@ -12061,7 +12369,9 @@ pub mod directory_server {
         async fn list_people(
             &self,
             request: tonic::Request<super::ListPeopleRequest>,
-        ) -> std::result::Result<tonic::Response<super::People>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::People>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct DirectoryServer<T> {
@@ -12618,7 +12928,9 @@ pub mod transfers_server {
         async fn start_transfer(
             &self,
             request: tonic::Request<super::TransferRequest>,
-        ) -> std::result::Result<tonic::Response<super::Transfer>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Transfer>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Counts up to 10,000 of the objects that a transfer would cover. Changes nothing.
         async fn estimate_transfer(
             &self,
@@ -12626,27 +12938,37 @@ pub mod transfers_server {
         ) -> std::result::Result<
             tonic::Response<super::TransferEstimate>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// All transfers, running or finished.
         async fn list_transfers(
             &self,
             request: tonic::Request<super::ListTransfersRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TransferList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Lets an import delete each original as soon as no version needs it.
         async fn commit_import(
             &self,
             request: tonic::Request<super::TransferName>,
-        ) -> std::result::Result<tonic::Response<super::Transfer>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Transfer>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Stops a transfer. Objects that an import or migration has not copied leave the bucket and stay at the store.
         async fn cancel_transfer(
             &self,
             request: tonic::Request<super::TransferName>,
-        ) -> std::result::Result<tonic::Response<super::Transfer>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Transfer>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Up to 1,000 of the objects that the current or last run has skipped. The first 10,000 are kept.
         async fn list_skipped(
             &self,
             request: tonic::Request<super::ListSkippedRequest>,
-        ) -> std::result::Result<tonic::Response<super::SkippedList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::SkippedList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct TransfersServer<T> {
@@ -13384,22 +13706,30 @@ pub mod transfer_runs_server {
         async fn start_run(
             &self,
             request: tonic::Request<super::RunRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferStatus>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TransferStatus>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// EstimateTransfer with options. It counts current versions only.
         async fn estimate_run(
             &self,
             request: tonic::Request<super::EstimateRunRequest>,
-        ) -> std::result::Result<tonic::Response<super::RunEstimate>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::RunEstimate>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// ListTransfers with options and lag.
         async fn list_runs(
             &self,
             request: tonic::Request<super::ListRunsRequest>,
-        ) -> std::result::Result<tonic::Response<super::RunList>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::RunList>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Starts a last run of a migration or export from its beginning, and stops following.
         async fn cut_over_transfer(
             &self,
             request: tonic::Request<super::TransferName>,
-        ) -> std::result::Result<tonic::Response<super::TransferStatus>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TransferStatus>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Compares one page of the source of an import or migration with its bucket. Changes nothing.
         async fn verify_transfer(
             &self,
@@ -13407,7 +13737,9 @@ pub mod transfer_runs_server {
         ) -> std::result::Result<
             tonic::Response<super::TransferComparison>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct TransferRunsServer<T> {
@@ -14100,7 +14432,9 @@ pub mod usage_server {
         ) -> std::result::Result<
             tonic::Response<super::GetBackendUsageResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Client traffic by bucket or user in one calendar month (UTC), at most 1000 per page, in no particular order.
         async fn list_client_usage(
             &self,
@@ -14108,12 +14442,16 @@ pub mod usage_server {
         ) -> std::result::Result<
             tonic::Response<super::ListClientUsageResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// The S3 requests of the last five minutes, summed over the nodes that report to the leader.
         async fn get_activity(
             &self,
             request: tonic::Request<super::GetActivityRequest>,
-        ) -> std::result::Result<tonic::Response<super::Activity>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::Activity>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     /// Other nodes' traffic appears after their next report, which `usage_flush.interval` sets.
     #[derive(Debug)]
@@ -14399,7 +14737,8 @@ pub struct PublishWebsiteRequest {
     pub error: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "4")]
     pub unpublish: bool,
-    /// Lets everyone read all objects even if the bucket is a website already. Otherwise only a new website is opened.
+    /// Lets everyone read all objects even if the bucket is a website already. Otherwise only a new website is opened,
+    /// not one that a bucket deletion or a restore has turned off.
     #[prost(bool, tag = "5")]
     pub make_public: bool,
 }
@@ -14415,7 +14754,6 @@ pub struct WebsiteHost {
     pub bucket: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
-#[doc(hidden)]
 pub mod websites_client {
     #![allow(
         unused_variables,
@@ -14544,7 +14882,6 @@ pub mod websites_client {
     }
 }
 /// Generated server implementations.
-#[doc(hidden)]
 pub mod websites_server {
     #![allow(
         unused_variables,
@@ -14561,12 +14898,16 @@ pub mod websites_server {
         async fn publish_website(
             &self,
             request: tonic::Request<super::PublishWebsiteRequest>,
-        ) -> std::result::Result<tonic::Response<super::BucketWebsite>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::BucketWebsite>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Assigns or frees a custom host name. A cluster has at most 1,000.
         async fn assign_website_host(
             &self,
             request: tonic::Request<super::WebsiteHost>,
-        ) -> std::result::Result<tonic::Response<super::WebsiteHost>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::WebsiteHost>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     #[derive(Debug)]
     pub struct WebsitesServer<T> {
