@@ -25,7 +25,7 @@ jobs:
       image: rust:1-bookworm
       options: --privileged --init
     steps:
-      # The API check builds an earlier commit.
+      # The API check builds earlier commits.
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0}
       - run: git config --global --add safe.directory "$PWD"
@@ -33,8 +33,8 @@ jobs:
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
       - run: .ci/run
       - run: deploy/with-prebuilt .ci/check-dependencies advisories
-      - name: Compare the Rust API with the last release
-        run: make check-api FROM=93a61330
+      - name: Compare the Rust API with the releases
+        run: make check-api
 
   slow:
     if: inputs.release || (github.event_name == 'push' && github.ref == 'refs/heads/main')
