@@ -2,12 +2,11 @@
 
 use api_admin::port::Error;
 use api_admin::proto::{QuotaGrowth, RestoreProgress};
+use node_storage::objects::history::check_accepts_writes;
 use node_storage::objects::{Gateway, UsableBucket};
 use raft::View;
-use raft_machine::queries;
 
 use super::shared::gateway_failed;
-use crate::service::fault;
 
 /// Adds a page's bytes to those of the earlier pages. The real run checks the quotas at each page that adds bytes.
 pub(super) fn add_growth(earlier: Option<QuotaGrowth>, bytes: i64) -> QuotaGrowth {
@@ -27,8 +26,8 @@ pub(super) fn check_writes(
     page: &RestoreProgress,
 ) -> Result<(), Error> {
     let has_changes = page.restored + page.replaced + page.removed > 0;
-    if has_changes && queries::rebuild_pending(tables).map_err(fault)? {
-        return Err(gateway_failed(api_s3::port::Error::ReadOnly));
+    if has_changes {
+        check_accepts_writes(tables, target).map_err(gateway_failed)?;
     }
     match page.growth.and_then(|growth| growth.peak_bytes) {
         Some(peak) if page.next.is_none() => {

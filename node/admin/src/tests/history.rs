@@ -12,6 +12,7 @@ use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::Command;
 use raft_types::named_key::KeyName;
 use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::replication::ReplicationChange;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
@@ -300,6 +301,20 @@ async fn previews_check_quotas_across_pages() {
     set_quota("copy", 9);
     let copy = request(json!({"name": "s", "new_bucket": "copy"}));
     assert_refused(admin.preview_snapshot_copy(copy).await, "would reach 10 B");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn preview_refuses_a_standby() {
+    let (world, admin) = with_objects(&["a"]).await;
+    world.set_versioning(Versioning::Enabled).await;
+    let planned = plan_after_deletion(&world, &admin).await;
+    let demote = ReplicationChange::Demote("peer".parse().unwrap());
+    let command = Command::replication(BucketId(planned.bucket_id), demote);
+    world.metadata.execute(command).await.unwrap();
+    let preview = request(json!({"plan": planned, "dry_run": true}));
+    assert_refused(admin.restore_objects(preview).await, "read-only standby");
+    assert_refused(restore(&admin, &planned).await, "read-only standby");
     world.shutdown().await;
 }
 

@@ -3,15 +3,32 @@
 use std::sync::Arc;
 
 use api_s3::documents::{BucketDocuments, PublicAccessBlock};
-use api_s3::port::{Caller, Error};
+use api_s3::port::{Caller, Error, WriteConditions};
 use api_s3::s3::ErrorCode;
 use raft::View;
+use raft_machine::{queries, replication};
 use raft_types::BucketName;
+use raft_types::current::Rejection;
 
 use crate::objects::access::UsableBucket;
 use crate::objects::buckets::check_dns_labels;
-use crate::objects::errors::state_fault;
+use crate::objects::errors::{rejected, state_fault};
 use crate::objects::gateway::Gateway;
+
+/// Fails as a write to `bucket` would while the cluster or the bucket is read-only.
+pub fn check_accepts_writes(tables: &View, bucket: &UsableBucket) -> Result<(), Error> {
+    if queries::rebuild_pending(tables).map_err(state_fault)? {
+        return Err(Error::ReadOnly);
+    }
+    if replication::is_standby(tables, bucket.id).map_err(state_fault)? {
+        return Err(rejected(
+            "ChangeHistory",
+            Rejection::Standby,
+            &WriteConditions::default(),
+        ));
+    }
+    Ok(())
+}
 
 impl Gateway {
     /// The documents of a live or deleted bucket, and the public access block that applies to them.

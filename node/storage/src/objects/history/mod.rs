@@ -6,6 +6,7 @@ mod named_keys;
 mod purge;
 mod scan;
 
+pub use bucket::check_accepts_writes;
 pub use named_keys::key_warnings;
 pub use purge::KeyVersions;
 pub use scan::{Change, NONCURRENT_PER_PAGE, RestorePage, RestoreScope, Step, unreadable};
