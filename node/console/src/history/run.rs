@@ -12,6 +12,8 @@ use crate::problem::Problem;
 /// With [`EXAMPLE_CHARS`], keeps the state within the size limit of a form.
 const EXAMPLES: usize = 10;
 const EXAMPLE_CHARS: usize = 200;
+const MORE_WARNINGS: &str = "there are more warnings than this page can show; `holdfast admin undelete` and \
+                             `holdfast admin snapshots restore` print them all with --dry-run";
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
@@ -90,13 +92,21 @@ impl Run {
         }
         add_examples(&mut sum.first_keys, page.first_keys);
         add_examples(&mut sum.skipped, page.skipped);
-        for warning in page.warnings {
-            if sum.warnings.len() < EXAMPLES && !sum.warnings.contains(&warning) {
-                sum.warnings.push(warning);
-            }
-        }
+        add_warnings(&mut sum.warnings, page.warnings);
         sum.growth = page.growth;
         sum.next = page.next;
+    }
+}
+
+fn add_warnings(warnings: &mut Vec<String>, more: Vec<String>) {
+    for warning in more {
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+    if warnings.len() > EXAMPLES {
+        warnings.truncate(EXAMPLES);
+        warnings.push(MORE_WARNINGS.to_owned());
     }
 }
 
@@ -111,7 +121,7 @@ fn add_examples(examples: &mut Vec<KeyNote>, more: Vec<KeyNote>) {
 
 #[cfg(test)]
 mod tests {
-    use super::{KeyNote, RestoreProgress, Run};
+    use super::{EXAMPLES, KeyNote, MORE_WARNINGS, RestoreProgress, Run};
 
     #[test]
     fn state_with_the_longest_keys_fits_a_form() {
@@ -133,6 +143,7 @@ mod tests {
         assert!(encoded.len() < crate::params::MAX_FORM - 100);
         let decoded = Run::decode(&encoded).unwrap();
         assert_eq!(decoded.skipped, 40);
+        assert_eq!(decoded.sum.warnings[EXAMPLES..], [MORE_WARNINGS]);
         assert_eq!(decoded.sum.next, Some(key));
         assert!(Run::decode(&encoded[..100]).is_err());
     }
