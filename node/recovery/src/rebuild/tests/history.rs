@@ -2,7 +2,9 @@
 
 use node_storage::rows;
 use raft_types::BucketId;
+use raft_types::commands::{Acl, ChangeObject, ObjectChange};
 use raft_types::history::{CreateSnapshot, HistoryChange, VersionTarget, VersionTargets, Window};
+use raft_types::records::{AclGrant, AclPermission, Grantee, ObjectRecord};
 
 use super::*;
 
@@ -127,4 +129,77 @@ async fn until_reports_the_purges_that_it_undoes() {
     assert_eq!(notes.len(), 1);
     assert!(notes[0].1.detail.contains(&version.to_string()));
     world.shutdown().await;
+}
+
+fn old_object(view: &raft::View) -> ObjectRecord {
+    let current = queries::current(view, BUCKET, &"old".parse().unwrap()).unwrap();
+    current.unwrap()
+}
+
+fn readers(grantees: &[Grantee]) -> Vec<AclGrant> {
+    let grant = |grantee| AclGrant {
+        grantee,
+        permission: AclPermission::Read,
+    };
+    grantees.iter().cloned().map(grant).collect()
+}
+
+async fn set_readers(site: &Site, grantees: &[Grantee]) {
+    let change = ChangeObject {
+        bucket: BUCKET,
+        key: "old".parse().unwrap(),
+        version: old_object(&site.old.metadata.local()).version,
+        change: ObjectChange::Acl(Acl {
+            grants: readers(grantees),
+        }),
+        bypasses_governance: false,
+    };
+    let outcome = site
+        .old
+        .metadata
+        .execute(Command::ChangeObject(Box::new(change)))
+        .await;
+    assert!(
+        !matches!(outcome, Err(_) | Ok(Outcome::Rejected(_))),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test]
+async fn restore_narrows_acls_in_a_bucket_that_was_deleted_or_renamed() {
+    for is_renamed in [false, true] {
+        let mut site = site().await;
+        let ann = Grantee::User("ann".to_owned());
+        set_readers(&site, &[ann.clone(), Grantee::AllUsers]).await;
+        site.back_up().await;
+        set_readers(&site, &[ann.clone(), Grantee::AuthenticatedUsers]).await;
+        reuse_name(&site).await;
+        if is_renamed {
+            change(&site, HistoryChange::RestoreBucket("renamed".parse().unwrap())).await;
+        }
+
+        let (draft, report) = site.restore();
+        let object = old_object(&draft.view());
+        assert_eq!(object.attributes().unwrap().grants, readers(&[ann]));
+        let is_reported = report.revoked.iter().any(|line| line.contains("ACLs of objects"));
+        assert!(is_reported, "{report:?}");
+        site.old.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn restore_warns_of_acls_in_a_bucket_that_was_deleted_without_history() {
+    let mut site = Site::new(Options::default()).await;
+    site.put("old", 1).await;
+    set_readers(&site, &[Grantee::AllUsers]).await;
+    site.back_up().await;
+    reuse_name(&site).await;
+
+    let (_, report) = site.restore();
+    let is_reported = report
+        .warnings
+        .iter()
+        .any(|line| line.contains("their earlier ACLs"));
+    assert!(is_reported, "{report:?}");
+    site.old.shutdown().await;
 }
