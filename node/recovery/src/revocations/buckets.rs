@@ -31,7 +31,9 @@ impl Comparison<'_> {
     pub(super) fn owners(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
         for (bucket, mut record) in queries::live_and_deleted_buckets(&view)? {
-            if let Some(later) = self.later_bucket(bucket, &record)?
+            // Unlike a policy, an owner also applies under another name.
+            if let Some(later) = history::live_or_deleted_bucket(&self.later, bucket)?
+                && later.created == record.created
                 && later.owner != record.owner
             {
                 self.report.revoked.insert(format!(

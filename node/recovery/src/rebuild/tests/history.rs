@@ -2,7 +2,7 @@
 
 use node_storage::rows;
 use raft_types::BucketId;
-use raft_types::commands::{Acl, ChangeObject, ObjectChange};
+use raft_types::commands::{Acl, ChangeObject, ObjectChange, SetBucketOwner};
 use raft_types::history::{CreateSnapshot, HistoryChange, VersionTarget, VersionTargets, Window};
 use raft_types::records::{AclGrant, AclPermission, Grantee, ObjectRecord};
 
@@ -201,5 +201,20 @@ async fn restore_warns_of_acls_in_a_bucket_that_was_deleted_without_history() {
         .iter()
         .any(|line| line.contains("their earlier ACLs"));
     assert!(is_reported, "{report:?}");
+    site.old.shutdown().await;
+}
+
+#[tokio::test]
+async fn restore_keeps_the_later_owner_of_a_renamed_bucket() {
+    let mut site = site().await;
+    site.back_up().await;
+    reuse_name(&site).await;
+    change(&site, HistoryChange::RestoreBucket("renamed".parse().unwrap())).await;
+    let command = Command::SetBucketOwner(SetBucketOwner::new(BUCKET, "heir".parse().unwrap()));
+    assert_eq!(site.old.metadata.execute(command).await, Ok(Outcome::Done));
+
+    let (draft, _) = site.restore();
+    let record = queries::bucket(&draft.view(), BUCKET).unwrap().unwrap();
+    assert_eq!(record.owner.as_str(), "heir");
     site.old.shutdown().await;
 }
