@@ -157,10 +157,12 @@ pub(crate) fn compare(
 ) -> Result<AccessReport, RebuildError> {
     let mut report = AccessReport::default();
     let mut newest = None;
+    let mut unrelated = None;
     for later in states {
         let Some(fork) = Fork::between(&draft.view(), &later)? else {
             // Named keys pass through the keyring, so even unrelated states can share them.
             carry_named_keys(draft, &later, &mut report)?;
+            unrelated = Some(later);
             continue;
         };
         let mut comparison = Comparison {
@@ -173,10 +175,17 @@ pub(crate) fn compare(
         };
         is_complete &= comparison.carry()?;
         newest = Some(comparison.later);
+        unrelated = None;
     }
     let view = draft.view();
     if let Some(later) = newest {
         report.taken_back = taken_back::list(&view, &later, config, secret)?;
+    }
+    // A rebuild without a backup resets nearly everything, so other differences need not be changes.
+    if let Some(later) = unrelated {
+        report
+            .taken_back
+            .extend(facts::changes(&view, &later, facts::Facts::snapshots)?);
     }
     if !is_complete {
         report.valid.extend(users::valid(&view)?);

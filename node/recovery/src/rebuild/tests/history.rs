@@ -218,3 +218,26 @@ async fn restore_keeps_the_later_owner_of_a_renamed_bucket() {
     assert_eq!(record.owner.as_str(), "heir");
     site.old.shutdown().await;
 }
+
+#[tokio::test]
+async fn restore_names_the_snapshots_of_a_state_without_shared_history() {
+    let mut earlier = site().await;
+    earlier.back_up().await;
+    let later = site().await;
+    let create = CreateSnapshot {
+        name: "monday".parse().unwrap(),
+        at: None,
+        expires: None,
+        is_scheduled: false,
+    };
+    change(&later, HistoryChange::CreateSnapshot(create)).await;
+
+    let (_, report) = earlier.restore_over(later.old.metadata.local());
+    let is_reported = report
+        .taken_back
+        .iter()
+        .any(|line| line.contains("snapshot monday"));
+    assert!(is_reported, "{report:?}");
+    earlier.old.shutdown().await;
+    later.old.shutdown().await;
+}

@@ -109,6 +109,10 @@ impl Site {
 
     /// Stages a restore of the backup, with the running cluster as the later state.
     fn restore(&self) -> (Draft, AccessReport) {
+        self.restore_over(self.old.metadata.local())
+    }
+
+    fn restore_over(&self, later: raft::View) -> (Draft, AccessReport) {
         let beginning = raft::Beginning {
             address: String::new(),
             above: self.old.identity.incarnation.counter,
@@ -124,7 +128,7 @@ impl Site {
             .load()
             .unwrap()
             .config;
-        let report = compare(&config, &mut draft, [self.old.metadata.local()], None, false).unwrap();
+        let report = compare(&config, &mut draft, [later], None, false).unwrap();
         assert_eq!(violations(&draft.view()).unwrap(), []);
         (draft, report)
     }
