@@ -115,7 +115,7 @@ fn add_returning_rules(
     rules.lifecycle = text(DocumentKind::Lifecycle);
     plan.rules = Some(rules);
     if !documents.stored.is_empty() {
-        let warning = "the bucket's configuration is that of its deletion, and whoever deleted it may have changed \
+        let warning = "the bucket's configuration is that of its deletion, and an attacker may have changed \
                        it; to correct it before any object returns, undelete with --bucket-only";
         plan.warnings.push(warning.to_owned());
     }

@@ -30,11 +30,11 @@ impl Comparison<'_> {
                 match (kind.on_restore(), &later) {
                     (DocumentOnRestore::RolledBack, _) => {}
                     (DocumentOnRestore::LaterKept, Some(later)) => {
-                        self.keep_later(bucket, &record, later, kind)?
+                        self.keep_later(bucket, &record, later, kind)?;
                     }
                     (DocumentOnRestore::LaterKept, None) => self.report_unknown(bucket, &record, kind)?,
                     (DocumentOnRestore::Dropped, _) => {
-                        self.drop_changed(bucket, &record, later.as_ref(), kind)?
+                        self.drop_changed(bucket, &record, later.as_ref(), kind)?;
                     }
                 }
             }
