@@ -2,6 +2,8 @@
 
 use api_admin::port::Error;
 use api_admin::proto::{RestorePlan, RulesAtDeletion};
+use api_s3::documents::notification::NotificationRules;
+use api_s3::documents::replication::{ReplicationRule, ReplicationRules};
 use api_s3::documents::{Policy, PublicAccessBlock};
 use node_storage::objects::{Gateway, UNRECORDED_WEBSITE_ADVICE, UsableBucket};
 use raft::View;
@@ -29,6 +31,8 @@ pub(super) fn of_restore(
     if plan.is_deleted {
         add_returning_rules(gateway, tables, bucket, plan)?;
         plan.warnings.extend(dropped_rules(tables, bucket)?);
+    } else {
+        plan.warnings.extend(sending_rules(tables, bucket)?);
     }
     if bucket.record.lock.is_some_and(|lock| lock.default.is_some()) {
         let warning = "restored objects keep their own Object Lock retention, which may have ended, and do not get \
@@ -151,6 +155,31 @@ fn dropped_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Er
     Ok(warnings)
 }
 
+/// Warns of the rules that send a bucket's new objects, or their keys, elsewhere.
+fn sending_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Error> {
+    let name = &bucket.record.name;
+    let stored = |kind: DocumentKind| queries::document(tables, bucket.id, kind).map_err(fault);
+    let mut warnings = Vec::new();
+    let replication =
+        stored(DocumentKind::Replication)?.and_then(|document| ReplicationRules::parse(&document.text).ok());
+    if replication.is_some_and(|rules| rules.rules().iter().any(ReplicationRule::is_enabled)) {
+        warnings.push(format!(
+            "the replication rules of bucket {name} also send the objects that match them; check their \
+             destination with `holdfast admin buckets replication status {name}`"
+        ));
+    }
+    if let Some(document) = stored(DocumentKind::Notification)? {
+        let rules = NotificationRules::parse(&document.text).unwrap_or_default();
+        for target in rules.targets() {
+            warnings.push(format!(
+                "the notification rules of bucket {name} report matching changes to target {target}; to \
+                 prevent that, first remove the rules"
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
 fn rules_name(kind: DocumentKind) -> String {
     format!("{kind:?} rules").to_lowercase()
 }
@@ -165,6 +194,7 @@ pub(super) fn of_copy(
     let name = target.record.name.as_str();
     let public = public_through(gateway, tables, target, name)?;
     let mut warnings = Vec::from_iter(public.map(|cause| public_warning(cause, name, false)));
+    warnings.extend(sending_rules(tables, target)?);
     let kept = protections(gateway, tables, target)?;
     let mut lacking = protections(gateway, tables, source)?;
     lacking.retain(|protection| !kept.contains(protection));

@@ -3,13 +3,15 @@
 use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind};
 use api_admin::proto::history_server::History;
 use api_admin::proto::{RestorePlan, RestoreProgress};
+use api_s3::documents::replication::ReplicationRules;
 use api_s3::documents::{acl_document, canned_acl};
 use api_s3::port::Versioning;
 use node_storage::objects::history::KeyVersions;
 use node_storage::testing::{Options, World, bytes};
 use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
-use raft_types::current::Command;
+use raft_types::current::{Command, Outcome};
+use raft_types::document::PutDocument;
 use raft_types::named_key::KeyName;
 use raft_types::records::{BucketDocument, DocumentKind};
 use raft_types::replication::ReplicationChange;
@@ -301,6 +303,33 @@ async fn previews_check_quotas_across_pages() {
     set_quota("copy", 9);
     let copy = request(json!({"name": "s", "new_bucket": "copy"}));
     assert_refused(admin.preview_snapshot_copy(copy).await, "would reach 10 B");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn plan_names_the_rules_that_send_objects_away() {
+    let (world, admin) = with_objects(&["a"]).await;
+    world.set_versioning(Versioning::Enabled).await;
+    let planned = plan_after_deletion(&world, &admin).await;
+    let events = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue>\
+                  <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>";
+    let enabled = ReplicationRules::whole_bucket("peer", "bucket").to_xml();
+    let disabled = enabled.replace("Enabled", "Disabled");
+    for (kind, text, words, warns) in [
+        (DocumentKind::Notification, events.to_owned(), "target hook", true),
+        (DocumentKind::Replication, enabled, "replication rules", true),
+        (DocumentKind::Replication, disabled, "replication rules", false),
+    ] {
+        let command = Command::PutDocument(Box::new(PutDocument {
+            bucket: BucketId(planned.bucket_id),
+            kind,
+            text,
+            seen: None,
+        }));
+        assert_eq!(world.metadata.execute(command).await.unwrap(), Outcome::Done);
+        let warnings = plan(&admin, json!({"snapshot": "s"})).await.unwrap().warnings;
+        assert_eq!(warnings.concat().contains(words), warns, "{warnings:?}");
+    }
     world.shutdown().await;
 }
 
