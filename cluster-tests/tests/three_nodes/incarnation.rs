@@ -89,6 +89,7 @@ async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_
         "{}",
         words(&shown)
     );
+    assert!(!cluster.node(survivor).data_dir().join("new-life").exists());
     let done = holdfast(
         cluster.node(survivor),
         "recover",

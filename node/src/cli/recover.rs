@@ -96,7 +96,9 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
     }
     let begun = match recovery.completed().map_err(IncarnationError::from)? {
         Some(begun) => begun,
-        None => stage(&config, recovery, arguments.accept_loss)?.commit()?,
+        None => stage(&config, recovery, arguments.accept_loss)
+            .inspect_err(|_| discard_stage(local))?
+            .commit()?,
     };
     report(local, &begun);
     Ok(())
@@ -105,9 +107,24 @@ pub(super) fn recover(arguments: &RecoverArgs) -> Result<(), CommandError> {
 /// Runs the checks of a recovery and prints its report.
 fn preview(config: &Config, recovery: Recovery) -> Result<(), CommandError> {
     if recovery.completed().map_err(IncarnationError::from)?.is_none() {
-        stage(config, recovery, false)?;
+        let checked = stage(config, recovery, false).map(drop);
+        discard_stage(&config.node);
+        checked?;
     }
     Ok(())
+}
+
+/// Opening the data directory removes an uncommitted incarnation, under the directory's lock.
+fn discard_stage(local: &NodeConfig) {
+    let reopen = || -> Result<(), IncarnationError> {
+        drop(runtime()?.block_on(node_recovery::incarnation::open(local))?);
+        Ok(())
+    };
+    if let Err(error) = reopen() {
+        warn(format!(
+            "a copy of the metadata may stay in the data directory until the node starts: {error}"
+        ));
+    }
 }
 
 /// The automatic backups can be ahead of a survivor that was cut off.
