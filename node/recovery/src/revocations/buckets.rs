@@ -18,22 +18,21 @@ fn grants(object: &ObjectRecord) -> &[AclGrant] {
 }
 
 impl Comparison<'_> {
-    /// The same bucket in the later state. Two branches of history can give one id to different buckets.
+    /// The same bucket in the later state, under any name. Two branches of history can give one id to different buckets.
     pub(super) fn later_bucket(
         &self,
         bucket: BucketId,
         record: &BucketRecord,
     ) -> Result<Option<BucketRecord>, Fault> {
         let later = history::live_or_deleted_bucket(&self.later, bucket)?;
-        Ok(later.filter(|later| later.name == record.name && later.created == record.created))
+        Ok(later.filter(|later| later.created == record.created))
     }
 
     pub(super) fn owners(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
         for (bucket, mut record) in queries::live_and_deleted_buckets(&view)? {
             // Unlike a policy, an owner also applies under another name.
-            if let Some(later) = history::live_or_deleted_bucket(&self.later, bucket)?
-                && later.created == record.created
+            if let Some(later) = self.later_bucket(bucket, &record)?
                 && later.owner != record.owner
             {
                 self.report.revoked.insert(format!(

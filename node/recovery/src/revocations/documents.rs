@@ -1,5 +1,6 @@
 //! Applies each document kind's restore rule.
 
+use api_s3::documents::{BucketDocuments, PublicAccessBlock};
 use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
@@ -22,24 +23,45 @@ pub(crate) fn text(view: &View, bucket: BucketId, kind: DocumentKind) -> Result<
     Ok(found.map(|document| document.text))
 }
 
+fn public_access_block(view: &View, bucket: BucketId) -> Result<PublicAccessBlock, Fault> {
+    let mut documents = queries::bucket_documents(view, bucket)?;
+    documents.retain(|document| DocumentKind::from(document.kind) == DocumentKind::PublicAccessBlock);
+    Ok(BucketDocuments::parse("", documents).unwrap_or_default().block)
+}
+
 impl Comparison<'_> {
     pub(super) fn documents(&mut self) -> Result<(), RebuildError> {
         for (bucket, record) in queries::live_and_deleted_buckets(&self.draft.view())? {
             let later = self.later_bucket(bucket, &record)?;
             for &kind in DocumentKind::ALL {
-                match (kind.on_restore(), &later) {
+                let later = match &later {
+                    Some(later) if later.name == record.name || self.outlasts_renaming(bucket, kind)? => {
+                        Some(later)
+                    }
+                    _ => None,
+                };
+                match (kind.on_restore(), later) {
                     (DocumentOnRestore::RolledBack, _) => {}
                     (DocumentOnRestore::LaterKept, Some(later)) => {
                         self.keep_later(bucket, &record, later, kind)?;
                     }
                     (DocumentOnRestore::LaterKept, None) => self.report_unknown(bucket, &record, kind)?,
                     (DocumentOnRestore::Dropped, _) => {
-                        self.drop_changed(bucket, &record, later.as_ref(), kind)?;
+                        self.drop_changed(bucket, &record, later, kind)?;
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    /// A renamed bucket returns with its earlier policy, which a weaker block could make public for the first time.
+    fn outlasts_renaming(&self, bucket: BucketId, kind: DocumentKind) -> Result<bool, Fault> {
+        if kind != DocumentKind::PublicAccessBlock {
+            return Ok(false);
+        }
+        let earlier = public_access_block(&self.draft.view(), bucket)?;
+        Ok(public_access_block(&self.later, bucket)?.includes(earlier))
     }
 
     fn keep_later(

@@ -1,10 +1,11 @@
 //! Rebuilds of clusters whose buckets have a history.
 
+use api_s3::documents::PublicAccessBlock;
 use node_storage::rows;
 use raft_types::BucketId;
-use raft_types::commands::{Acl, ChangeObject, ObjectChange, SetBucketOwner};
+use raft_types::commands::{Acl, BucketTarget, ChangeObject, ConfigureBucket, ObjectChange, SetBucketOwner};
 use raft_types::history::{CreateSnapshot, HistoryChange, VersionTarget, VersionTargets, Window};
-use raft_types::records::{AclGrant, AclPermission, Grantee, ObjectRecord};
+use raft_types::records::{AclGrant, AclPermission, BucketDocument, DocumentKind, Grantee, ObjectRecord};
 
 use super::*;
 
@@ -240,4 +241,46 @@ async fn restore_names_the_snapshots_of_a_state_without_shared_history() {
     assert!(is_reported, "{report:?}");
     earlier.old.shutdown().await;
     later.old.shutdown().await;
+}
+
+async fn set_block(site: &Site, text: &str) {
+    let command = Command::ConfigureBucket(Box::new(ConfigureBucket {
+        bucket: BucketTarget::Existing(BUCKET),
+        documents: vec![BucketDocument {
+            kind: DocumentKind::PublicAccessBlock,
+            text: text.to_owned(),
+        }],
+        lock: None,
+    }));
+    let outcome = site.old.metadata.execute(command).await.unwrap();
+    assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn restore_keeps_the_block_of_a_deleted_or_renamed_bucket() {
+    let all = PublicAccessBlock::ALL.document();
+    let open = PublicAccessBlock::default().document();
+    for (earlier, later, is_renamed) in [
+        ("", all.as_str(), false),
+        ("", all.as_str(), true),
+        (open.as_str(), all.as_str(), true),
+        (all.as_str(), open.as_str(), true),
+    ] {
+        let mut site = site().await;
+        set_block(&site, earlier).await;
+        site.back_up().await;
+        set_block(&site, later).await;
+        reuse_name(&site).await;
+        if is_renamed {
+            change(&site, HistoryChange::RestoreBucket("renamed".parse().unwrap())).await;
+        }
+
+        let (draft, report) = site.restore();
+        let documents = queries::bucket_documents(&draft.view(), BUCKET).unwrap();
+        assert!(
+            documents.iter().any(|document| document.text == all),
+            "{report:?}"
+        );
+        site.old.shutdown().await;
+    }
 }
