@@ -46,7 +46,7 @@ pub(super) async fn preview(
     progress.bytes = page.bytes;
     progress.growth = Some(add_growth(request.growth, page.bytes.cast_signed()));
     let gateway = service.gateway.clone();
-    let checked = service.query(move |tables| {
+    let checked = service.query_with_access(move |tables| {
         check_writes(&gateway, tables, &target, &progress)?;
         Ok(progress)
     });
@@ -78,7 +78,7 @@ impl Page {
         let gateway = service.gateway.clone();
         let wanted = request.clone();
         let page = service
-            .query(move |tables| Self::read(&gateway, tables, &wanted))
+            .query_with_access(move |tables| Self::read(&gateway, tables, &wanted))
             .await?;
         if !page.target_exists && request.after.is_none() {
             check_name(service, &page.source.record, &page.target.record.name).await?;

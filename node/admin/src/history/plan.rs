@@ -16,7 +16,7 @@ use crate::service::{AdminService, fault};
 pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
     let incarnation = service.gateway.parts.incarnation;
     let gateway = service.gateway.clone();
-    let planned = service.query(move |tables| {
+    let planned = service.query_with_access(move |tables| {
         let (mut plan, bucket) = resolve(tables, incarnation, request)?;
         consequences::of_restore(&gateway, tables, &bucket, &mut plan)?;
         Ok((plan, bucket))

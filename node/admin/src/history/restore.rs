@@ -29,7 +29,7 @@ pub(super) async fn bucket(
 ) -> Result<RestorePlan, Error> {
     let name: BucketName = parse(&plan.bucket)?;
     let pinned = plan.clone();
-    let found = service.query(move |tables| {
+    let found = service.query_with_access(move |tables| {
         let bucket = scope(tables, &pinned)?.bucket;
         let is_deleted = history::record(tables, bucket.id)
             .map_err(fault)?
@@ -71,7 +71,7 @@ pub(super) async fn objects(
     let dry_run = request.dry_run;
     let growth = request.growth;
     let gateway = service.gateway.clone();
-    let scanned = service.query(move |tables| {
+    let scanned = service.query_with_access(move |tables| {
         let scope = scope(tables, &plan)?;
         if after
             .as_ref()

@@ -9,12 +9,29 @@ use api_admin::proto::KeyNote;
 use api_s3::port::{Caller, Credential, Error as S3Error, SecretKey};
 use node_config::OPERATOR;
 use node_identity::grants::CONSOLE_ADMIN;
+use raft::View;
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::history::HistoryChange;
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName, ObjectKey};
 
-use crate::service::{AdminService, no_outcome};
+use crate::service::{AdminService, no_leader, no_outcome};
+
+impl AdminService {
+    /// A query that may read users' quotas and grants. Only S3 requests wait for those to be current, so without this a
+    /// change that was just acknowledged could be missed.
+    pub(super) async fn query_with_access<R: Send + 'static>(
+        &self,
+        question: impl FnOnce(&View) -> Result<R, Error> + Send + 'static,
+    ) -> Result<R, Error> {
+        let view = self.metadata.view(self.metadata.barrier()).await;
+        let view = view.map_err(|_| no_leader())?;
+        let access = &self.gateway.parts.access;
+        access.as_of(&view).await.map_err(gateway_failed)?;
+        drop(view);
+        self.query(question).await
+    }
+}
 
 pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, Error> {
     text.parse::<T>().map_err(invalid)
