@@ -361,9 +361,10 @@ fn dropped_documents_are_recorded_from_level_8() {
     delete_bucket(&mut machine);
     assert!(rows(&machine.tables, Table::DroppedDocuments).is_empty());
 
+    let peer = machine.open_session(2, 1);
     let raise = RaiseFeatureLevel {
         level: FeatureLevel(8),
-        known_to: vec![machine.session.id],
+        known_to: vec![machine.session.id, peer.id],
     };
     machine.done(Command::RaiseFeatureLevel(raise));
     undelete_bucket(&mut machine, "bucket");
