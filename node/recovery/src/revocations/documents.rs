@@ -82,7 +82,10 @@ impl Comparison<'_> {
         }
         let name = &record.name;
         let what = format!("{} of bucket {name}", kind.description());
-        self.report.revoked.insert(format!("the earlier {what}"));
+        self.report.revoked.insert(match text(&view, bucket, kind)? {
+            Some(_) => format!("the earlier {what}"),
+            None => format!("any access that the later {what} denies"),
+        });
         // The later document may also be the more permissive one, or an attacker's.
         self.report.warnings.insert(format!(
             "a later change to the {what} stays in force; check that it is wanted, also for the objects that return"
