@@ -316,9 +316,24 @@ async fn plan_names_the_rules_that_send_objects_away() {
     let enabled = ReplicationRules::whole_bucket("peer", "bucket").to_xml();
     let disabled = enabled.replace("Enabled", "Disabled");
     for (kind, text, words, warns) in [
-        (DocumentKind::Notification, events.to_owned(), "target hook", true),
-        (DocumentKind::Replication, enabled, "replication rules", true),
-        (DocumentKind::Replication, disabled, "replication rules", false),
+        (
+            raft_types::current::DocumentKind::Notification,
+            events.to_owned(),
+            "target hook",
+            true,
+        ),
+        (
+            raft_types::current::DocumentKind::Replication,
+            enabled,
+            "replication rules",
+            true,
+        ),
+        (
+            raft_types::current::DocumentKind::Replication,
+            disabled,
+            "replication rules",
+            false,
+        ),
     ] {
         let command = Command::PutDocument(Box::new(PutDocument {
             bucket: BucketId(planned.bucket_id),
