@@ -92,7 +92,7 @@ fn access_keys_cannot_destroy_history() {
         of_key("ann", AdminRole::Admin, None),
         of_key("ann", AdminRole::Admin, Some(MillisUtc(1))),
         of_sign_on("ann", AdminRole::Admin, Some(MillisUtc(1))),
-        AdminCaller::from_released(Admin::with_role("ann", AdminRole::Admin)),
+        AdminCaller::from_released(Admin::with_role("ann with a key", AdminRole::Admin)),
     ];
     for (permission, refusal) in [
         (AdminCall::DeleteSnapshot.permission(), Some(Refusal::Key)),
