@@ -1,7 +1,8 @@
 //! Parses a policy. It accepts every policy that an earlier release has stored; `review` is stricter with new ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
+use std::sync::LazyLock;
 
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -190,24 +191,30 @@ fn selects_history(actions: &Selector, effect: Effect) -> bool {
     }
 }
 
-fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
+/// Each known action's name, and that name in lower case.
+static ACTION_NAMES: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     let implemented = Permission::ALL.iter().map(|permission| permission.name());
-    let names = implemented
+    implemented
         .chain(UNIMPLEMENTED_ACTIONS.iter().copied())
-        .chain(SERVICE_ACTIONS.iter().map(|(name, _)| *name));
-    let mut is_named: BTreeMap<_, _> = names.map(|name| (name.to_ascii_lowercase(), false)).collect();
+        .chain(SERVICE_ACTIONS.iter().map(|(name, _)| *name))
+        .map(|name| (name, name.to_ascii_lowercase()))
+        .collect()
+});
+
+fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
+    let mut named: BTreeSet<&str> = BTreeSet::new();
     for action in &actions.items {
         let pattern = Pattern::new(&action.to_ascii_lowercase());
-        let mut matching = is_named
-            .iter_mut()
-            .filter(|(name, _)| pattern.matches(name, None))
+        let mut matching = ACTION_NAMES
+            .iter()
+            .filter(|(_, lowercase)| pattern.matches(lowercase, None))
             .peekable();
         if matching.peek().is_none() && !is_foreign(action, kind) && !is_read_history(action) {
             return Err(format!("the action {action} is not supported"));
         }
-        matching.for_each(|(_, is_named)| *is_named = true);
+        named.extend(matching.map(|(name, _)| *name));
     }
-    let selects = |name: &str| is_named[&name.to_ascii_lowercase()] != actions.is_negated;
+    let selects = |name: &str| named.contains(name) != actions.is_negated;
     let permissions = Permission::ALL
         .iter()
         .copied()
