@@ -27,8 +27,9 @@ use crate::census::CensusCache;
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
 /// A node counts as unreachable once its last report is this old (six missed reports).
 pub(crate) const RECENT: Duration = Duration::from_secs(3);
-/// How long to wait for the first reports after an election or a join.
-const FIRST_REPORT_WAIT: Duration = Duration::from_secs(3);
+/// How long to wait for the first reports after an election or a join. Unit tests send reports by hand, so none
+/// arrives during the wait.
+const FIRST_REPORT_WAIT: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 3000 });
 
 /// The cached result of the check for s3-orchestrator objects, and its expiry. A complete, empty result never expires.
 pub type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;

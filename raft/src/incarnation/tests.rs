@@ -2,6 +2,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
+use cluster_tests_kit::data::scratch_folder;
 use raft_machine::queries;
 use raft_types::keys::Table;
 use raft_types::{BucketName, NodeName};
@@ -61,7 +62,7 @@ async fn stopped(folder: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crash_after_any_step_of_a_recovery_leaves_the_old_life_or_the_new_one() {
     for dies_after in STEPS {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         stopped(folder.path()).await;
         let mut reached = false;
         let died = open(folder.path()).recover_with(&Beginning::default(), &mut |step| {
@@ -97,7 +98,7 @@ async fn a_crash_after_any_step_of_a_recovery_leaves_the_old_life_or_the_new_one
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recovery_brings_back_what_stands_in_the_log_and_was_not_applied() {
     use openraft::storage::{IOFlushed, RaftLogStorage};
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     stopped(folder.path()).await;
     let store = open(folder.path());
     let last = store.survey().unwrap();
@@ -130,7 +131,7 @@ async fn members_of_whom_only_the_end_of_the_log_tells_are_known() {
 
     use crate::consensus::{Entry, Membership, Peer, log_id};
 
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     stopped(folder.path()).await;
     let store = open(folder.path());
     assert!(store.other_members().is_empty());
@@ -177,7 +178,7 @@ fn kept(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_brings_back_the_state_of_its_backup_after_a_crash_at_any_step_too() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let node = pristine(source.path())
         .bootstrap(NodeOptions::default())
         .await
@@ -191,7 +192,7 @@ async fn a_restore_brings_back_the_state_of_its_backup_after_a_crash_at_any_step
     node.shutdown().await.unwrap();
 
     for dies_after in STEPS.into_iter().filter(|step| *step != Step::LogApplied) {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let died =
             pristine(folder.path()).restore_with(&mut &bytes[..], &Beginning::default(), &mut |step| {
                 match step {
@@ -231,7 +232,7 @@ async fn a_restore_brings_back_the_state_of_its_backup_after_a_crash_at_any_step
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_is_not_whole_leaves_the_directory_empty() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let node = pristine(source.path())
         .bootstrap(NodeOptions::default())
         .await
@@ -240,7 +241,7 @@ async fn a_copy_that_is_not_whole_leaves_the_directory_empty() {
     let mut copy = node.handle().copy_state().await.unwrap();
     copy.read_to_end(&mut bytes).unwrap();
     bytes.pop();
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let refused = pristine(folder.path()).restore(&mut &bytes[..], &Beginning::default());
     assert!(matches!(refused, Err(Error::Copy(_))), "{refused:?}");
     assert_eq!(open(folder.path()).condition(), Condition::Pristine);

@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use cluster_tests_kit::data::scratch_folder;
 use futures_util::TryStreamExt;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
@@ -74,7 +75,7 @@ fn tamper(directory: &Path, change: impl FnOnce(&DB)) {
 
 #[tokio::test]
 async fn everything_that_was_synced_is_there_after_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         log.save_vote(&Vote::new_committed(3, 9)).await.unwrap();
@@ -100,7 +101,7 @@ async fn everything_that_was_synced_is_there_after_a_restart() {
 
 #[tokio::test]
 async fn closing_saves_the_commit_pointer_without_a_further_append() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, vec![blank(1, 0), blank(1, 1)]).await;
@@ -113,7 +114,7 @@ async fn closing_saves_the_commit_pointer_without_a_further_append() {
 
 #[tokio::test]
 async fn truncation_and_purge_survive_a_restart_together_with_what_is_left() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, (0..20).map(|index| payload(1, index, 10)).collect()).await;
@@ -138,7 +139,7 @@ async fn truncation_and_purge_survive_a_restart_together_with_what_is_left() {
 
 #[tokio::test]
 async fn a_log_that_is_purged_entirely_goes_on_after_the_purged_entry() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, vec![blank(1, 0), blank(1, 1)]).await;
@@ -157,7 +158,7 @@ async fn a_log_that_is_purged_entirely_goes_on_after_the_purged_entry() {
 
 #[tokio::test]
 async fn an_entry_that_does_not_follow_is_refused_and_nothing_of_the_append_stays() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut log = create(folder.path());
     append(&mut log, vec![blank(1, 0)]).await;
     for entries in [
@@ -174,7 +175,7 @@ async fn an_entry_that_does_not_follow_is_refused_and_nothing_of_the_append_stay
 
 #[tokio::test]
 async fn limited_reads_stop_at_their_bytes_from_memory_and_from_the_disk() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let read = |mut log: LogStore| async move {
         let entries = log.limited_get_log_entries(0, 100).await.unwrap();
         entries.len()
@@ -193,7 +194,7 @@ async fn limited_reads_stop_at_their_bytes_from_memory_and_from_the_disk() {
 
 #[tokio::test]
 async fn a_stream_for_apply_walks_over_memory_and_disk_and_refuses_a_purged_beginning() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut log = create(folder.path());
     append(
         &mut log,
@@ -213,7 +214,7 @@ async fn a_stream_for_apply_walks_over_memory_and_disk_and_refuses_a_purged_begi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn under_concurrency_one_sync_serves_many_commits() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let recorder = CountingRecorder::default();
     let mut log = metrics::with_local_recorder(&recorder, || create(folder.path()));
     let appends = 2000_u64;
@@ -237,7 +238,7 @@ async fn under_concurrency_one_sync_serves_many_commits() {
 
 #[tokio::test]
 async fn writes_that_fill_several_wals_are_all_there_after_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let count = 60;
     {
         let mut log = create(folder.path());
@@ -253,7 +254,7 @@ async fn writes_that_fill_several_wals_are_all_there_after_a_restart() {
 
 #[tokio::test]
 async fn only_the_last_wal_may_have_an_unsynced_end() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut log = create(folder.path());
     // Not waited for: whatever is synced is synced by the change of WAL.
     for index in 0..20 {
@@ -272,7 +273,7 @@ async fn only_the_last_wal_may_have_an_unsynced_end() {
 
 #[tokio::test]
 async fn a_missing_record_in_the_middle_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, (0..10).map(|index| payload(1, index, 10)).collect()).await;
@@ -292,7 +293,7 @@ async fn a_missing_record_in_the_middle_is_refused() {
 
 #[tokio::test]
 async fn a_damaged_record_in_the_middle_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, (0..10).map(|index| payload(1, index, 10)).collect()).await;
@@ -308,7 +309,7 @@ async fn a_damaged_record_in_the_middle_is_refused() {
 
 #[tokio::test]
 async fn a_record_that_stands_in_the_place_of_another_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, (0..10).map(|index| payload(1, index, 10)).collect()).await;
@@ -324,7 +325,7 @@ async fn a_record_that_stands_in_the_place_of_another_is_refused() {
 #[tokio::test]
 async fn a_gap_after_the_purged_entries_is_refused() {
     for (purged, first) in [(None, 1), (Some(3), 5), (Some(3), 3)] {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         {
             let mut log = create(folder.path());
             append(&mut log, (0..10).map(|index| payload(1, index, 10)).collect()).await;
@@ -354,7 +355,7 @@ async fn a_gap_after_the_purged_entries_is_refused() {
 #[tokio::test]
 async fn unreadable_rows_are_refused() {
     for row in [MetaRow::Vote, MetaRow::Committed, MetaRow::Purged] {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         drop(create(folder.path()));
         tamper(folder.path(), |db| {
             let family = db.cf_handle(META_FAMILY).unwrap();
@@ -369,7 +370,7 @@ async fn unreadable_rows_are_refused() {
 
 #[tokio::test]
 async fn a_missing_format_is_damage_and_a_newer_one_is_said_to_be_newer() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     drop(create(folder.path()));
     let put = |format: u32| {
         tamper(folder.path(), |db| {
@@ -398,7 +399,7 @@ async fn a_missing_format_is_damage_and_a_newer_one_is_said_to_be_newer() {
 
 #[tokio::test]
 async fn a_wal_that_is_damaged_in_the_middle_is_refused_and_one_cut_off_at_the_end_is_not() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         append(&mut log, (0..100).map(|index| payload(1, index, 1000)).collect()).await;
@@ -408,7 +409,7 @@ async fn a_wal_that_is_damaged_in_the_middle_is_refused_and_one_cut_off_at_the_e
         )
         .await;
     }
-    let copy = tempfile::tempdir().unwrap();
+    let copy = scratch_folder();
     copy_folder(&folder.path().join(FOLDER), &copy.path().join(FOLDER));
 
     let wal = newest_wal(copy.path());
@@ -431,7 +432,7 @@ async fn a_wal_that_is_damaged_in_the_middle_is_refused_and_one_cut_off_at_the_e
 
 #[tokio::test]
 async fn the_size_follows_appends_truncations_purges_and_restarts() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let mut log = create(folder.path());
         assert_eq!(log.extent(), store::LogExtent::default());

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use cluster_tests_kit::data::scratch_folder;
 use openraft::storage::RaftStateMachine;
 
 use super::*;
@@ -26,7 +27,7 @@ fn refused(folder: &Path) -> Damage {
 
 #[tokio::test]
 async fn what_a_snapshot_covers_is_exact_while_entries_are_applied() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = filled(folder.path(), 2..3).await;
     let stop = Arc::new(AtomicBool::new(false));
     let builder = {
@@ -58,13 +59,13 @@ async fn what_a_snapshot_covers_is_exact_while_entries_are_applied() {
 
 #[tokio::test]
 async fn a_snapshot_holds_exactly_the_state_of_its_index() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = filled(folder.path(), 2..20).await;
     let expected = rows(&store.state.view());
     let snapshot = store.snapshots.build(&store.state).unwrap();
     apply(&mut machine(&store), (20..40).map(bucket)).await;
 
-    let other = tempfile::tempdir().unwrap();
+    let other = scratch_folder();
     let target = member(other.path());
     target
         .snapshots
@@ -76,7 +77,7 @@ async fn a_snapshot_holds_exactly_the_state_of_its_index() {
 
 #[tokio::test]
 async fn only_the_newest_snapshot_is_kept_and_one_in_use_until_it_is_done_with() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = filled(folder.path(), 2..10).await;
     let first = store.snapshots.build(&store.state).unwrap();
     assert_eq!(published(&store), ["00000000000000000009-1"]);
@@ -93,7 +94,7 @@ async fn only_the_newest_snapshot_is_kept_and_one_in_use_until_it_is_done_with()
 
 #[tokio::test]
 async fn building_again_without_new_entries_gives_the_same_snapshot() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = filled(folder.path(), 2..10).await;
     let first = store.snapshots.build(&store.state).unwrap();
     let again = store.snapshots.build(&store.state).unwrap();
@@ -103,7 +104,7 @@ async fn building_again_without_new_entries_gives_the_same_snapshot() {
 
 #[tokio::test]
 async fn tables_of_an_earlier_snapshot_are_shared_and_described_the_same() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = filled(folder.path(), 2..10).await;
     store.state.generation().flush().unwrap();
     let first = store.snapshots.build(&store.state).unwrap();
@@ -125,12 +126,12 @@ async fn tables_of_an_earlier_snapshot_are_shared_and_described_the_same() {
 
 #[tokio::test]
 async fn an_installed_snapshot_survives_a_restart_and_the_old_state_is_removed() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let from = filled(source.path(), 2..50).await;
     let snapshot = from.snapshots.build(&from.state).unwrap();
     let expected = digest(&from.state.view());
 
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let into = filled(folder.path(), 2..5).await;
         let mut machine = machine(&into);
@@ -158,7 +159,7 @@ async fn an_installed_snapshot_survives_a_restart_and_the_old_state_is_removed()
 
 #[tokio::test]
 async fn a_damaged_snapshot_from_elsewhere_is_not_installed() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let from = filled(source.path(), 2..50).await;
     from.state.generation().flush().unwrap();
     let snapshot = from.snapshots.build(&from.state).unwrap();
@@ -176,7 +177,7 @@ async fn a_damaged_snapshot_from_elsewhere_is_not_installed() {
     bytes[middle] ^= 1;
     fs::write(&path, bytes).unwrap();
 
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let into = filled(folder.path(), 2..5).await;
     let before = digest(&into.state.view());
     let error = into
@@ -190,10 +191,10 @@ async fn a_damaged_snapshot_from_elsewhere_is_not_installed() {
 
 #[tokio::test]
 async fn a_snapshot_of_another_index_or_cluster_is_not_installed() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let from = filled(source.path(), 2..10).await;
     let snapshot = from.snapshots.build(&from.state).unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let into = filled(folder.path(), 2..5).await;
     let other = into
         .snapshots
@@ -205,7 +206,7 @@ async fn a_snapshot_of_another_index_or_cluster_is_not_installed() {
     );
 
     // The same state under another cluster's id.
-    let foreign_folder = tempfile::tempdir().unwrap();
+    let foreign_folder = scratch_folder();
     let mut foreign = crate::testing::pristine(foreign_folder.path());
     foreign.identity.cluster_id = vec![0xee; 16];
     let bind = {
@@ -239,11 +240,11 @@ async fn a_snapshot_of_another_index_or_cluster_is_not_installed() {
 
 #[tokio::test]
 async fn a_snapshot_of_a_later_release_is_refused_with_what_to_do_and_changes_nothing() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let from = filled(source.path(), 2..10).await;
     crate::testing::outgrow(&from);
     let snapshot = from.snapshots.build(&from.state).unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let into = filled(folder.path(), 2..5).await;
     let before = digest(&into.state.view());
     let refused = into
@@ -265,7 +266,7 @@ async fn a_snapshot_of_a_later_release_is_refused_with_what_to_do_and_changes_no
 
 #[tokio::test]
 async fn what_a_crash_leaves_of_a_build_or_an_install_is_removed_at_the_next_start() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let path = {
         let store = filled(folder.path(), 2..10).await;
         store.snapshots.build(&store.state).unwrap();
@@ -298,10 +299,10 @@ async fn what_a_crash_leaves_of_a_build_or_an_install_is_removed_at_the_next_sta
 
 #[tokio::test]
 async fn a_crash_between_the_published_snapshot_and_the_pointer_ends_with_the_snapshot_installed() {
-    let source = tempfile::tempdir().unwrap();
+    let source = scratch_folder();
     let from = filled(source.path(), 2..50).await;
     let snapshot = from.snapshots.build(&from.state).unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let into = filled(folder.path(), 2..5).await;
         // The first half of an install.
@@ -337,7 +338,7 @@ async fn a_published_snapshot_that_is_not_whole_is_refused() {
         }),
     ];
     for (what, change) in changes {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let path = {
             let store = filled(folder.path(), 2..10).await;
             store.snapshots.build(&store.state).unwrap().path().to_owned()
@@ -352,7 +353,7 @@ async fn a_published_snapshot_that_is_not_whole_is_refused() {
 
 #[tokio::test]
 async fn a_snapshot_that_cannot_be_written_ends_the_process() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut store = filled(folder.path(), 2..10).await;
     store.fatal = Fatal::with(|cause| assert!(matches!(cause, crate::FatalCause::Snapshot(_)), "{cause}"));
     let mut machine = machine(&store);
@@ -371,7 +372,7 @@ fn a_sent_snapshot_is_removed_on_the_blocking_pool() {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let store = filled(folder.path(), 2..3).await;
         let superseded = store.snapshots.copy(&store.state).unwrap();
         let (resume, paused) = std::sync::mpsc::channel::<()>();
@@ -386,7 +387,7 @@ fn a_sent_snapshot_is_removed_on_the_blocking_pool() {
 
 #[tokio::test]
 async fn a_damaged_block_is_neither_published_nor_copied() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = filled(folder.path(), 2..2_000).await;
     let generation = store.state.generation();
     generation.flush().unwrap();

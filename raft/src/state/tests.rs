@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use cluster_tests_kit::data::scratch_folder;
 use openraft::storage::RaftStateMachine;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
@@ -63,7 +64,7 @@ proptest! {
         history in histories(1..60),
         calls in prop::collection::vec(1_usize..20, 60),
     ) {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let store = member(folder.path());
         runtime().block_on(async {
             let mut machine = machine(&store);
@@ -81,7 +82,7 @@ proptest! {
         history in histories(1..60),
         cut in any::<prop::sample::Index>(),
     ) {
-        let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let folders = [scratch_folder(), scratch_folder()];
         let (whole, rest) = (member(folders[0].path()), member(folders[1].path()));
         let log = log_of(&history);
         let cut = 1 + cut.index(log.len() - 1);
@@ -111,7 +112,7 @@ proptest! {
 
 #[tokio::test]
 async fn what_was_applied_is_there_after_the_process_is_killed() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let before = {
         let store = member(folder.path());
         let mut machine = machine(&store);
@@ -128,7 +129,7 @@ async fn what_was_applied_is_there_after_the_process_is_killed() {
 
 #[tokio::test]
 async fn an_entry_that_was_applied_is_not_applied_again() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut options = options(&folder.path().join("data"));
     options.fatal = crate::Fatal::with(|_| {});
     let store = crate::Store::open(options).unwrap();
@@ -145,7 +146,7 @@ async fn an_entry_that_was_applied_is_not_applied_again() {
 
 #[tokio::test]
 async fn a_command_that_this_release_does_not_know_halts_the_node_and_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut options = options(&folder.path().join("data"));
     options.fatal = crate::Fatal::with(|cause| {
         assert!(matches!(cause, crate::FatalCause::Apply(_)), "{cause}");
@@ -171,7 +172,7 @@ async fn a_command_that_this_release_does_not_know_halts_the_node_and_changes_no
 
 #[tokio::test]
 async fn a_node_that_does_not_know_the_level_that_is_raised_halts_and_says_what_to_do() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let mut options = options(&folder.path().join("data"));
     options.fatal = crate::Fatal::with(|cause| {
         let cause = cause.to_string();
@@ -196,7 +197,7 @@ async fn a_node_that_does_not_know_the_level_that_is_raised_halts_and_says_what_
 
 #[tokio::test]
 async fn a_view_does_not_change_and_a_new_one_sees_what_was_published() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     let mut machine = machine(&store);
     apply(&mut machine, prelude_log()).await;
@@ -215,7 +216,7 @@ async fn a_view_does_not_change_and_a_new_one_sees_what_was_published() {
 
 #[tokio::test]
 async fn a_query_that_needs_the_disk_leaves_the_runtime_and_gives_the_same_answer() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let expected = {
         let store = member(folder.path());
         let mut machine = machine(&store);
@@ -253,7 +254,7 @@ async fn a_query_that_needs_the_disk_leaves_the_runtime_and_gives_the_same_answe
 
 #[tokio::test]
 async fn a_read_that_may_not_do_io_says_so_until_the_row_is_in_memory() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let key = {
         let store = member(folder.path());
         let mut machine = machine(&store);
@@ -283,7 +284,7 @@ async fn a_read_that_may_not_do_io_says_so_until_the_row_is_in_memory() {
 
 #[tokio::test]
 async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     let mut machine = machine(&store);
     apply(&mut machine, prelude_log()).await;
@@ -326,7 +327,7 @@ async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
 
 #[tokio::test]
 async fn the_applied_index_is_published_after_the_rows_and_before_the_next_call() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     let mut applied = store.state.applied();
     let mut machine = machine(&store);
@@ -343,7 +344,7 @@ async fn the_applied_index_is_published_after_the_rows_and_before_the_next_call(
 
 #[tokio::test]
 async fn hints_reach_whoever_listens() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     let mut effects = store.state.effects();
     let mut machine = machine(&store);
@@ -360,7 +361,7 @@ async fn hints_reach_whoever_listens() {
 
 #[test]
 fn a_cursor_over_the_database_behaves_as_one_over_memory() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     runtime().block_on(async { apply(&mut machine(&store), prelude_log()).await });
     let view = store.state.view();
@@ -398,7 +399,7 @@ fn a_cursor_over_the_database_behaves_as_one_over_memory() {
 
 #[tokio::test]
 async fn h11_a_view_says_when_its_own_settings_were_changed_however_late_it_is_asked() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     let mut machine = machine(&store);
     apply(&mut machine, prelude_log()).await;
@@ -423,7 +424,7 @@ async fn h11_a_view_says_when_its_own_settings_were_changed_however_late_it_is_a
 
 #[tokio::test]
 async fn a_snapshot_install_invalidates_cached_rows() {
-    let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let folders = [scratch_folder(), scratch_folder()];
     let ahead = filled(folders[0].path(), 2..6).await;
     let behind = filled(folders[1].path(), 2..3).await;
     let mut follower = machine(&behind);
@@ -441,7 +442,7 @@ async fn a_snapshot_install_invalidates_cached_rows() {
 
 #[tokio::test]
 async fn only_the_watched_effect_wakes_a_watcher() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let store = member(folder.path());
     let opened = store
         .state
@@ -454,7 +455,7 @@ async fn only_the_watched_effect_wakes_a_watcher() {
 
 #[tokio::test]
 async fn the_block_cache_size_survives_a_snapshot_install() {
-    let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let folders = [scratch_folder(), scratch_folder()];
     let source = filled(folders[0].path(), 2..3).await;
     let store = member(folders[1].path());
     let capacity = || {

@@ -2,6 +2,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use cluster_tests_kit::data::scratch_folder;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use raft_types::NodeName;
 
@@ -34,7 +35,7 @@ fn crash() -> Error {
 
 #[test]
 fn a_new_directory_is_private_pristine_and_counts_its_boots() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let (disk, nonce) = {
         let store = pristine(folder.path());
         assert_eq!(store.condition(), Condition::Pristine);
@@ -59,7 +60,7 @@ fn a_new_directory_is_private_pristine_and_counts_its_boots() {
 
 #[test]
 fn a_second_opening_is_refused_while_the_first_lives() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let first = pristine(folder.path());
     assert!(matches!(error(folder.path()), Error::InUse { .. }));
     drop(first);
@@ -68,7 +69,7 @@ fn a_second_opening_is_refused_while_the_first_lives() {
 
 #[test]
 fn a_node_of_another_name_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     drop(pristine(folder.path()));
     let mut other = options(&folder.path().join("data"));
     other.node_name = NodeName::new("node-2").unwrap();
@@ -90,7 +91,7 @@ fn a_crash_after_any_step_of_creation_leaves_a_directory_that_opens() {
         Step::BootCounted,
     ];
     for dies_after in steps {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let mut reached = false;
         let died = Store::open_with(options(&folder.path().join("data")), &mut |step| {
             if step == dies_after {
@@ -107,7 +108,7 @@ fn a_crash_after_any_step_of_creation_leaves_a_directory_that_opens() {
 
 #[test]
 fn half_written_databases_of_an_unfinished_creation_are_thrown_away() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let data = folder.path().join("data");
     let died = Store::open_with(options(&data), &mut |step| match step {
         Step::IdentityCreating => Err(crash()),
@@ -124,7 +125,7 @@ fn half_written_databases_of_an_unfinished_creation_are_thrown_away() {
 #[test]
 fn a_missing_part_of_a_complete_directory_is_refused_and_never_created_again() {
     for part in ["raftlog", "state", "snapshots"] {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         drop(member(folder.path()));
         fs::remove_dir_all(folder.path().join("data").join(part)).unwrap();
         for _ in 0..2 {
@@ -140,7 +141,7 @@ fn a_missing_part_of_a_complete_directory_is_refused_and_never_created_again() {
 
 #[test]
 fn a_missing_or_damaged_identity_is_refused_while_there_is_data() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     drop(member(folder.path()));
     let path = folder.path().join("data/IDENTITY");
     let good = fs::read(&path).unwrap();
@@ -169,7 +170,7 @@ fn a_missing_or_damaged_identity_is_refused_while_there_is_data() {
 
 #[test]
 fn a_missing_or_wrong_pointer_to_the_state_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     drop(member(folder.path()));
     let path = folder.path().join("data/state/CURRENT");
     fs::remove_file(&path).unwrap();
@@ -189,7 +190,7 @@ fn a_missing_or_wrong_pointer_to_the_state_is_refused() {
 
 #[test]
 fn a_newer_format_of_the_state_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     drop(member(folder.path()));
     {
         let db = rocksdb::DB::open_default(folder.path().join("data/state/00000001")).unwrap();
@@ -203,11 +204,7 @@ fn a_newer_format_of_the_state_is_refused() {
 
 #[tokio::test]
 async fn folders_of_different_directories_are_not_taken_for_one() {
-    let folders = [
-        tempfile::tempdir().unwrap(),
-        tempfile::tempdir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    ];
+    let folders = [scratch_folder(), scratch_folder(), scratch_folder()];
     {
         let ours = member(folders[0].path());
         apply(&mut machine(&ours), [entry(1, 1, 0, prelude())]).await;
@@ -251,7 +248,7 @@ async fn folders_of_different_directories_are_not_taken_for_one() {
 
 #[tokio::test]
 async fn a_log_that_was_purged_beyond_the_state_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     {
         let store = member(folder.path());
         apply(&mut machine(&store), [entry(1, 1, 0, prelude())]).await;
@@ -266,7 +263,7 @@ async fn a_log_that_was_purged_beyond_the_state_is_refused() {
 
 #[tokio::test]
 async fn a_refusal_says_what_to_do() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     drop(member(folder.path()));
     fs::remove_file(folder.path().join("data/state/CURRENT")).unwrap();
     let message = error(folder.path()).to_string();
@@ -291,7 +288,7 @@ async fn a_crash_after_any_step_of_bootstrap_leaves_a_directory_that_opens_or_bo
         BootstrapStep::MemberWritten,
     ];
     for dies_after in steps {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let mut reached = false;
         let died = pristine(folder.path())
             .bootstrap_with(NodeOptions::default(), &mut |step| {
@@ -329,7 +326,7 @@ async fn a_crash_after_any_step_of_bootstrap_leaves_a_directory_that_opens_or_bo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_half_written_bootstrap_is_not_started_and_a_member_is_not_bootstrapped_again() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     let died = pristine(folder.path())
         .bootstrap_with(NodeOptions::default(), &mut |_| Err(crash()))
         .await;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cluster_tests_kit::data::scratch_folder;
 use proptest::prelude::*;
 use rocksdb::{DB, DBRecoveryMode, Options, WriteBatch, WriteOptions};
 use tempfile::TempDir;
@@ -23,7 +24,7 @@ struct Writer {
 
 impl Writer {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = scratch_folder();
         let mut options = options(Syncs::Marked);
         // A compaction would change the files while they are copied.
         options.set_disable_auto_compactions(true);
@@ -110,7 +111,7 @@ fn wal_of(files: &mut Files) -> &mut Vec<u8> {
 /// How many writes a database holds that is opened on `files`, mended or as it is. They are the first ones,
 /// without a gap.
 fn open(files: &Files, syncs: Syncs, mended: bool) -> Result<usize, String> {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = scratch_folder();
     for (name, bytes) in files {
         std::fs::write(folder.path().join(name), bytes).unwrap();
     }
