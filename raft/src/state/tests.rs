@@ -57,7 +57,7 @@ fn many_buckets() -> Vec<crate::consensus::Entry> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(cluster_tests_kit::data::cases(24)))]
 
     #[test]
     fn one_log_gives_byte_equal_states_in_memory_and_on_disk(

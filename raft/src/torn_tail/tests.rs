@@ -145,7 +145,7 @@ fn size() -> impl Strategy<Value = usize> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(cluster_tests_kit::data::cases(96)))]
 
     #[test]
     fn whatever_part_of_the_unsynced_a_power_cut_keeps_all_that_was_synced_is_there(

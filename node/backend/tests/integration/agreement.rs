@@ -306,7 +306,7 @@ async fn generated_attempts_are_packed() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(cluster_tests_kit::data::cases(200)))]
 
     #[test]
     fn a_directory_and_memory_cannot_be_told_apart(steps in prop::collection::vec(step(), 1..40)) {

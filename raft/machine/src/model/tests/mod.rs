@@ -83,7 +83,10 @@ fn config(cases: u32) -> ProptestConfig {
     };
     match std::env::var_os("PROPTEST_CASES") {
         Some(_) => config,
-        None => ProptestConfig { cases, ..config },
+        None => ProptestConfig {
+            cases: cluster_tests_kit::data::cases(cases),
+            ..config
+        },
     }
 }
 

@@ -110,14 +110,15 @@ fn runtime() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// Runs a property on 1,024 random requests, all to one cluster.
+/// Runs a property on random requests, all to one cluster.
 fn check(
     property: impl Fn(&House, Method, String, Vec<(&'static str, Vec<u8>)>, Vec<u8>) -> Result<(), TestCaseError>,
 ) {
     let house = House::with_books();
     house.gateway.store("books", "k", "old");
     let bodies = proptest::collection::vec(any::<u8>(), 0..80);
-    proptest!(ProptestConfig::with_cases(1024), |(method in method(), target in target(), headers in headers(), body in bodies)| {
+    let cases = cluster_tests_kit::data::cases(1024);
+    proptest!(ProptestConfig::with_cases(cases), |(method in method(), target in target(), headers in headers(), body in bodies)| {
         property(&house, method, target, headers, body)?;
     });
 }
