@@ -129,7 +129,7 @@ test-all: ## Run test, the seven parts below and test-deploy; a failure does not
 	else echo "skipped: make test-deploy, which needs root and micromamba"; fi; \
 	$(MAKE) --no-print-directory --keep-going -j1 test $(TEST_PARTS:%=test-%) $$deploy
 
-test-slow: ## Run the slow in-process tests, and the replays and restores of each release's data
+test-slow: ## Run the slow in-process and smoke tests, and the replays and restores of each release's data
 test-nodes: ## Test the basics on one and three real processes
 test-features: client-deps broker-deps ## Test each feature on real processes, beside real servers
 test-clients: client-deps ## Test third-party clients, the console in a browser, the demo and the shipped files

@@ -152,7 +152,7 @@ fn what_the_readme_tells_to_type_ends_in_a_node_that_serves() {
 }
 
 #[test]
-fn what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves() {
+fn slow_what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves() {
     let root = Root::new();
     for name in ["deploy/examples/one-node.yaml", "deploy/package/holdfast.service"] {
         let path = root.path(name);

@@ -75,7 +75,7 @@ fn the_unaltered_blob_passes() {
 }
 
 #[test]
-fn flipping_any_byte_is_detected() {
+fn slow_flipping_any_byte_is_detected() {
     for (encryption, keyring) in both_suites() {
         let stored = store(&encryption, CHUNK, &plaintext(LEN));
         let mut bytes = stored.bytes.clone();

@@ -117,8 +117,8 @@ fn the_python_reader_reads_what_was_written_just_now() {
 }
 
 #[test]
-fn the_python_reader_reads_packs() {
-    let Some(python) = python("the_python_reader_reads_packs") else {
+fn slow_the_python_reader_reads_packs() {
+    let Some(python) = python("slow_the_python_reader_reads_packs") else {
         return;
     };
     let script = repository().join("node/crypto/tests/read_packs.py");

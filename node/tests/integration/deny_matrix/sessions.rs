@@ -103,7 +103,7 @@ async fn check_confined(server: &Server, case: &Case, callers: &[(&str, Caller)]
 }
 
 #[tokio::test]
-async fn no_bucket_policy_widens_a_scope() {
+async fn slow_no_bucket_policy_widens_a_scope() {
     const ELSEWHERE: &str =
         r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::elsewhere/*"}}"#;
     let mut server = Server::start().await;

@@ -40,7 +40,7 @@ async fn a_leader_whose_clock_jumps_stamps_nothing_with_it_and_lets_another_lead
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_no_majority_of_clocks_agrees_writes_go_on_and_the_replicated_time_stands_still() {
+async fn slow_where_no_majority_of_clocks_agrees_writes_go_on_and_the_replicated_time_stands_still() {
     let cluster = Cluster::found().await;
     until_clocks(&cluster, ClockVerdict::Agrees).await;
     let session = cluster.session(0).await;

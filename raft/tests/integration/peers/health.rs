@@ -101,7 +101,7 @@ async fn a_rolled_back_follower_catches_up_under_the_same_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolled_back_voter_does_not_elect_a_lagging_one() {
+async fn slow_a_rolled_back_voter_does_not_elect_a_lagging_one() {
     let mut cluster = Cluster::found().await;
     cluster.lead(0).await;
     let snapshot = cluster.snapshot(2).await;
@@ -177,7 +177,7 @@ async fn diverge(elections: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_diverged_node_of_an_earlier_term_stays_out() {
+async fn slow_a_diverged_node_of_an_earlier_term_stays_out() {
     diverge(0).await;
 }
 
@@ -187,12 +187,12 @@ async fn a_diverged_node_of_a_reused_term_stays_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_diverged_node_of_a_later_term_stays_out() {
+async fn slow_a_diverged_node_of_a_later_term_stays_out() {
     diverge(6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_node_heals_only_from_a_majority() {
+async fn slow_a_damaged_node_heals_only_from_a_majority() {
     let mut cluster = Cluster::found().await;
     cluster.write(0, "kept").await;
     cluster.stop(0).await;

@@ -300,7 +300,7 @@ async fn whoever_may_not_join_is_told_why_and_founds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_whose_leader_dies_is_completed_by_the_next_one() {
+async fn slow_a_change_whose_leader_dies_is_completed_by_the_next_one() {
     let (mut cluster, session, token) = grown(3).await;
     until_seated(&cluster.handle(0), &[1, 2, 3], &[]).await;
     cluster.start_alone(3, Some(&token)).await;

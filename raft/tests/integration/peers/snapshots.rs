@@ -27,7 +27,7 @@ async fn write_past_the_log(cluster: &Cluster, through: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_missed_more_than_the_log_gets_a_snapshot() {
+async fn slow_a_node_that_missed_more_than_the_log_gets_a_snapshot() {
     let mut cluster = Cluster::found_with(Cluster::compaction(short_log())).await;
     let away = (cluster.leader(0).await + 1) % 3;
     cluster.shut_down(away).await;

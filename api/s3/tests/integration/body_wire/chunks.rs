@@ -117,7 +117,7 @@ fn framed() -> Vec<(&'static str, Upload, Vec<u8>)> {
 const DATA: &[u8] = b"The quick brown fox jumps over the lazy dog 123";
 
 #[tokio::test]
-async fn a_body_is_the_same_however_it_is_divided() {
+async fn slow_a_body_is_the_same_however_it_is_divided() {
     for (name, upload, body) in framed() {
         for first in 0..=body.len() {
             let (head, tail) = body.split_at(first);

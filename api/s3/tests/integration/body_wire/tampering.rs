@@ -40,7 +40,7 @@ fn signed(payload: &str) -> Signed {
 }
 
 #[tokio::test]
-async fn sec_5_any_changed_bit_is_refused_before_its_chunk_gets_through() {
+async fn slow_sec_5_any_changed_bit_is_refused_before_its_chunk_gets_through() {
     for payload in [SIGNED, SIGNED_TRAILER] {
         let Signed {
             upload, body, starts, ..

@@ -294,7 +294,7 @@ async fn until_crowded(running: &Running) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_sockets_do_not_starve_clients() {
+async fn slow_silent_sockets_do_not_starve_clients() {
     let running = start(FEW_SLOTS);
     let opened = Instant::now();
     let mut pooled = Raw::connect(running.address).await;

@@ -264,7 +264,7 @@ async fn a_failed_put_on_the_only_backend_is_told_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_failed_put_on_one_of_two_backends_is_given_up_with_the_commit_and_its_copy_is_missed() {
+async fn slow_a_failed_put_on_one_of_two_backends_is_given_up_with_the_commit_and_its_copy_is_missed() {
     for size in [3_000, 900_000] {
         for (what, fault) in PUT_FAULTS {
             for bad in [0, 1] {

@@ -152,7 +152,7 @@ async fn h1_the_last_byte_is_had_although_another_holds_a_portion() {
 }
 
 #[tokio::test]
-async fn h1_a_holder_that_does_not_answer_keeps_its_portion() {
+async fn slow_h1_a_holder_that_does_not_answer_keeps_its_portion() {
     let world = limited(Options::default(), &[QUOTA]).await;
     let (other, ticket) = other_holder(&world).await;
     let (_, held) = used_and_reserved(&world);

@@ -231,7 +231,7 @@ proptest! {
 }
 
 #[test]
-fn histories_reach_every_case() {
+fn slow_histories_reach_every_case() {
     let cases = CASES
         .iter()
         .flat_map(|&(command, outcomes)| outcomes.iter().map(move |&outcome| (command, outcome)));

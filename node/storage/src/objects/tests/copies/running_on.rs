@@ -148,7 +148,7 @@ async fn the_sweep_waits_for_an_attempt_that_outlasts_its_cancelled_commit_and_i
 }
 
 #[tokio::test]
-async fn a_stream_goes_on_without_a_backend_that_stalls_and_is_not_needed() {
+async fn slow_a_stream_goes_on_without_a_backend_that_stalls_and_is_not_needed() {
     let mut world = world(2, 2, 1).await;
     on_puts(&world, 0, Fault::Stall);
     assert_eq!(store(&world, "k", LARGE).await, [1]);
