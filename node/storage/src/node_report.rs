@@ -127,6 +127,9 @@ pub struct DiskSpace {
     /// Allocated for bodies that are still arriving.
     #[prost(uint64, tag = "3")]
     pub preallocated: u64,
+    /// The size of the file system; 0 from releases up to 0.4.0.
+    #[prost(uint64, tag = "4")]
+    pub total: u64,
 }
 
 impl About {
@@ -137,6 +140,12 @@ impl About {
 }
 
 impl DiskSpace {
+    /// The least space that any of these nodes reports for a backend.
+    pub(crate) fn reported<'a>(nodes: impl IntoIterator<Item = &'a About>, backend: &str) -> Option<Self> {
+        let reported = nodes.into_iter().filter_map(|node| node.disks.get(backend));
+        reported.min_by_key(|disk| disk.usable).copied()
+    }
+
     /// Whether deleted data must be freed early, given the bytes that await deletion.
     pub fn is_short(&self, garbage: u64) -> bool {
         self.usable <= self.reserve || self.usable < garbage

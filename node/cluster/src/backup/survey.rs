@@ -9,7 +9,7 @@ use node_backend::listing::MAX_DELETE_BATCH;
 use node_backend::{KeyPrefix, Listing, Target};
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::RestoreFloor;
-use node_storage::replicas::AttachedBackend;
+use node_storage::replicas::{AttachedBackend, BackupSizes};
 use raft_machine::{RecoveryHold, queries};
 use raft_types::records::BackendState;
 
@@ -34,8 +34,8 @@ struct Holder {
     is_listed: bool,
     /// With their sizes.
     files: BTreeMap<Name, u64>,
-    /// Every version and incomplete upload of them.
-    targets: Vec<(Name, Target)>,
+    /// Every version and incomplete upload of them, with its size.
+    targets: Vec<(Name, u64, Target)>,
 }
 
 impl Shipper {
@@ -116,8 +116,16 @@ impl Shipper {
         };
         position.since_ms =
             archive::complete_since(&kept, position.incarnation, position.next).unwrap_or(unlisted);
+        let mut sizes = BTreeMap::new();
         for holder in &holders {
-            holder.delete(|name| holder.is_draining || !is_needed(name)).await;
+            let left = holder.delete(|name| holder.is_draining || !is_needed(name)).await;
+            if holder.is_listed {
+                sizes.insert(holder.attached.id, left);
+            }
+        }
+        let update = BackupSizes::update(&metadata.local(), &sizes)?;
+        if let Some(command) = update {
+            metadata.execute(command).await?;
         }
         let mut listed = holders.iter().flat_map(|holder| holder.files.keys());
         position.has_gap = listed.any(|name| {
@@ -246,10 +254,11 @@ impl Holder {
     }
 
     async fn list(&mut self) -> Result<(), Error> {
+        self.targets.clear();
         for listing in [Listing::Objects, Listing::Versions, Listing::Incomplete] {
             for (name, size, target) in archive::list(&*self.attached.backend, &self.folder, listing).await? {
                 if listing != Listing::Objects {
-                    self.targets.push((name, target));
+                    self.targets.push((name, size, target));
                 } else if name != Name::HEAD {
                     self.files.insert(name, size);
                 }
@@ -258,18 +267,24 @@ impl Holder {
         Ok(())
     }
 
-    /// Failed deletions are left for the next survey.
-    async fn delete(&self, is_unneeded: impl Fn(&Name) -> bool) {
+    /// Returns the bytes that remain. Failed deletions are left for the next survey.
+    async fn delete(&self, is_unneeded: impl Fn(&Name) -> bool) -> u64 {
+        let mut left: u64 = self.targets.iter().map(|(_, size, _)| size).sum();
         let unneeded: Vec<_> = self
             .targets
             .iter()
-            .filter(|(name, _)| is_unneeded(name))
-            .map(|(_, target)| target.clone())
+            .filter(|(name, ..)| is_unneeded(name))
             .collect();
         for batch in unneeded.chunks(MAX_DELETE_BATCH) {
-            if let Err(error) = self.attached.backend.delete(batch).await {
-                tracing::warn!(error = chain(&error), "cannot delete expired backups");
+            let targets: Vec<_> = batch.iter().map(|(.., target)| target.clone()).collect();
+            match self.attached.backend.delete(&targets).await {
+                Ok(results) => {
+                    let deleted = batch.iter().zip(results).filter(|(_, result)| result.is_ok());
+                    left -= deleted.map(|((_, size, _), _)| size).sum::<u64>();
+                }
+                Err(error) => tracing::warn!(error = chain(&error), "cannot delete expired backups"),
             }
         }
+        left
     }
 }

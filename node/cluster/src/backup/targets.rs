@@ -86,13 +86,9 @@ impl Shipper {
             .candidates()?
             .into_iter()
             .filter(|id| self.backends.is_usable(*id));
-        let (funded, spent): (Vec<_>, Vec<_>) =
-            usable.filter_map(|id| self.backends.get(id)).partition(|target| {
-                self.backends
-                    .usage()
-                    .account(target.backend.name())
-                    .affords(cost(Operation::Put, 1))
-            });
+        let (funded, spent): (Vec<_>, Vec<_>) = usable
+            .filter_map(|id| self.backends.get(id))
+            .partition(|target| self.backends.affords(target.id, cost(Operation::Put, 1)));
         let targets = if funded.is_empty() { spent } else { funded };
         let policy = self.backends.policy();
         let machine = |target: &Arc<AttachedBackend>| Some(policy.locate(target.backend.name())?.1.machine());

@@ -9,7 +9,6 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use node_planner::Candidate;
 use parking_lot::Mutex;
 use prost::Message;
 use raft::View;
@@ -17,7 +16,7 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::Command;
 use raft_types::keys::{GarbageKey, TransferKey};
-use raft_types::records::{BackendState, Coding, DeathCause, GarbageRecord, Original, Tally};
+use raft_types::records::{Coding, DeathCause, GarbageRecord, Original, Tally};
 use raft_types::{BackendId, BackendName, MillisUtc};
 
 use super::{JobError, Pass, Shared, millis, now};
@@ -144,29 +143,25 @@ impl Shared {
 
     /// Why garbage on a backend cannot wait for the restore window. It goes oldest first, and each batch asks again.
     fn urgency(&self, backend: BackendId) -> Result<Option<&'static str>, Fault> {
-        let view = self.metadata.local();
-        let capacity = self.backends.capacity.load();
-        let wanted = 2 * queries::backend_counters(&view, backend)?.garbage_bytes;
-        let mut at_quota = None;
-        let mut with_space = Vec::new();
-        for (candidate, row) in self.backends.survey_by_quota(&view)? {
-            let Candidate { used, quota, .. } = candidate;
-
-            let is_tight = quota.is_some_and(|quota| quota.saturating_sub(used) <= wanted.max(quota / 20));
-            if candidate.backend != backend {
-                let has_space = !is_tight && row.state == BackendState::Active && !row.cordoned;
-                with_space.extend(has_space.then_some(row.name));
-            } else if row.is_to_be_removed() {
-                return Ok(Some(RestoreFloor::REMOVAL));
-            } else if capacity.is_under_pressure(backend) || capacity.lacks(&candidate, wanted) {
-                return Ok(Some(RestoreFloor::LACK_OF_SPACE));
-            } else {
-                at_quota = is_tight.then_some(row.name);
-            }
+        let survey = self.backends.survey(&self.metadata.local())?;
+        let Some(own) = survey.iter().find(|view| view.id == backend) else {
+            return Ok(None);
+        };
+        if own.row.is_to_be_removed() {
+            return Ok(Some(RestoreFloor::REMOVAL));
         }
+        let wanted = 2 * own.reclaimable();
+        if own.is_under_pressure || own.disk_lacks(wanted) {
+            return Ok(Some(RestoreFloor::LACK_OF_SPACE));
+        }
+        let with_space: Vec<_> = survey
+            .iter()
+            .filter(|view| view.is_open() && !view.is_near_quota(wanted))
+            .map(|view| view.row.name.clone())
+            .collect();
         // `pack` fills quotas by design. That matters once a write may have nowhere else to go.
         let policy = self.backends.policy();
-        let is_needed = at_quota.is_some_and(|name| writes_need(&policy, &name, &with_space));
+        let is_needed = own.is_near_quota(wanted) && writes_need(&policy, &own.row.name, &with_space);
         Ok(is_needed.then_some(RestoreFloor::LACK_OF_SPACE))
     }
 

@@ -7,7 +7,7 @@ use node_common::names;
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
-use raft_types::records::{BackendRecord, BlobRecord, Counts, JobRecord};
+use raft_types::records::{BackendRecord, BlobRecord, JobRecord};
 use raft_types::{BackendId, BlobId};
 
 use super::{JobError, Pass, Shared};
@@ -177,12 +177,6 @@ impl Shared {
     ) -> Result<Vec<(BlobId, BlobRecord)>, JobError> {
         let view = self.metadata.local();
         Ok(tokio::task::spawn_blocking(move || queries::blobs_after(&view, after, limit.max(1))).await??)
-    }
-
-    /// Whether optional work fits a backend's budgets, and keeps housekeeping within `share` of each.
-    pub(super) fn affords(&self, backend: BackendId, cost: Counts, share: f64) -> bool {
-        let account = self.backends.account(backend);
-        account.is_some_and(|account| account.affords(cost) && account.is_within_share(cost, share))
     }
 
     pub(super) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {

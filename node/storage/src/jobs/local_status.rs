@@ -187,6 +187,7 @@ impl LocalNodeStatus {
                         usable: space.usable,
                         reserve: space.reserve,
                         preallocated: space.preallocated,
+                        total: space.total,
                     },
                 );
             }

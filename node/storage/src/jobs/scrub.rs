@@ -119,11 +119,10 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
             );
         } else if !shared.backends.is_usable(replica.backend) {
             pass.hold("skipped: the leader cannot use the backend", 1);
-        } else if !shared.affords(
-            replica.backend,
-            cost(Operation::Get, bytes),
-            settings.housekeeping_share,
-        ) {
+        } else if !shared
+            .backends
+            .affords_housekeeping(replica.backend, cost(Operation::Get, bytes))
+        {
             pass.hold(
                 "skipped: the backend's housekeeping.share is used up for this month",
                 1,

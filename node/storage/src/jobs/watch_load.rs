@@ -6,7 +6,7 @@ use raft_machine::queries;
 use raft_types::records::BackendState;
 
 use super::{JobError, Shared, now};
-use crate::node_report::{ACTIVITY_INTERVAL_MS, About};
+use crate::node_report::{ACTIVITY_INTERVAL_MS, About, DiskSpace};
 use crate::replicas::Capacity;
 
 /// Clients count as active from this many S3 requests in the last five to ten seconds.
@@ -24,14 +24,12 @@ impl Shared {
         let view = self.metadata.local();
         let mut capacity = Capacity::clone(&self.backends.capacity.load());
         for (id, row) in queries::backends(&view)? {
-            let reported = nodes.iter().filter_map(|node| node.disks.get(row.name.as_str()));
-            let Some(disk) = reported
-                .min_by_key(|disk| disk.usable)
-                .filter(|_| row.state != BackendState::Removed)
+            let Some(disk) =
+                DiskSpace::reported(nodes, row.name.as_str()).filter(|_| row.state != BackendState::Removed)
             else {
                 continue;
             };
-            capacity.record(id, *disk, &queries::backend_counters(&view, id)?);
+            capacity.record(id, disk, &queries::backend_counters(&view, id)?);
         }
         let full = nodes.iter().filter(|node| node.is_metadata_full()).count();
         capacity.is_metadata_full = full > 0 && 2 * full >= nodes.len();

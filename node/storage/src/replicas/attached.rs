@@ -43,6 +43,8 @@ pub struct AttachedBackend {
     not_ours_since: Mutex<Option<Instant>>,
     /// Whether the last identity check failed to reach the backend.
     is_cut_off: AtomicBool,
+    /// Whether the backend denied the last identity check.
+    pub(super) was_denied: AtomicBool,
     /// Whether a spent budget prevented the identity check at attachment. The guard checks before the first request.
     pub(super) is_check_deferred: bool,
     pub(super) retries: RetryBudget,
@@ -68,6 +70,7 @@ impl AttachedBackend {
             guard,
             not_ours_since: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
+            was_denied: AtomicBool::new(false),
             is_check_deferred: false,
             retries: RetryBudget::default(),
             response_times: ResponseTimes::default(),
@@ -86,6 +89,10 @@ impl AttachedBackend {
             .as_ref()
             .is_err_and(|error| matches!(error.kind(), ErrorKind::Unavailable));
         self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+        let was_denied = checked
+            .as_ref()
+            .is_err_and(|error| matches!(error.kind(), ErrorKind::Denied) && !error.is_over_budget());
+        self.was_denied.store(was_denied, Ordering::Relaxed);
         checked
     }
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use node_planner::Candidate;
 use raft_types::BackendId;
-use raft_types::records::{BackendCounters, BackendRecord, BackendState};
+use raft_types::records::BackendCounters;
 
 use crate::node_report::DiskSpace;
 
@@ -57,8 +56,8 @@ impl Capacity {
         self.short_at.insert(backend, Instant::now());
     }
 
-    fn space(&self, candidate: &Candidate) -> Option<DiskSpace> {
-        Some(self.disks.get(&candidate.backend)?.space(candidate.used))
+    pub(super) fn space(&self, backend: BackendId, used: u64) -> Option<DiskSpace> {
+        Some(self.disks.get(&backend)?.space(used))
     }
 
     /// Whether garbage on the backend is deleted early.
@@ -72,38 +71,5 @@ impl Capacity {
         self.short_at
             .keys()
             .any(|backend| self.is_under_pressure(*backend))
-    }
-
-    /// The space that a backend's disk would regain if the bodies in flight never arrived.
-    pub(crate) fn preallocated(&self, backend: BackendId) -> u64 {
-        self.disks
-            .get(&backend)
-            .map_or(0, |disk| disk.reported.preallocated)
-    }
-
-    pub(crate) fn lacks(&self, candidate: &Candidate, bytes: u64) -> bool {
-        self.space(candidate).is_some_and(|disk| disk.usable <= bytes)
-    }
-
-    /// Lowers each candidate's quota to what its disk can hold.
-    ///
-    /// A provider without a quota has no utilization, and `spread` would send everything to it. Beside one, backends
-    /// are therefore compared by their bytes, and a disk's capacity counts only once it runs low.
-    pub(super) fn limit(&self, survey: &mut [(Candidate, BackendRecord)]) {
-        let has_unlimited = survey.iter().any(|(candidate, row)| {
-            row.state == BackendState::Active
-                && candidate.quota.is_none()
-                && !self.disks.contains_key(&candidate.backend)
-        });
-        for (candidate, _) in survey {
-            let Some(disk) = self.space(candidate) else {
-                continue;
-            };
-            if has_unlimited && !disk.is_low(candidate.used) {
-                continue;
-            }
-            let capacity = candidate.used.saturating_add(disk.usable);
-            candidate.quota = Some(candidate.quota.map_or(capacity, |quota| quota.min(capacity)));
-        }
     }
 }

@@ -1,67 +1,51 @@
-//! Builds the planner's view of the backends from rows, settings and health.
+//! Decisions that follow from the view of a backend: the order of reads, and which work its budgets allow.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use node_backend::Operation;
 use node_backend::breaker::Outlook;
 use node_backend::capabilities::EvidenceSupport;
 use node_backend::identity::Verdict;
 use node_backend::meter::cost;
-use node_planner::{Availability, Candidate, Domain, Health};
+use node_planner::{Candidate, Health};
 use raft::View;
-use raft_machine::{Fault, queries};
+use raft_machine::Fault;
 use raft_types::BackendId;
-use raft_types::records::{BackendRecord, BackendState, Counts, Replica};
+use raft_types::records::{Counts, Replica};
 
 use super::attached::Backends;
-use crate::usage::Account;
+use super::view::BackendView;
+use crate::usage::{Account, BudgetLeft};
 
 impl Backends {
-    /// A backend's health as seen by this node. An unattached backend, or one whose identity does not match, is down.
+    /// A backend's health for reads.
     pub(crate) fn health(&self, id: BackendId) -> Health {
-        let Some(attached) = self.get(id) else {
-            return down_for(self.unattached_for(id));
-        };
-        if let Some(time) = attached.not_ours_for() {
-            return down_for(time);
-        }
-        let reading = attached.circuit.reading();
-        Health {
-            availability: self.availability_of(id, reading.reads),
-            away_for: reading.open_for,
-            latency: reading.latency,
-        }
-    }
-
-    /// The circuit's outlook, except that an avoided disk is at best doubted.
-    fn availability_of(&self, id: BackendId, outlook: Outlook) -> Availability {
-        match availability(outlook) {
-            Availability::Up if self.is_avoided(id) => Availability::Doubted,
-            other => other,
-        }
+        self.condition(id).reads
     }
 
     /// Whether a backend is not known to be down.
     pub fn is_usable(&self, id: BackendId) -> bool {
-        self.health(id).availability != Availability::Down
+        self.condition(id).is_reachable()
     }
 
     /// Whether a backend responds but its identity object is missing. Such a backend stays readable.
     pub(crate) fn is_read_only(&self, id: BackendId) -> bool {
         self.get(id).is_some_and(|attached| {
             attached.guard.verdict() == Some(Verdict::Missing)
-                && availability(attached.circuit.reading().reads) != Availability::Down
+                && attached.circuit.reading().reads != Outlook::Bad
         })
     }
 
-    /// Sorts replicas for a read of `bytes`, best first: by health, then by price, then by latency.
+    /// Sorts replicas for a read of `bytes`, best first: by health, price, budget left, and then latency.
     pub(crate) fn read_order(&self, replicas: &mut [Replica], bytes: u64) {
         node_planner::read_order(replicas, |id| self.health(id));
         let policy = self.policy();
-        let has_prices = policy.budgets.values().any(|settings| settings.price.is_some());
-        if replicas.len() > 1 && (has_prices || policy.backends.iter().any(|listed| listed.is_local)) {
+        let is_metered = policy
+            .budgets
+            .values()
+            .any(|settings| settings.price.is_some() || !settings.budgets.is_empty());
+        if replicas.len() > 1 && (is_metered || policy.backends.iter().any(|listed| listed.is_local)) {
             let is_remote = |replica: &Replica| {
                 let attached = self.get(replica.backend);
                 !attached.is_some_and(|attached| policy.is_local(attached.backend.name()))
@@ -76,15 +60,45 @@ impl Backends {
                     .and_then(|attached| policy.budgets.get(&**attached.backend.name())?.price);
                 price.map_or(0.0, |price| price.of_traffic(&cost(Operation::Get, bytes)))
             };
+            let scarcity = |replica: &Replica| {
+                is_metered.then(|| {
+                    let left = self.budget_left(replica.backend, cost(Operation::Get, bytes));
+                    (left.is_in_last_quarter(), left.is_ahead)
+                })
+            };
             // The bits of non-negative floats sort like their values. Both sorts are stable.
             replicas.sort_by_cached_key(|replica| {
-                (is_offsite(replica), price(replica).to_bits(), is_remote(replica))
+                (
+                    is_offsite(replica),
+                    price(replica).to_bits(),
+                    scarcity(replica),
+                    is_remote(replica),
+                )
             });
             node_planner::read_order(replicas, |id| Health {
                 latency: None,
                 ..self.health(id)
             });
         }
+    }
+
+    /// See [`Account::left_after`]. An unattached backend counts as unlimited.
+    #[doc(hidden)]
+    pub fn budget_left(&self, id: BackendId, cost: Counts) -> BudgetLeft {
+        self.account(id)
+            .map_or(BudgetLeft::UNLIMITED, |account| account.left_after(cost))
+    }
+
+    /// Whether a backend is attached, and its budgets seem to cover work that is required or was requested.
+    #[doc(hidden)]
+    pub fn affords(&self, id: BackendId, cost: Counts) -> bool {
+        self.account(id).is_some_and(|account| account.affords(cost))
+    }
+
+    /// Whether an automatic retry leaves the last quarter of the budgets that it draws on.
+    #[doc(hidden)]
+    pub fn affords_retry(&self, id: BackendId, cost: Counts) -> bool {
+        !self.budget_left(id, cost).is_in_last_quarter()
     }
 
     /// Whether optional work fits a backend's budgets and its `housekeeping.share`.
@@ -144,64 +158,6 @@ impl Backends {
     /// # Errors
     /// The state could not be read.
     pub fn candidates(&self, tables: &View) -> Result<Vec<Candidate>, Fault> {
-        Ok(self
-            .survey(tables)?
-            .into_iter()
-            .map(|(candidate, _)| candidate)
-            .collect())
-    }
-
-    /// The [`candidates`](Self::candidates) with their records.
-    pub(crate) fn survey(&self, tables: &View) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
-        let mut survey = self.survey_by_quota(tables)?;
-        self.capacity.load().limit(&mut survey);
-        Ok(survey)
-    }
-
-    /// Like [`survey`](Self::survey), but ignores the free space of disks, which changes all the time.
-    pub(crate) fn survey_by_quota(&self, tables: &View) -> Result<Vec<(Candidate, BackendRecord)>, Fault> {
-        let policy = self.policy();
-        let mut candidates = Vec::new();
-        for (backend, row) in tables.backends()?.iter().cloned() {
-            if row.state == BackendState::Removed {
-                continue;
-            }
-            let unlisted = u32::MAX - backend.0;
-            let (rank, domain) = policy.locate(&row.name).unwrap_or((unlisted, Domain(unlisted)));
-            let for_writes = self
-                .writable(backend)
-                .map(|attached| self.availability_of(backend, attached.circuit.reading().writes));
-            let counters = queries::backend_counters(tables, backend)?;
-            let candidate = Candidate {
-                backend,
-                state: row.state,
-                availability: for_writes.unwrap_or(Availability::Down),
-                rank,
-                domain,
-                used: counters.used(),
-                quota: self.quotas().limit(&row.name),
-                max_put: self
-                    .get(backend)
-                    .map_or(u64::MAX, |attached| attached.backend.capabilities().max_put),
-            };
-            candidates.push((candidate, row));
-        }
-        Ok(candidates)
-    }
-}
-
-fn down_for(time: Duration) -> Health {
-    Health {
-        availability: Availability::Down,
-        away_for: Some(time),
-        latency: None,
-    }
-}
-
-fn availability(outlook: Outlook) -> Availability {
-    match outlook {
-        Outlook::Good => Availability::Up,
-        Outlook::Doubtful => Availability::Doubted,
-        Outlook::Bad => Availability::Down,
+        Ok(self.survey(tables)?.iter().map(BackendView::candidate).collect())
     }
 }

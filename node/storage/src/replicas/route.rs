@@ -129,8 +129,7 @@ impl Route {
         class: StorageClass,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
-        let capacity = backends.capacity.load();
-        if capacity.is_metadata_full {
+        if backends.capacity.load().is_metadata_full {
             return Err(PlaceError::MetadataFull);
         }
         let policy = backends.policy();
@@ -147,7 +146,10 @@ impl Route {
         let mut candidates = Vec::new();
         let mut over_budget = 0;
         let mut has_offsite_copy = false;
-        for (mut candidate, row) in backends.survey(tables)? {
+        let survey = backends.survey(tables)?;
+        for view in &survey {
+            let row = &view.row;
+            let mut candidate = view.candidate();
             if row.cordoned || own.is_some_and(|own| !own.allows(&row.name)) {
                 continue;
             }
@@ -214,7 +216,8 @@ impl Route {
             return Err(PlaceError::OverBudget);
         }
         if with_room < needed && route.active().count() >= needed {
-            if route.active().any(|candidate| capacity.lacks(candidate, bytes)) {
+            let mut full = survey.iter().filter(|view| view.disk_lacks(bytes));
+            if full.any(|view| route.active().any(|candidate| candidate.backend == view.id)) {
                 return Err(PlaceError::DisksFull);
             }
             return Err(PlaceError::NoCapacity { bytes });

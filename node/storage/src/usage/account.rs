@@ -17,7 +17,7 @@ use raft_types::records::{Counts, Limit, UsageRecord};
 use raft_types::{BackendId, BackendName, SessionId};
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::ReportError;
+use super::{BudgetLeft, ReportError};
 use crate::metadata::Metadata;
 
 /// A request this close to the boundary of two months is charged to both, because the provider's clock decides.
@@ -27,6 +27,8 @@ const HEADROOM: u64 = 16;
 /// Once a budget is this full, a node returns its grant as soon as it is idle.
 const SCARCE: f64 = 0.9;
 const IDLE: Duration = Duration::from_millis(250);
+/// How long the usage of other nodes is cached.
+const CACHED_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct Account {
@@ -50,6 +52,16 @@ struct State {
     flushed_at: Option<Instant>,
     /// The budget that last did not cover a request, and when.
     refused: Option<(String, Instant)>,
+    cached: Option<CachedUsage>,
+}
+
+/// The usage of all nodes when it was read, plus what this node has spent since.
+#[derive(Clone, Debug)]
+struct CachedUsage {
+    read_at: Instant,
+    month: u32,
+    period: Range<u64>,
+    committed: Counts,
 }
 
 #[derive(Debug, Default)]
@@ -116,6 +128,11 @@ impl State {
 
     /// Records a charge, or with `refund` corrects one.
     fn book(&mut self, month: u32, purpose: Purpose, cost: Counts, refund: Counts) {
+        if let Some(cached) = &mut self.cached
+            && cached.month == month
+        {
+            cached.committed = cached.committed + cost - refund;
+        }
         let taken = self.limited(cost);
         let returned = self.limited(refund);
         let month = self.months.entry(month).or_default();
@@ -159,6 +176,7 @@ impl Account {
             spent_at: Instant::now(),
             flushed_at: Some(Instant::now()),
             refused: None,
+            cached: None,
         };
         Self {
             name,
@@ -182,6 +200,7 @@ impl Account {
         if *state.settings != *settings {
             (state.settings, state.current, state.flushed_at) = (Arc::new(settings.clone()), (0, 0..0), None);
             state.refused = None;
+            state.cached = None;
             state
                 .months
                 .values_mut()
@@ -205,6 +224,49 @@ impl Account {
                 .is_none(),
             _ => true,
         })
+    }
+
+    /// What is left of all budgets.
+    #[doc(hidden)]
+    pub fn left(&self) -> BudgetLeft {
+        self.left_of(|_| true, Counts::default())
+    }
+
+    /// What a request would leave of the budgets that it draws on. Cheap enough for every read.
+    #[doc(hidden)]
+    pub fn left_after(&self, cost: Counts) -> BudgetLeft {
+        self.left_of(|limit| limit.used(&cost) > 0, cost)
+    }
+
+    fn left_of(&self, applies: impl Fn(&Limit) -> bool, cost: Counts) -> BudgetLeft {
+        let settings = self.settings();
+        if settings.budgets.is_empty() {
+            return BudgetLeft::UNLIMITED;
+        }
+        let now = SystemClock.now().0;
+        let usage = self.cached_usage(&settings, now);
+        let limits = settings.budgets.iter().map(|budget| budget.limit).filter(applies);
+        BudgetLeft::of(limits, &(usage.committed + cost), &usage.period, now)
+    }
+
+    fn cached_usage(&self, settings: &BudgetSettings, now: u64) -> CachedUsage {
+        if let Some(cached) = &self.state.lock().cached
+            && cached.read_at.elapsed() < CACHED_FOR
+            && cached.period.contains(&now)
+        {
+            return cached.clone();
+        }
+        let month = settings.billing.month_at(now);
+        // This is only a hint. The charge reports a state that cannot be read.
+        let seen = self.seen(month).ok().flatten();
+        let cached = CachedUsage {
+            read_at: Instant::now(),
+            month,
+            period: settings.billing.period(month),
+            committed: seen.map(|(_, usage)| usage.committed).unwrap_or_default(),
+        };
+        self.state.lock().cached = Some(cached.clone());
+        cached
     }
 
     /// Counts a request that the read cache has made unnecessary.

@@ -6,6 +6,7 @@
 mod account;
 mod activity;
 mod clients;
+mod left;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use raft_types::current::{Feature, Outcome};
 
 pub use account::Account;
 pub use clients::ClientUsage;
+pub use left::BudgetLeft;
 
 use crate::metadata::Metadata;
 

@@ -166,6 +166,47 @@ async fn reads_prefer_the_cheapest_replica() {
 }
 
 #[tokio::test]
+async fn reads_spare_a_budget_unless_the_other_replica_costs_more() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("key", &bytes(1, 100_000)).await.unwrap();
+    limit(&world, 0, &[Resource::Egress], 1_000_000);
+    let account = world.attached.usage().account(&name(0));
+    account
+        .charge(cost(Operation::Get, 750_000), Purpose::Client)
+        .await
+        .unwrap();
+    world.get("key").await.unwrap();
+    assert_eq!([0, 1].map(|backend| client_gets(&world, backend)), [1, 1]);
+
+    world.change_policy(|policy| {
+        policy.budgets.entry(name(1)).or_default().price = Some(Price {
+            egress_gb: 0.09,
+            ..Price::default()
+        });
+    });
+    world.get("key").await.unwrap();
+    assert_eq!([0, 1].map(|backend| client_gets(&world, backend)), [2, 1]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn retries_leave_the_last_quarter_of_the_budgets_they_use() {
+    let world = World::new().await;
+    limit(&world, 0, &[Resource::Egress], 1_000_000);
+    let id = world.backends[0].id;
+    let read = cost(Operation::Get, 400_000);
+    assert!(world.attached.affords_retry(id, read));
+    let account = world.attached.usage().account(&name(0));
+    for _ in 0..2 {
+        account.charge(read, Purpose::Client).await.unwrap();
+        assert!(!world.attached.affords_retry(id, read));
+    }
+    assert!(account.left().is_in_last_quarter());
+    assert!(world.attached.affords_retry(id, cost(Operation::Put, 1)));
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn usage_is_reported_once_across_a_change_of_session() {
     let world = World::new().await;
     let (usage, month) = (

@@ -185,30 +185,27 @@ impl<'a> Findings<'a> {
         let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
         let mut at_quota = Vec::new();
         let mut below_quota = Vec::new();
-        for (id, row) in self
-            .facts
+        for backend in self
+            .service
             .backends
-            .iter()
-            .filter(|(_, row)| matches!(row.state, BackendState::Active | BackendState::Draining))
+            .survey_rows(self.view, &self.facts.backends)?
         {
-            let name = row.name.as_str();
-            let counters = queries::backend_counters(self.view, *id)?;
-            let used = counters.used();
-            let is_active = row.state == BackendState::Active;
-            match self.service.backends.quotas().limit(&row.name) {
-                _ if !is_active => {}
-                Some(quota) if used >= quota - quota / 20 => at_quota.push(name),
-                _ => below_quota.push(row.name.clone()),
+            let is_active = backend.row.state == BackendState::Active;
+            if !is_active && backend.row.state != BackendState::Draining {
+                continue;
             }
-            let Some(disk) = nodes
-                .iter()
-                .filter_map(|node| node.disks.get(name))
-                .min_by_key(|disk| disk.usable)
-            else {
+            let backend = backend.with_reports(nodes.iter().copied());
+            let name = backend.row.name.as_str();
+            if is_active && backend.is_near_quota(0) {
+                at_quota.push(name.to_owned());
+            } else if is_active {
+                below_quota.push(backend.row.name.clone());
+            }
+            let Some(disk) = backend.disk else {
                 continue;
             };
-            let is_short = disk.is_short(counters.garbage_bytes);
-            if is_active && (is_short || disk.is_low(used)) {
+            let is_short = backend.is_disk_short();
+            if is_active && (is_short || backend.is_disk_low()) {
                 let effect = if is_short {
                     ". Until then, deleted data is freed within a minute while backups succeed, and no backup can restore it"
                 } else {
@@ -227,7 +224,7 @@ impl<'a> Findings<'a> {
             }
             let mut usage = DiskUsage::default();
             usage.backend = name.to_owned();
-            usage.used_bytes = used;
+            usage.used_bytes = backend.used();
             usage.usable_bytes = disk.usable;
             usage.reserve_bytes = disk.reserve;
             self.health.disks.push(usage);

@@ -99,24 +99,19 @@ impl Relief {
     /// The usable backends, those with the most space first.
     fn spaces(&mut self, shared: &Shared, view: &View) -> Result<Vec<Space>, Fault> {
         let mut spaces = Vec::new();
-        for (candidate, row) in shared.backends.survey(view)? {
-            let backend = candidate.backend;
-            // Otherwise a stalled upload would cost history by its declared length.
-            let preallocated = shared.backends.capacity.load().preallocated(backend);
-            let capacity = candidate.quota.unwrap_or(u64::MAX).saturating_add(preallocated);
-            let quota = shared.backends.quotas().limit(&row.name).unwrap_or(u64::MAX);
-            let seen = (capacity.min(quota), Instant::now());
+        for surveyed in shared.backends.survey(view)? {
+            let backend = surveyed.id;
+            let seen = (surveyed.capacity().unwrap_or(u64::MAX), Instant::now());
             let peak = self.capacities.entry(backend).or_insert(seen);
             if seen.0 >= peak.0 || peak.1.elapsed() > REPORT_LAG {
                 *peak = seen;
             }
-            let garbage = queries::backend_counters(view, backend)?.garbage_bytes;
-            if shared.backends.is_usable(backend) {
+            if surveyed.condition.is_reachable() {
                 spaces.push(Space {
                     backend,
                     capacity: peak.0,
-                    kept: candidate.used.saturating_sub(garbage),
-                    garbage,
+                    kept: surveyed.kept(),
+                    garbage: surveyed.reclaimable(),
                 });
             }
         }

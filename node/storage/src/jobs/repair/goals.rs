@@ -11,7 +11,7 @@ use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{BackendRecord, BackendState, BucketRecord, StorageClass};
 use raft_types::{BackendId, BackendName, BucketId};
 
-use crate::replicas::{Backends, StoragePolicy, spans_domains};
+use crate::replicas::{BackendView, Backends, StoragePolicy, spans_domains};
 
 /// The goals that repair would pursue under `settings`.
 ///
@@ -25,10 +25,13 @@ pub(super) fn goals_for(
     backends: &Backends,
     view: &View,
     settings: &StoragePolicy,
-    survey: Vec<(Candidate, BackendRecord)>,
+    survey: Vec<BackendView>,
     is_backed_off: impl Fn(BackendId) -> bool,
 ) -> Result<Goals, Fault> {
-    let (mut candidates, rows): (Vec<_>, Vec<_>) = survey.into_iter().unzip();
+    let (mut candidates, rows): (Vec<_>, Vec<_>) = survey
+        .into_iter()
+        .map(|backend| (backend.candidate(), backend.row))
+        .unzip();
     // A preview passes settings that are not in effect yet.
     for (candidate, row) in candidates.iter_mut().zip(&rows) {
         candidate.domain = settings

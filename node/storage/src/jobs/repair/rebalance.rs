@@ -10,12 +10,12 @@ use node_backend::Operation;
 use node_backend::meter::cost;
 use node_common::{MaintenanceSettings, names};
 use node_planner::repair::{Balance, Lane, Load, Move};
-use node_planner::{Availability, Candidate, RoutingStrategy};
+use node_planner::{Availability, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::BackendId;
 use raft_types::current::Feature;
-use raft_types::records::{BackendRecord, BackendState, Counts};
+use raft_types::records::Counts;
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
@@ -25,7 +25,7 @@ use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
 use crate::jobs::{JobError, JobId, Pass, Progress, Shared};
-use crate::replicas::Backends;
+use crate::replicas::{BackendView, Backends};
 
 /// How often the position is saved while nothing moves.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -45,19 +45,14 @@ impl RebalancePlan {
     pub fn new(backends: &Backends, tables: &View) -> Result<Self, Fault> {
         let policy = backends.policy();
         let mut survey = backends.survey(tables)?;
-        survey.sort_by_key(|(candidate, _)| candidate.rank);
-        let mut bytes = 0_u64;
-        let mut replicas = 0_u64;
-        for (candidate, _) in &survey {
-            let counters = queries::backend_counters(tables, candidate.backend)?;
-            bytes += counters.stored_bytes;
-            replicas += counters.replicas;
-        }
-        let names = survey.iter().map(|(_, row)| row.name.clone()).collect();
+        survey.sort_by_key(|view| view.candidate().rank);
+        let bytes: u64 = survey.iter().map(|view| view.counters.stored_bytes).sum();
+        let replicas: u64 = survey.iter().map(|view| view.counters.replicas).sum();
+        let names = survey.iter().map(|view| view.row.name.clone()).collect();
         let has_classes = queries::has_feature(tables, Feature::ErasureCoding)?;
         let mut groups = Vec::new();
         for tier in tiers(&policy, names, has_classes) {
-            groups.push(balance_of(&tier, &survey, backends, tables)?);
+            groups.push(balance_of(&tier, &survey, backends));
         }
         Ok(Self {
             balance: Balance::of_groups(groups),
@@ -67,21 +62,19 @@ impl RebalancePlan {
     }
 }
 
-fn balance_of(
-    tier: &Tier,
-    survey: &[(Candidate, BackendRecord)],
-    backends: &Backends,
-    tables: &View,
-) -> Result<Balance, Fault> {
+fn balance_of(tier: &Tier, survey: &[BackendView], backends: &Backends) -> Balance {
     let mut loads = Vec::new();
     let mut bytes = 0_u64;
     let mut uses_capacity = false;
-    for (candidate, row) in survey.iter().filter(|(_, row)| tier.backends.contains(&row.name)) {
-        let stored = queries::backend_counters(tables, candidate.backend)?.stored_bytes;
+    for view in survey
+        .iter()
+        .filter(|view| tier.backends.contains(&view.row.name))
+    {
+        let candidate = view.candidate();
+        let stored = view.counters.stored_bytes;
         bytes += stored;
-        if row.state == BackendState::Active && !row.cordoned && candidate.availability != Availability::Down
-        {
-            uses_capacity |= candidate.quota != backends.quotas().limit(&row.name);
+        if view.is_open() && candidate.availability != Availability::Down {
+            uses_capacity |= candidate.quota != view.quota;
             loads.push(Load {
                 backend: candidate.backend,
                 stored,
@@ -101,7 +94,7 @@ fn balance_of(
     if uses_capacity && strategy == RoutingStrategy::Spread && fullest > 0.0 {
         balance.imbalance /= fullest;
     }
-    Ok(balance)
+    balance
 }
 
 #[derive(Debug)]
@@ -256,12 +249,14 @@ impl Rebalance {
 
     /// A requested run may use what is left of the budgets, a scheduled one only the housekeeping share.
     fn affords(&self, step: Move, stored: u64, requested: bool, pass: &Pass) -> bool {
-        let share = if requested {
-            1.0
-        } else {
-            self.settings().housekeeping_share
+        let backends = &self.shared.backends;
+        let affords = |backend: BackendId, cost: Counts| {
+            if requested {
+                backends.affords(backend, cost)
+            } else {
+                backends.affords_housekeeping(backend, cost)
+            }
         };
-        let affords = |backend: BackendId, cost: Counts| self.shared.affords(backend, cost, share);
         let write = cost(Operation::Put, stored) + cost(Operation::Head, 0);
         let is_affordable = affords(step.from, cost(Operation::Get, stored)) && affords(step.to, write);
         if !is_affordable {

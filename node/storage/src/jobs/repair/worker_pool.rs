@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use node_backend::meter::housekeeping;
 use node_common::ReplicationSettings;
-use node_planner::Candidate;
 use node_planner::repair::{Batch, Findings, Goals, Hold, Lane, Move, Obstacle};
 use parking_lot::Mutex;
 use raft::StatePosition;
@@ -14,7 +13,6 @@ use raft::View;
 use raft_machine::Fault;
 use raft_machine::RecoveryHold;
 use raft_trace::Instrument;
-use raft_types::records::BackendRecord;
 use raft_types::{BackendId, BlobId};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
@@ -28,6 +26,7 @@ use super::task::RepairTask;
 use super::urgent::UrgentWork;
 use crate::jobs::holds_drain;
 use crate::jobs::{JobId, Pass, Shared};
+use crate::replicas::BackendView;
 
 /// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
 const TASKS_PER_TRANSFER: usize = 4;
@@ -105,17 +104,21 @@ impl Context {
     /// The policies without the free space of disks, so that a write does not count as a change of policy.
     pub(super) fn comparable_policies(&self) -> Result<Goals, Fault> {
         let view = self.shared.metadata.local();
-        self.policies_for(&view, self.shared.backends.survey_by_quota(&view)?)
+        let mut survey = self.shared.backends.survey(&view)?;
+        for backend in &mut survey {
+            backend.disk = None;
+        }
+        self.policies_for(&view, survey)
     }
 
-    fn policies_for(&self, view: &View, survey: Vec<(Candidate, BackendRecord)>) -> Result<Goals, Fault> {
+    fn policies_for(&self, view: &View, survey: Vec<BackendView>) -> Result<Goals, Fault> {
         let backends = &self.shared.backends;
         let now = Instant::now();
         let is_backed_off = |backend| self.targets.lock().obstacle(backend, now).is_some();
         // One hold covers every job that repairs or moves replicas, because they share the planner.
         let drained = RecoveryHold::on(view, JobId::Replicate.name())?.map(|hold| {
-            let drained = survey.iter().filter(|(_, row)| !holds_drain(&hold, row));
-            drained.map(|(candidate, _)| candidate.backend).collect()
+            let drained = survey.iter().filter(|backend| !holds_drain(&hold, &backend.row));
+            drained.map(|backend| backend.id).collect()
         });
         let mut goals = goals_for(backends, view, &backends.policy(), survey, is_backed_off)?;
         if let Some(drained) = drained {

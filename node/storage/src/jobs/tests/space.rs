@@ -7,6 +7,7 @@ use raft_machine::queries;
 
 use crate::jobs::{JobTimes, RebalancePlan};
 use crate::node_report::{About, DiskSpace};
+use crate::replicas::BackupSizes;
 use crate::testing::{Options, World, bytes};
 
 const GIB: u64 = 1 << 30;
@@ -34,6 +35,7 @@ fn report(world: &World, usable: &[u64]) {
                 preallocated: 0,
                 usable,
                 reserve: 1000,
+                total: usable.saturating_add(GIB),
             },
         )
     });
@@ -124,5 +126,30 @@ async fn pressure_shortens_the_retention_of_garbage_but_respects_reads() {
     assert_eq!(horizon(0).index, horizon(1).index);
     drop(read);
     world.jobs.set_times(times);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn the_view_accounts_for_a_whole_disk() {
+    let world = world(RoutingStrategy::Pack).await;
+    assert_eq!(put(&world, 2).await, [2, 0]);
+    report(&world, &[GIB]);
+    for (backend, size) in [(0, 700), (1, 300)] {
+        let listed = [(world.backends[backend].id, size)].into();
+        let command = BackupSizes::update(&world.metadata.local(), &listed).unwrap();
+        world.metadata.execute(command.unwrap()).await.unwrap();
+        assert!(
+            BackupSizes::update(&world.metadata.local(), &listed)
+                .unwrap()
+                .is_none()
+        );
+    }
+    let survey = world.attached.survey(&world.metadata.local()).unwrap();
+    let disk = survey[0].split(&world.metadata.local()).unwrap();
+    assert!(disk.stored >= 10_000);
+    assert_eq!((disk.backups, disk.free), (700, Some(GIB)));
+    assert_eq!(disk.stored + disk.garbage + disk.backups + disk.other, GIB);
+    let provider = survey[1].split(&world.metadata.local()).unwrap();
+    assert_eq!((provider.backups, provider.free, provider.other), (300, None, 0));
     world.finish().await;
 }

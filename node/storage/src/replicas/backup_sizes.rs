@@ -1,0 +1,62 @@
+//! The size of the automatic backups on each backend. The leader lists them, and a row in `jobs` tells the other nodes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use prost::Message;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::BackendId;
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::Command;
+use raft_types::limits::JOB_FIELD;
+
+const ROW: &str = "backup-sizes";
+
+/// The longest encoding of one backend's entry.
+const ENTRY_BYTES: usize = 19;
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[doc(hidden)]
+pub struct BackupSizes {
+    #[prost(btree_map = "uint32, uint64", tag = "1")]
+    by_backend: BTreeMap<u32, u64>,
+}
+
+impl BackupSizes {
+    pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        Ok(Self::decode(queries::job(tables, ROW)?.cursor).unwrap_or_default())
+    }
+
+    pub fn on(&self, backend: BackendId) -> u64 {
+        self.by_backend.get(&backend.0).copied().unwrap_or(0)
+    }
+
+    /// The command that records these sizes, unless they are known. Other backends keep theirs. If the row cannot hold
+    /// all sizes, the smallest are left out.
+    pub fn update(
+        tables: &impl ReadTables,
+        listed: &BTreeMap<BackendId, u64>,
+    ) -> Result<Option<Command>, Fault> {
+        let known = Self::read(tables)?;
+        let mut sizes = Vec::new();
+        for (id, row) in queries::backends(tables)? {
+            let size = listed.get(&id).copied().unwrap_or_else(|| known.on(id));
+            if size > 0 && row.state.takes_replicas() {
+                sizes.push((id.0, size));
+            }
+        }
+        sizes.sort_by_key(|(_, size)| Reverse(*size));
+        let updated = Self {
+            by_backend: sizes.into_iter().take(JOB_FIELD / ENTRY_BYTES).collect(),
+        };
+        if updated == known {
+            return Ok(None);
+        }
+        let from = queries::job(tables, ROW)?.cursor;
+        let to = updated.encode_to_vec().into();
+        Ok(Some(Command::ControlJob(ControlJob {
+            job: ROW.to_owned(),
+            change: JobChange::MoveCursor(MoveCursor { from, to }),
+        })))
+    }
+}
