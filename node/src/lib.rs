@@ -19,6 +19,11 @@
 //!
 //! Items and crates that rustdoc hides are not API, although they are `pub`: any release may change them.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 pub mod assembly;
 pub mod cli;
 mod compat;

@@ -6,6 +6,11 @@
 //!
 //! `raft-state-size fill OBJECTS DATA_DIR LISTINGS` instead adds such objects to a stopped node; see [`fill`].
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "benchmarks may read the machine's clocks"
+)]
+
 mod fill;
 mod short_blobs;
 

@@ -2,6 +2,11 @@
 //!
 //! `cargo run --release -p raft --example propose_bench [SECONDS] [DIRECTORY]`
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "benchmarks may read the machine's clocks"
+)]
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

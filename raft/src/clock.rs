@@ -6,55 +6,20 @@
 //! [`ClockVerdict`].
 
 mod comparison;
-mod fake;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raft_types::MillisUtc;
 
 pub(crate) use comparison::PeerClocks;
-pub use fake::FakeClock;
+pub(crate) use raft_time::inherited;
+pub use raft_time::{Clock, FakeClock, SystemClock};
 
 /// How far a clock may be off the others before it is not trusted, and how far it may jump against
 /// the monotonic clock before that is reported.
 pub const TOLERANCE: Duration = Duration::from_secs(2);
-
-/// Tells the time.
-pub trait Clock: Send + Sync + 'static {
-    /// Milliseconds since 1970, as far as this node knows. May jump either way.
-    fn now(&self) -> MillisUtc;
-
-    /// Whether all nodes read this same clock, as in a test. Comparing it with theirs would take its jumps for skew.
-    #[doc(hidden)]
-    fn is_shared(&self) -> bool {
-        false
-    }
-}
-
-/// The machine's clock.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct SystemClock;
-
-impl Clock for SystemClock {
-    fn now(&self) -> MillisUtc {
-        FakeClock::installed().map_or_else(system_time, |fake| fake.now())
-    }
-}
-
-fn system_time() -> MillisUtc {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    MillisUtc(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
-/// The calling thread's [`SystemClock`], for use on other threads.
-pub(crate) fn inherited() -> Arc<dyn Clock> {
-    match FakeClock::installed() {
-        Some(fake) => Arc::new(fake::Shared(fake)),
-        None => Arc::new(SystemClock),
-    }
-}
 
 /// What a comparison of clocks says about this node's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,7 +91,7 @@ impl Stamper {
     pub(crate) fn stamp(&self) -> MillisUtc {
         let mut last = self.last.lock();
         let now = self.clock.clock.now();
-        last.watch_for_jumps(now, Instant::now());
+        last.watch_for_jumps(now, raft_time::monotonic());
         if self.clock.others.verdict(now).is_trusted() {
             last.stamped = last.stamped.max(now);
         }

@@ -35,6 +35,11 @@
 //! `node-storage`. Every fsync is listed in the documentation of `directory`, `log`, `state` or `snapshot`, and a
 //! failed fsync is never retried.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 pub mod failpoint;
 
 mod clock;

@@ -1,6 +1,11 @@
 //! Benchmarks request authentication and body decoding.
 //!
 //! Run with `cargo run --release -p api --example wire_bench`. Prints one table and takes about 20 seconds.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "benchmarks may read the machine's clocks"
+)]
 #![expect(clippy::print_stdout, reason = "the table is the program's answer")]
 #![expect(clippy::unwrap_used, reason = "a benchmark ends where its input is wrong")]
 

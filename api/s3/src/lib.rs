@@ -9,6 +9,11 @@
 //!                                                           └▶ s3::body ─┘ verified while it streams
 //! ```
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 pub mod documents;
 pub mod port;
 pub mod s3;

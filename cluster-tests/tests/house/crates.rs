@@ -15,18 +15,20 @@ const KIT: &str = "cluster-tests-kit";
 /// For each crate of the workspace, the crates of the workspace that it may import.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
+    ("raft-time", &["raft-types"]),
     ("raft-trace", &[]),
     ("raft-machine", &["raft-types"]),
-    ("raft", &["raft-trace", "raft-types", "raft-machine"]),
-    ("api-s3", &["raft-trace", "raft-types"]),
+    ("raft", &["raft-time", "raft-trace", "raft-types", "raft-machine"]),
+    ("api-s3", &["raft-time", "raft-trace", "raft-types"]),
     ("api-admin", &["raft-types"]),
     ("api", &["api-admin", "api-s3"]),
     ("node-crypto", &["raft-types"]),
-    ("node-backend", &["raft-trace", "raft-types"]),
+    ("node-backend", &["raft-time", "raft-trace", "raft-types"]),
     ("node-planner", &["raft-types", "raft-machine"]),
     (
         "node-proxy",
         &[
+            "raft-time",
             "raft-trace",
             "api-s3",
             "node-backend",
@@ -34,10 +36,14 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-crypto",
         ],
     ),
-    ("node-common", &["raft-types", "node-backend", "node-planner"]),
+    (
+        "node-common",
+        &["raft-time", "raft-types", "node-backend", "node-planner"],
+    ),
     (
         "node-config",
         &[
+            "raft-time",
             "raft-types",
             "api-s3",
             "node-backend",
@@ -51,6 +57,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "api-admin",
             "raft",
+            "raft-time",
             "raft-trace",
             "raft-types",
             "api-s3",
@@ -63,6 +70,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-storage",
         &[
             "raft",
+            "raft-time",
             "raft-trace",
             "raft-types",
             "raft-machine",
@@ -123,6 +131,7 @@ const LOWER: &[&str] = &[
     "api-s3",
     "raft",
     "raft-machine",
+    "raft-time",
     "raft-trace",
     "raft-types",
     "node-backend",

@@ -1,6 +1,6 @@
 //! `backends probe`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api_admin::port::{Admin, Error, Probe};
 use node_backend::capabilities::{CreateSupport, ListOrder};
@@ -27,8 +27,8 @@ impl AdminService {
             .backends
             .iter()
             .any(|listed| listed.name.as_str() == name);
-        let deadline = Instant::now() + ATTACH_WAIT;
-        while is_listed && find().is_none() && Instant::now() < deadline {
+        let deadline = raft_time::monotonic() + ATTACH_WAIT;
+        while is_listed && find().is_none() && raft_time::monotonic() < deadline {
             tokio::time::sleep(crate::LOOK_EVERY).await;
         }
         let Some(attached) = find() else {

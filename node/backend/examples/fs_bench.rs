@@ -6,6 +6,10 @@
 //!
 //! The directory must be empty or missing. The benchmark removes its files at the end.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "benchmarks may read the machine's clocks"
+)]
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 
 use std::error::Error;

@@ -31,6 +31,11 @@
 //! A decorator holds its inner backend by value (`Limit<FsBackend>`) or shared (`Limit<Arc<dyn Backend>>`):
 //! `Arc<dyn Backend>` also implements [`Backend`].
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 pub mod backoff;
 pub mod body;
 pub mod breaker;

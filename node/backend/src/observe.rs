@@ -8,6 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures_util::Stream;
 use metrics::{Counter, Histogram};
+use raft_time::Age as _;
 use raft_trace::{Instrument, Span};
 use raft_types::BackendName;
 
@@ -107,7 +108,7 @@ impl<B: Backend> Observe<B> {
                 s3o.backend.name = self.meters.backend.as_str(),
             ),
         };
-        let started = Instant::now();
+        let started = raft_time::monotonic();
         let answer = reply.instrument(running.span.clone()).await;
         self.meters.took(operation, started);
         (running, answer)
@@ -165,7 +166,7 @@ impl Meters {
                 "operation" => operation.label(),
             )
         });
-        histogram.record(started.elapsed());
+        histogram.record(started.age());
     }
 
     fn stored(&self, bytes: u64) {

@@ -210,7 +210,7 @@ impl Transport {
         let ending = Ending::of(
             "your admin certificate",
             until,
-            rustls::pki_types::UnixTime::now(),
+            rustls::pki_types::UnixTime::since_unix_epoch(raft_time::since_epoch()),
         )?;
         Some(format!(
             "{ending}; renew it with `holdfast admin cluster renew-certificate`"

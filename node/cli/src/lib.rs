@@ -4,6 +4,10 @@
 //!
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
 #![doc(hidden)]
 
 mod backends;

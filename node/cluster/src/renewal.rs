@@ -69,7 +69,7 @@ impl Renewal {
         loop {
             sleep(delay).await;
             delay = (2 * delay).min(LONGEST_DELAY);
-            if tls.expiry().own > rustls::pki_types::UnixTime::now().as_secs() + RENEW_WITHIN.as_secs() {
+            if tls.expiry().own > raft_time::since_epoch().as_secs() + RENEW_WITHIN.as_secs() {
                 continue;
             }
             match self.renew(&tls).await {

@@ -1,6 +1,8 @@
 //! The duration metrics of encryption and decryption.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use raft_time::Age as _;
 
 use crate::names;
 
@@ -31,9 +33,9 @@ impl CipherTime {
 
     /// Runs `work` and adds its duration.
     pub fn measure<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         let result = work();
-        self.spent += began.elapsed();
+        self.spent += began.age();
         result
     }
 }

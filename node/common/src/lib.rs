@@ -1,6 +1,11 @@
 //! Definitions that the configuration, server and storage crates share, so that storage depends on neither of the
 //! other two: metric names, fatal errors and the settings that storage applies.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 pub mod audit;
 mod automation;
 mod budget;

@@ -18,6 +18,11 @@
 //! split into node-local and cluster-wide parts. [`reference_page`] generates
 //! `docs/reference/configuration.md`.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 mod build;
 mod compat;
 mod load;

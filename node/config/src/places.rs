@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::problem::{Problem, Problems, Warning};
 use crate::settings::cluster::ClusterSettings;
@@ -44,9 +44,9 @@ impl Places {
                 BackendKind::S3(_) | BackendKind::Memory | BackendKind::Node { .. } => found.usable += 1,
             }
         }
-        let until = Instant::now() + PATIENCE;
+        let until = raft_time::monotonic() + PATIENCE;
         for (index, path, answer) in asked {
-            let left = until.saturating_duration_since(Instant::now());
+            let left = until.saturating_duration_since(raft_time::monotonic());
             found.judge(
                 format!("backends[{index}].path"),
                 path,

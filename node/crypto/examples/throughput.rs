@@ -1,5 +1,9 @@
 //! Single-core benchmark of the blob format: `cargo run --release -p node-crypto --example throughput`.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "benchmarks may read the machine's clocks"
+)]
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 use std::error::Error;

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use raft_time::Age as _;
+
 /// After this many failures in a row the provider counts as down, until a request succeeds or for `DOWN_FOR`.
 const FAILURES: usize = 5;
 const DOWN_FOR: Duration = Duration::from_secs(15);
@@ -44,14 +46,14 @@ impl Health {
             Outcome::ServerError(path) => Some(path),
             Outcome::NoResponse | Outcome::BadCredentials => None,
         };
-        self.last_failure = Some(Instant::now());
+        self.last_failure = Some(raft_time::monotonic());
         if self.failures.len() < FAILURES && (path.is_none() || !self.failures.contains(&path)) {
             self.failures.push(path);
         }
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.failures.len() == FAILURES && self.last_failure.is_some_and(|last| last.elapsed() < DOWN_FOR)
+        self.failures.len() == FAILURES && self.last_failure.is_some_and(|last| last.age() < DOWN_FOR)
     }
 }
 

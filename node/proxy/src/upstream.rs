@@ -18,6 +18,7 @@ use node_common::chain;
 use node_common::names::BACKEND_METRICS;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use raft_time::Age as _;
 use raft_trace::Instrument;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -193,7 +194,7 @@ impl Upstream {
         let status = if failure.is_some() { "error" } else { "success" };
         metrics::counter!(BACKEND_METRICS.requests, "backend" => NAME, "operation" => operation, "status" => status).increment(1);
         metrics::histogram!(BACKEND_METRICS.seconds, "backend" => NAME, "operation" => operation)
-            .record(began.elapsed());
+            .record(began.age());
         if let Some(reason) = failure {
             let labels = [
                 ("backend", NAME),
@@ -222,7 +223,7 @@ impl Provider for Upstream {
             s3o.backend.name = NAME
         );
         Box::pin(async move {
-            let began = Instant::now();
+            let began = raft_time::monotonic();
             let path = format!("{}/{}", request.bucket, request.key);
             let lists_buckets = request.bucket.is_empty();
             let response = self

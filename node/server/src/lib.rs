@@ -3,6 +3,11 @@
 //! This crate knows nothing of metadata, backends or S3 operations. [`supervisor::run`] runs anything that implements
 //! [`lifecycle::Assemble`].
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
+
 mod compat;
 pub mod http;
 pub mod lifecycle;

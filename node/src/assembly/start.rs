@@ -68,7 +68,7 @@ impl NodeAssembly {
             node: local,
             cluster: own,
         } = &config;
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         let (fatal, failed) = fatal();
         let administrator = Administrator::default();
         let mut admins = AdminServers::new(administrator.clone());

@@ -81,7 +81,7 @@ fn host_name(text: &str) -> Result<String, &'static str> {
 
 /// Runs a `pki` command and reports the created files on standard error.
 pub(super) fn pki(command: PkiCommand) -> Result<(), PkiError> {
-    let now = OffsetDateTime::now_utc();
+    let now = OffsetDateTime::from(raft_time::wall());
     match command {
         PkiCommand::Init(InitArgs { dir, cluster }) => init(&dir, &cluster, now),
         PkiCommand::Issue(arguments) => issue(arguments, now),

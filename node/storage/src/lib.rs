@@ -2,6 +2,10 @@
 //!
 //! Internal to the `node` crate, which wires these parts together. It is not a stable API.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
+)]
 #![allow(missing_docs, reason = "items are public only for the node crate")]
 
 mod bucket_lookup;

@@ -20,6 +20,7 @@ use raft::{
     SessionOptions, StateCopy, View,
 };
 use raft_machine::Fault;
+use raft_time::Age as _;
 use raft_trace::{Instrument, Span};
 use raft_types::SessionId;
 use raft_types::current::{Command, Outcome};
@@ -179,7 +180,7 @@ impl Metadata {
         stale: Option<(Duration, Operation)>,
     ) -> Option<RequestView> {
         let (max, operation) = stale?;
-        let staleness = Some(self.quorum.lock().confirmed?.elapsed()).filter(|age| *age <= max)?;
+        let staleness = Some(self.quorum.lock().confirmed?.age()).filter(|age| *age <= max)?;
         metrics::counter!(node_common::names::DEGRADED_READS, "operation" => operation.name()).increment(1);
         Some(RequestView {
             staleness: Some(staleness),
@@ -191,7 +192,7 @@ impl Metadata {
     /// succeeded since then.
     pub async fn recent_view(&self, max_age: Duration) -> Result<RequestView, Error> {
         let confirmed = self.quorum.lock().confirmed;
-        if confirmed.is_some_and(|confirmed| confirmed.elapsed() <= max_age) {
+        if confirmed.is_some_and(|confirmed| confirmed.age() <= max_age) {
             return Ok(self.unconfirmed_view());
         }
         self.view(self.barrier()).await
@@ -199,7 +200,7 @@ impl Metadata {
 
     /// Whether a linearizable read is answered within `limit`.
     pub async fn can_serve_reads(&self, limit: Duration) -> bool {
-        let started = Instant::now();
+        let started = raft_time::monotonic();
         let is_answered = matches!(timeout(limit, self.handle.read()).await, Ok(Ok(_)));
         let mut quorum = self.quorum.lock();
         quorum.is_lost = !is_answered;

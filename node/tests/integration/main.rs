@@ -1,5 +1,6 @@
 //! Tests of the `holdfast` binary and of the documents that describe it.
 
+#![allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

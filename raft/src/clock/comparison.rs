@@ -149,7 +149,7 @@ impl PeerClocks {
 
 impl ClockComparison for PeerClocks {
     fn verdict(&self, own: MillisUtc) -> ClockVerdict {
-        self.judge(own, Instant::now())
+        self.judge(own, raft_time::monotonic())
     }
 }
 

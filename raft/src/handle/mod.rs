@@ -320,7 +320,7 @@ impl MetadataHandle {
     /// The latest report of each session that this node received as the leader.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
-        self.shared.reports.all(Instant::now())
+        self.shared.reports.all(raft_time::monotonic())
     }
 
     /// Sets the sessions that are known to be able to serve requests. After the first call, this node promotes only
@@ -339,7 +339,7 @@ impl MetadataHandle {
         let applied = self.shared.state.applied_index();
         self.shared
             .reports
-            .take(session, content, Instant::now(), applied);
+            .take(session, content, raft_time::monotonic(), applied);
     }
 
     /// Subscribes to hints about commands applied on this node. A slow subscriber loses the oldest, and installing a

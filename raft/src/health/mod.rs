@@ -68,7 +68,7 @@ impl Health {
                 checksum: None,
                 was_resumed: false,
                 is_last_resort: false,
-                last_tick: Instant::now(),
+                last_tick: raft_time::monotonic(),
             }),
         })
     }

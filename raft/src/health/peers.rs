@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use raft_time::Age as _;
 
 use crate::consensus::RaftId;
 use crate::network::wire::{self, HealthReport, LinkReport, Stage, StateChecksum};
@@ -50,7 +51,7 @@ impl Peer {
     }
 
     pub(crate) fn note_response(&mut self, round_trip: Duration) {
-        self.responded = Instant::now();
+        self.responded = raft_time::monotonic();
         self.round_trips.truncate(ROUND_TRIPS - 1);
         self.round_trips.push_front(round_trip);
     }
@@ -68,7 +69,7 @@ impl Peers {
             by_id: BTreeMap::new(),
             names: BTreeMap::new(),
             voters: BTreeSet::new(),
-            last_boot: Instant::now(),
+            last_boot: raft_time::monotonic(),
         }
     }
 
@@ -81,7 +82,7 @@ impl Peers {
             report: HealthReport::default(),
             heard: None,
             covered: None,
-            responded: Instant::now(),
+            responded: raft_time::monotonic(),
             round_trips: VecDeque::new(),
             alive_since: None,
             differs: false,
@@ -106,10 +107,8 @@ impl Peers {
 
     /// The peer, if its report is recent.
     pub(crate) fn fresh(&self, id: RaftId) -> Option<&Peer> {
-        self.get(id).filter(|peer| {
-            peer.heard
-                .is_some_and(|heard| heard.elapsed() < self.timing.call())
-        })
+        self.get(id)
+            .filter(|peer| peer.heard.is_some_and(|heard| heard.age() < self.timing.call()))
     }
 
     pub(crate) fn all_fresh(&self) -> impl Iterator<Item = (RaftId, &Peer)> {
@@ -136,7 +135,7 @@ impl Peers {
                 .copied();
         }
         let peer = self.get(to)?;
-        let silent = peer.responded.elapsed();
+        let silent = peer.responded.age();
         let round_trip = peer
             .round_trips
             .iter()
@@ -158,7 +157,7 @@ impl Peers {
             let is_alive =
                 self.fresh(id).is_some() || self.names.keys().any(|from| self.is_up(*from, id) == Some(true));
             let since = &mut self.entry(id).alive_since;
-            *since = is_alive.then(|| since.unwrap_or_else(Instant::now));
+            *since = is_alive.then(|| since.unwrap_or_else(raft_time::monotonic));
         }
     }
 

@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Instant;
 
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex};
+use raft_time::Age as _;
 use tokio::sync::oneshot;
 
 use crate::consensus::TypeConfig;
@@ -134,13 +134,13 @@ impl Worker {
         // Swapped with the queue's, so that neither allocates once they have grown.
         let mut batch = Vec::new();
         while self.take(&mut batch) {
-            let started = Instant::now();
+            let started = raft_time::monotonic();
             let result = match failpoint::reach_blocking(&["cp_s2"]) {
                 Verdict::Pass => sync(),
                 Verdict::Fail => Err("sync failure injected by a test".to_owned()),
             };
             self.metrics.syncs.increment(1);
-            self.metrics.sync_seconds.record(started.elapsed());
+            self.metrics.sync_seconds.record(started.age());
             // Below 2^52 in any case.
             self.metrics.writes_per_sync.record(batch.len() as f64);
             if let Err(message) = &result {

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft_time::Age as _;
 
 use crate::torn_tail::SyncMark;
 
@@ -52,23 +53,23 @@ impl Progress {
     /// [`sync`](Self::sync) for the flusher, which also tracks the synced index and the time.
     pub(super) fn timed_sync<E>(&self, sync: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let index = self.written_index.load(Ordering::Acquire);
-        let started = Instant::now();
+        let started = raft_time::monotonic();
         self.times.lock().running_since = Some(started);
         self.sync(sync)?;
         self.synced_index.store(index, Ordering::Release);
         let mut times = self.times.lock();
         times.running_since = None;
         times.recent.rotate_right(1);
-        times.recent[0] = Some((Instant::now(), started.elapsed()));
+        times.recent[0] = Some((raft_time::monotonic(), started.age()));
         Ok(())
     }
 
     /// The time of the fastest recent sync, or of one that has stalled.
     pub(super) fn sync_time(&self) -> Duration {
         let times = self.times.lock();
-        let running = times.running_since.map(|since| since.elapsed());
+        let running = times.running_since.map(|since| since.age());
         let recent = times.recent.map(|sync| {
-            sync.filter(|(end, _)| end.elapsed() < TIMES_KEPT)
+            sync.filter(|(end, _)| end.age() < TIMES_KEPT)
                 .map(|(_, time)| time)
         });
         let finished = recent.into_iter().flatten();

@@ -4,8 +4,9 @@
 //! damaged blocks that no request has touched.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use raft_time::Age as _;
 use tokio::time::sleep;
 
 use super::tasks::INTERVAL;
@@ -20,16 +21,16 @@ const AFTER_BOOT: Duration = Duration::from_secs(60);
 /// Appends the entries while this node leads.
 pub(super) async fn request(handle: MetadataHandle) {
     let shared = handle.shared();
-    let mut last = Instant::now();
+    let mut last = raft_time::monotonic();
     let mut checked_boot = None;
     loop {
         sleep(INTERVAL).await;
         let boot = shared.health.known.lock().peers.last_boot;
-        let is_after_boot = checked_boot != Some(boot) && boot.elapsed() >= AFTER_BOOT;
-        if !is_after_boot && last.elapsed() < shared.health.timing.digest_interval {
+        let is_after_boot = checked_boot != Some(boot) && boot.age() >= AFTER_BOOT;
+        if !is_after_boot && last.age() < shared.health.timing.digest_interval {
             continue;
         }
-        last = Instant::now();
+        last = raft_time::monotonic();
         checked_boot = Some(boot);
         if shared.leads_with_quorum() && shared.has_peers() {
             let entry = Proposal(CommandBatch::default().to_bytes());

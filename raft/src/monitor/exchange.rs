@@ -1,9 +1,8 @@
 //! Sends probes, responds to them, and evaluates the reports.
 
-use std::time::Instant;
-
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_time::Age as _;
 use raft_types::NodeId;
 use tonic::{Code, Status};
 
@@ -49,7 +48,7 @@ impl Shared {
             header: Some(header),
             report: Some(self.report_for(peer).await),
         };
-        let sent = Instant::now();
+        let sent = raft_time::monotonic();
         let report = match within(self.health.timing.call(), link.probe(request)).await {
             // An earlier release.
             Err(CallFailed::Status(status)) if status.code() == Code::Unimplemented => {
@@ -59,7 +58,7 @@ impl Shared {
         };
         {
             let mut known = self.health.known.lock();
-            known.peers.entry(peer).note_response(sent.elapsed());
+            known.peers.entry(peer).note_response(sent.age());
             known.advance_watermark(peer, &report);
         }
         self.evaluate(peer, report).await;
@@ -145,7 +144,7 @@ impl Shared {
             known.record.diverged.extend(is_diverged.then_some(id));
         }
 
-        let now = Instant::now();
+        let now = raft_time::monotonic();
         let peer = known.peers.entry(id);
         let earlier_boot = peer.nonce();
         peer.report = report;

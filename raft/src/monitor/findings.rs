@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use raft_time::Age as _;
+
 use crate::consensus::RaftId;
 use crate::handle::Shared;
 use crate::health::peers::{Peers, mismatch};
@@ -66,7 +68,7 @@ impl Shared {
             None => {}
         }
         let known = self.health.known.lock();
-        let blocked = known.last_tick.elapsed();
+        let blocked = known.last_tick.age();
         if self.reach.is_some() && blocked > LASTING {
             problems.push(format!(
                 "the disk of its data directory hangs: its Raft thread has been blocked for {} s",
@@ -128,7 +130,7 @@ fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Opti
         });
     }
     let running = if to == peers.own { from } else { to };
-    if link.silent_millis < millis(LASTING) || peers.get(running)?.alive_since?.elapsed() < LASTING {
+    if link.silent_millis < millis(LASTING) || peers.get(running)?.alive_since?.age() < LASTING {
         return None;
     }
     let is_one_way = peers
@@ -207,7 +209,7 @@ impl MetadataHandle {
         let shared = self.shared();
         let offset = shared
             .clocks
-            .median_ahead(shared.clock.clock.now(), std::time::Instant::now());
+            .median_ahead(shared.clock.clock.now(), raft_time::monotonic());
         let offset = offset.filter(|_| shared.clock.verdict() == ClockVerdict::Off);
         Duration::from_millis(offset.map_or(0, i64::unsigned_abs))
     }

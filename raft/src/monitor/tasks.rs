@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_time::Age as _;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -65,7 +66,7 @@ impl Monitor {
         let shared = self.handle.shared();
         let membership = Arc::clone(&shared.raft.server_metrics().borrow_watched().membership_config);
         let mut known = shared.health.known.lock();
-        known.last_tick = Instant::now();
+        known.last_tick = raft_time::monotonic();
         known.peers.names = membership
             .nodes()
             .map(|(id, peer)| (*id, peer.name.clone()))
@@ -120,7 +121,7 @@ impl Monitor {
             self.hand_over_at = None;
             return;
         };
-        let now = Instant::now();
+        let now = raft_time::monotonic();
         if *self.hand_over_at.get_or_insert(now + HAND_OVER_AFTER) <= now {
             tracing::warn!(
                 target,
@@ -146,8 +147,8 @@ async fn keep_record(handle: MetadataHandle) {
         if health.abstains() {
             catch_up(&handle).await;
         }
-        if saved_at.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) && shared.has_peers() {
-            saved_at = Some(Instant::now());
+        if saved_at.is_none_or(|at| at.age() >= SAVE_INTERVAL) && shared.has_peers() {
+            saved_at = Some(raft_time::monotonic());
             if let Err(error) = health.save_async().await {
                 tracing::debug!(%error, "cannot save the watermarks");
             }

@@ -39,7 +39,7 @@ impl ClockGuard {
         loop {
             let verdict = self.clock.verdict();
             let now = self.clock.clock.now();
-            let ahead = self.clocks.median_ahead(now, std::time::Instant::now());
+            let ahead = self.clocks.median_ahead(now, raft_time::monotonic());
             metrics.offset.set(ahead.unwrap_or(0) as f64 / -1000.0);
             metrics.trusted.set(if verdict.is_trusted() { 1.0 } else { 0.0 });
             if verdict != said {
@@ -49,7 +49,7 @@ impl ClockGuard {
             pause = u32::saturating_sub(pause, 1);
             let leads = self.handle.leadership().borrow().role == Role::Leader;
             if verdict == ClockVerdict::Off && leads && pause == 0 {
-                let heirs = self.clocks.agreeing(now, std::time::Instant::now());
+                let heirs = self.clocks.agreeing(now, raft_time::monotonic());
                 if !self.hand_over(&heirs).await {
                     tracing::warn!(
                         "no voter with a synchronized clock can become leader; cluster time is not advancing"

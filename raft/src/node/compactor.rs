@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_time::Age as _;
 use raft_types::NodeId;
 
 use crate::compaction::{CompactionLimits, Facts, plan};
@@ -64,13 +65,13 @@ impl Compactor {
         if let Some(index) = snapshot
             && built.is_none_or(|(known, _)| known != index)
         {
-            *built = Some((index, Instant::now()));
+            *built = Some((index, raft_time::monotonic()));
         }
         let extent = self.log.extent();
         Facts {
             applied: self.state.applied_index(),
             snapshot,
-            snapshot_age: built.map(|(_, since)| since.elapsed()),
+            snapshot_age: built.map(|(_, since)| since.age()),
             purged: extent.purged,
             log_bytes: extent.bytes,
             bytes_since_snapshot: snapshot.map_or(extent.bytes, |index| self.log.bytes_after(index)),
@@ -88,7 +89,7 @@ impl Compactor {
             *leads_since = None;
             return Vec::new();
         };
-        let leads_for = leads_since.get_or_insert_with(Instant::now).elapsed();
+        let leads_for = leads_since.get_or_insert_with(raft_time::monotonic).age();
         let silent_for = |node: &RaftId| {
             let heard = metrics.heartbeat.as_ref()?.get(node)?.as_ref()?;
             Some(heard.elapsed())

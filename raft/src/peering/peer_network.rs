@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -157,11 +156,11 @@ impl PeerNetwork {
     /// Asks a peer who it is, and what its clock shows.
     pub(crate) async fn ask(&self, name: &NodeName) -> Result<Introduction, String> {
         let mut link = self.links.to(name, Lane::Control);
-        let asked = Instant::now();
+        let asked = raft_time::monotonic();
         let reply = within(HELLO_LIMIT, link.hello(self.hello.question())).await;
         let reply = reply.map_err(|error| error.to_string())?;
         self.clocks
-            .heard(name, MillisUtc(reply.clock), asked, Instant::now());
+            .heard(name, MillisUtc(reply.clock), asked, raft_time::monotonic());
         reply
             .try_into()
             .map_err(|error: wire::Malformed| error.to_string())

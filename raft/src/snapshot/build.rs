@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
 
 use openraft::storage::RaftSnapshotBuilder;
+use raft_time::Age as _;
 
 use super::files;
 use super::handle::SnapshotHandle;
@@ -57,20 +57,20 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 impl SnapshotStore {
     /// Builds and publishes a snapshot of the state as it is at some moment of this call.
     pub(crate) fn build(&self, store: &StateStore) -> Result<SnapshotHandle, Error> {
-        let started = Instant::now();
+        let started = raft_time::monotonic();
         let temporary = self.temporary()?;
         let published = self.build_in(store, &temporary).inspect_err(|_| {
             // The error that is reported is the first one.
             let _ = durable::remove_directory(&temporary);
         })?;
         store.metrics.snapshots_built.increment(1);
-        store.metrics.snapshot_build_seconds.record(started.elapsed());
+        store.metrics.snapshot_build_seconds.record(started.age());
         let index = published.manifest().index().unwrap_or(0);
         store.metrics.snapshot_index.set(index as f64);
         tracing::info!(
             index,
             files = published.manifest().files.len(),
-            seconds = started.elapsed().as_secs_f64(),
+            seconds = started.age().as_secs_f64(),
             "built a snapshot"
         );
         Ok(published)

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
-use std::time::Instant;
 
 use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
 use raft_machine::apply::{RecoveryStep, recover};
 use raft_machine::{Effect, EntryContext, Halt, HotRows, Transaction};
+use raft_time::Age as _;
 use raft_types::MillisUtc;
 use raft_types::current::Outcome;
 use rocksdb::WriteBatch;
@@ -192,7 +192,7 @@ fn apply_entries(
     entries: Vec<ToApply>,
     cache: &mut Option<ApplyCache>,
 ) -> Result<(), ApplyError> {
-    let started = Instant::now();
+    let started = raft_time::monotonic();
     let generation = store.generation();
     let tables = Tables::live(&generation.db);
     let (mut last, hot) = match cache.take() {
@@ -238,7 +238,7 @@ fn apply_entries(
         last,
         hot,
     });
-    store.metrics.apply_seconds.record(started.elapsed());
+    store.metrics.apply_seconds.record(started.age());
     store.metrics.applied_commands.increment(commands);
     store.metrics.commands_per_apply.record(commands as f64);
     Ok(())

@@ -72,8 +72,8 @@ impl<'a> Facts<'a> {
         } = self.request;
         let computed = |value: Option<String>| Vec::from_iter(value.map(Cow::Owned));
         let value = match key {
-            Key::CurrentTime => return computed(Some(jiff::Timestamp::now().to_string())),
-            Key::EpochTime => return computed(Some(jiff::Timestamp::now().as_second().to_string())),
+            Key::CurrentTime => return computed(Some(raft_time::timestamp().to_string())),
+            Key::EpochTime => return computed(Some(raft_time::timestamp().as_second().to_string())),
             Key::SourceIp => return computed(connection.address.map(|address| address.to_string())),
             Key::SignatureAge => return computed(self.signature_age().map(|millis| millis.to_string())),
             Key::MaxKeys => return computed(operation.page_size.map(|size| size.to_string())),
@@ -197,7 +197,7 @@ impl<'a> Facts<'a> {
 
     fn retention_days(&self) -> Option<u64> {
         let until = self.request.attributes.retention?.until.0;
-        let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+        let now = raft_time::timestamp().as_millisecond().unsigned_abs();
         Some(until.saturating_sub(now).div_ceil(DAY_MILLIS))
     }
 }

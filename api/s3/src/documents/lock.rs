@@ -131,7 +131,7 @@ pub fn parse_retention(text: &str) -> Result<Option<Retention>, Invalid> {
 }
 
 pub(crate) fn retention_of(name: Option<&str>, until: Option<&str>) -> Result<Option<Retention>, Invalid> {
-    let is_future = |until: &u64| i128::from(*until) > jiff::Timestamp::now().as_millisecond().into();
+    let is_future = |until: &u64| i128::from(*until) > raft_time::timestamp().as_millisecond().into();
     match (
         name.map(mode).transpose()?,
         until.map(|until| parse_time(until).filter(is_future)),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Method, StatusCode};
+use raft_time::Age as _;
 use raft_trace::Span;
 
 use super::code::ErrorCode;
@@ -212,7 +213,7 @@ impl Watch {
             },
             span: raft_trace::current(),
             body,
-            started: Instant::now(),
+            started: raft_time::monotonic(),
             first_byte: None,
         }
     }
@@ -253,7 +254,7 @@ impl Watch {
 
     /// Counts response bytes passed to the connection.
     pub(crate) fn sent(&mut self, bytes: usize) {
-        self.first_byte.get_or_insert_with(|| self.started.elapsed());
+        self.first_byte.get_or_insert_with(|| self.started.age());
         self.record.bytes_out += bytes as u64;
     }
 
@@ -266,7 +267,7 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.record.bytes_in = self.body.as_ref().map_or(0, |body| body.bytes());
-        self.record.duration = self.started.elapsed();
+        self.record.duration = self.started.age();
         self.record.first_byte = self.first_byte.unwrap_or(self.record.duration);
         self.span
             .in_scope(|| self.observer.finished_with(&self.record, &self.details));

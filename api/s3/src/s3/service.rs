@@ -444,7 +444,7 @@ pub(super) fn parse_auth<'r>(
     options: &S3Options,
     domain: Option<&str>,
 ) -> Result<AuthRequest<'r>, AuthError> {
-    let now = SystemTime::now();
+    let now = raft_time::wall();
     let allows_v2 = if parts.headers.contains_key(AUTHORIZATION) {
         options.header_v2
     } else {

@@ -1,5 +1,6 @@
 //! Tests of the crate through its public interface.
 
+#![allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

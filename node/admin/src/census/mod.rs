@@ -12,6 +12,7 @@ use api_admin::proto::ClassUsage;
 pub(crate) use layout::{Layout, failures_below};
 use node_storage::metadata::Metadata;
 use raft_machine::{Fault, ReadTables, queries};
+use raft_time::Age as _;
 use raft_types::records::{
     BackendState, BlobRecord, ClassCount, ClassSet, ReplicaState, StorageClass, WorkKind,
 };
@@ -108,7 +109,7 @@ impl CensusCache {
         };
         let is_due = || {
             valid().is_none_or(|census| {
-                let has_rested = census.ended.elapsed() >= census.took * REST;
+                let has_rested = census.ended.age() >= census.took * REST;
                 census.basis != basis && (has_rested || (caller == Caller::Operator && census.took < QUICK))
             })
         };
@@ -179,7 +180,7 @@ pub(crate) fn awaiting_repair(tables: &impl ReadTables) -> Result<Placements, Fa
 }
 
 async fn scan(metadata: &Metadata) -> Result<Census, node_server::lifecycle::AssembleError> {
-    let began = Instant::now();
+    let began = raft_time::monotonic();
     let basis = Basis::of(&metadata.local())?;
     let mut placements = Placements::new();
     let mut usage = BTreeMap::new();
@@ -200,8 +201,8 @@ async fn scan(metadata: &Metadata) -> Result<Census, node_server::lifecycle::Ass
                 placements,
                 usage,
                 basis,
-                ended: Instant::now(),
-                took: began.elapsed(),
+                ended: raft_time::monotonic(),
+                took: began.age(),
             });
         }
     }

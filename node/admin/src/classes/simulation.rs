@@ -11,6 +11,7 @@ use node_storage::jobs::goals;
 use node_storage::replicas::{Backends, StoragePolicy};
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::records::{BackendState, BlobRecord, Counts, ReplicaState};
 use raft_types::{BackendId, BackendName};
 
@@ -62,7 +63,7 @@ impl<'a> Simulation<'a> {
             abandoned: None,
             weakened: 0,
             result: MovePreview::default(),
-            began: Instant::now(),
+            began: raft_time::monotonic(),
         })
     }
 
@@ -79,7 +80,7 @@ impl<'a> Simulation<'a> {
     /// Simulates the given blobs; all others stay as they are.
     pub(crate) fn run_on(mut self, records: impl Iterator<Item = BlobRecord>) -> Result<MovePreview, Fault> {
         for record in records {
-            if self.began.elapsed() > MAX_TIME {
+            if self.began.age() > MAX_TIME {
                 self.result.partial = true;
                 break;
             }
@@ -97,7 +98,7 @@ impl<'a> Simulation<'a> {
                 return self.finish(1.0);
             }
             for (blob, record) in page {
-                if self.result.examined_blobs >= limit as u64 || self.began.elapsed() > MAX_TIME {
+                if self.result.examined_blobs >= limit as u64 || self.began.age() > MAX_TIME {
                     return self.extrapolate();
                 }
                 self.add(&record);

@@ -1,7 +1,6 @@
 //! The dry run of a bucket's lifecycle transitions.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use api_admin::port::Error;
 use api_admin::proto::{MovePreview, PreviewTransitionsRequest};
@@ -13,6 +12,7 @@ use node_storage::replicas::{Backends, StoragePolicy};
 use raft::{Clock, SystemClock, View};
 use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
+use raft_time::Age as _;
 use raft_types::current::Feature;
 use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{
@@ -124,7 +124,7 @@ struct RelabelledRows {
 impl RelabelledRows {
     /// Returns whether the scan reached its end.
     fn add_due(&mut self, view: &View, bucket: BucketId, mut scan: ExpiryScan) -> Result<bool, Fault> {
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         while scan.next_page(view)?.is_some() {
             for due in scan.take_transitions() {
                 if self.blobs.len() >= MAX_BLOBS {
@@ -136,7 +136,7 @@ impl RelabelledRows {
                     self.add(view, &object, due.class)?;
                 }
             }
-            if began.elapsed() > MAX_TIME {
+            if began.age() > MAX_TIME {
                 return Ok(false);
             }
         }

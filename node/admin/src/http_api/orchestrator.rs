@@ -1,6 +1,6 @@
 //! The admin endpoints of s3-orchestrator, with its paths and JSON fields.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api_admin::port::{
     AdminGateway, BackendAction, BackendState, ChangeBackend, ControlJob, Error, JobAction, StatObject,
@@ -16,6 +16,7 @@ use http::StatusCode;
 use node_server::lifecycle::chain;
 use node_storage::jobs::JobId;
 use percent_encoding::percent_decode_str;
+use raft_time::Age as _;
 use serde_json::json;
 use tonic::{Code, Request};
 
@@ -252,7 +253,7 @@ async fn drain(Extension(caller): Call, Path(name): Path<String>) -> Reply {
 
 async fn convert(call: Call, decrypt: bool) -> Reply {
     let node = call.administrator.clone();
-    let began = Instant::now();
+    let began = raft_time::monotonic();
     let (job, done) = if decrypt {
         (JobId::DecryptExisting, "decrypted")
     } else {
@@ -269,7 +270,7 @@ async fn convert(call: Call, decrypt: bool) -> Reply {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let now = get().await?.into_inner();
-        if !now.running || began.elapsed() >= JOB_WAIT {
+        if !now.running || began.age() >= JOB_WAIT {
             let status = if now.running { "running" } else { "complete" };
             return Ok(ok(
                 json!({"status": status, done: now.objects, "failed": now.failed, "total": now.objects + now.failed}),
@@ -282,14 +283,14 @@ async fn convert(call: Call, decrypt: bool) -> Reply {
 async fn rotate(Extension(caller): Call, body: Bytes) -> Reply {
     let node = &caller.administrator;
     let request = parse(&body)?;
-    let began = Instant::now();
+    let began = raft_time::monotonic();
     let old = request["old_key_id"].as_str().unwrap_or_default();
     let is_alias = ["config-", "file-"]
         .iter()
         .any(|prefix| old.strip_prefix(prefix).is_some_and(|n| n.parse::<u8>().is_ok()));
     node.check_vault(Request::new(CheckVaultRequest {})).await?;
     loop {
-        let is_late = began.elapsed() >= JOB_WAIT;
+        let is_late = began.age() >= JOB_WAIT;
         let list = match node.list_keys(Request::new(ListKeysRequest::default())).await {
             Err(status) if status.code() == Code::Unavailable && !is_late => None,
             list => Some(list?.into_inner()),

@@ -18,6 +18,7 @@ use node_storage::replicas::{Backends, StoragePolicy};
 use node_storage::rows;
 use raft::{Clock, SystemClock, View};
 use raft_machine::{Fault, RecoveryHold, history, named_keys, queries};
+use raft_time::Age as _;
 use raft_types::history::HistoryChange;
 use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
@@ -47,7 +48,7 @@ impl AdminService {
                     hold: &hold,
                     backends: &backends,
                     policy: &policy,
-                    began: Instant::now(),
+                    began: raft_time::monotonic(),
                     work: BTreeMap::new(),
                     is_partial: false,
                 };
@@ -112,7 +113,7 @@ impl Count<'_> {
     }
 
     fn is_out_of_time(&mut self) -> bool {
-        self.is_partial |= self.began.elapsed() > TIME_PER_JOB;
+        self.is_partial |= self.began.age() > TIME_PER_JOB;
         self.is_partial
     }
 

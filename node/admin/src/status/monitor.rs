@@ -50,7 +50,7 @@ impl Administrator {
 
 impl AdminService {
     fn check_certificates(&self, tls: &PeerTls) {
-        let now = UnixTime::now();
+        let now = UnixTime::since_unix_epoch(raft_time::since_epoch());
         let expiry = tls.expiry();
         let ending: Vec<_> = expiry.ending(now).map(|ending| ending.to_string()).collect();
         let problem = format!(

@@ -16,6 +16,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use raft_time::Age as _;
 use raft_types::BackendName;
 
 use super::failure::Failure;
@@ -115,7 +116,7 @@ impl Threads {
             queue: VecDeque::new(),
             threads: 0,
             idle: 0,
-            stirred: Instant::now(),
+            stirred: raft_time::monotonic(),
             closed: false,
         };
         Arc::new(Self {
@@ -230,7 +231,7 @@ impl Shared {
         let mut pool = self.pool.lock();
         loop {
             if let Some(job) = pool.queue.pop_front() {
-                pool.stirred = Instant::now();
+                pool.stirred = raft_time::monotonic();
                 return Some(job);
             }
             pool.idle += 1;
@@ -251,7 +252,7 @@ impl Shared {
 
 impl Pool {
     fn is_stalled(&self, limits: Limits) -> bool {
-        self.idle == 0 && self.threads >= limits.threads && self.stirred.elapsed() >= limits.stalled
+        self.idle == 0 && self.threads >= limits.threads && self.stirred.age() >= limits.stalled
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use cap_std::fs::Dir;
+use raft_time::Age as _;
 use raft_types::address::FOLDER;
 
 use super::directory::{modified_ms, tag};
@@ -43,7 +44,7 @@ struct CachedFolder {
 impl FolderCache {
     fn take(&self, path: &str) -> Option<Vec<Child>> {
         let mut folders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        folders.retain(|folder| folder.used.elapsed() < MAX_IDLE);
+        folders.retain(|folder| folder.used.age() < MAX_IDLE);
         let index = folders.iter().position(|folder| folder.path == path)?;
         folders.remove(index).map(|folder| folder.children)
     }
@@ -59,7 +60,7 @@ impl FolderCache {
         folders.push_front(CachedFolder {
             path: path.to_owned(),
             children,
-            used: Instant::now(),
+            used: raft_time::monotonic(),
         });
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use aws_credential_types::provider::{self, future};
 use aws_sdk_s3::config::{Credentials, ProvideCredentials};
@@ -55,7 +54,7 @@ impl KeySource {
     pub(super) async fn credentials(&self) -> provider::Result {
         match &self.0 {
             Source::Configured(current) => Ok(current().0),
-            Source::Chain(chain) => Box::pin(chain.get(SystemTime::now())).await,
+            Source::Chain(chain) => Box::pin(chain.get(raft_time::wall())).await,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Signs and sends arbitrary S3 requests to a provider account.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use aws_sdk_s3::error::BoxError;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, sign};
@@ -99,7 +99,7 @@ impl Account {
             .identity(&identity)
             .name("s3")
             .region(&self.region)
-            .time(SystemTime::now())
+            .time(raft_time::wall())
             .settings(settings())
             .build()?;
         let signed = headers

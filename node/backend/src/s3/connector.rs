@@ -3,7 +3,7 @@
 //! HTTP/2 is disabled because all bodies would share one connection and its flow control window.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aws_sdk_s3::config::http::{HttpRequest, HttpResponse};
 use aws_sdk_s3::error::{BoxError, ConnectorError};
@@ -18,6 +18,7 @@ use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture
 use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
+use raft_time::Age as _;
 use tokio::sync::{Notify, OnceCell};
 
 use super::clock;
@@ -101,11 +102,11 @@ impl Connector {
         }
         let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
         let latest = Arc::clone(&self.clock);
-        let asked = Instant::now();
+        let asked = raft_time::monotonic();
         let response = self.pool.request(request);
         async move {
             let response = response.await?;
-            if let Some(reading) = clock::reading(response.headers(), asked, asked.elapsed()) {
+            if let Some(reading) = clock::reading(response.headers(), asked, asked.age()) {
                 *latest.lock() = Some(reading);
             }
             // A server that has refused a body unread closes the connection, and not each one says so.

@@ -210,9 +210,9 @@ impl Signer {
         let skew = self.skew.load(Ordering::Relaxed);
         let offset = Duration::from_secs(skew.unsigned_abs());
         if skew < 0 {
-            SystemTime::now() - offset
+            raft_time::wall() - offset
         } else {
-            SystemTime::now() + offset
+            raft_time::wall() + offset
         }
     }
 
@@ -220,7 +220,7 @@ impl Signer {
         let Some(Ok(date)) = header(headers, "date").map(httpdate::parse_http_date) else {
             return;
         };
-        let skew = match date.duration_since(SystemTime::now()) {
+        let skew = match date.duration_since(raft_time::wall()) {
             Ok(ahead) => ahead.as_secs().cast_signed(),
             Err(behind) => -behind.duration().as_secs().cast_signed(),
         };

@@ -2,7 +2,7 @@
 
 use std::error::Error as StdError;
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use aws_sdk_s3::error::{BoxError, ProvideErrorMetadata, SdkError};
 use aws_smithy_xml::decode::{Document, try_data};
@@ -221,7 +221,7 @@ fn retry_after(value: Option<&str>) -> Option<Duration> {
     let until_date = || {
         httpdate::parse_http_date(value)
             .ok()?
-            .duration_since(SystemTime::now())
+            .duration_since(raft_time::wall())
             .ok()
     };
     let wait = value.parse().ok().map(Duration::from_secs).or_else(until_date)?;

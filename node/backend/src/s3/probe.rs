@@ -142,7 +142,7 @@ impl<'a> Probe<'a> {
         Ok(Self {
             backend,
             folder: folder.map_err(|cause| no_room(backend, cause))?,
-            begun: seconds(SystemTime::now()),
+            begun: seconds(raft_time::wall()),
             nonce,
         })
     }
@@ -165,7 +165,7 @@ impl<'a> Probe<'a> {
         let answer = backend.put_whole(&plain, text(), PutMode::Replace, None).await?;
         let clock_offset = header(&answer, DATE)
             .and_then(|date| httpdate::parse_http_date(date).ok())
-            .map(|date| seconds(date) - seconds(SystemTime::now()));
+            .map(|date| seconds(date) - seconds(raft_time::wall()));
         let etag_is_md5 = header(&answer, ETAG).is_some_and(|etag| is_etag_of(etag, &Md5::digest(TEXT)));
         // Where the bucket would not say that it keeps versions, this shows it.
         backend.version(header(&answer, VERSION_ID));

@@ -12,7 +12,7 @@ pub(super) fn parse_millis(text: &str) -> Result<u64, &'static str> {
 /// Reads an age or a date. A date without an offset is in UTC, like those that the commands print.
 pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
     if let Ok(age) = parse_millis(text) {
-        return Ok(Timestamp::now()
+        return Ok(raft_time::timestamp()
             .as_millisecond()
             .unsigned_abs()
             .saturating_sub(age));

@@ -141,7 +141,7 @@ impl<'a> Restore<'a> {
         request: RestoreRequest,
         tally: &mut Tally,
     ) -> Result<Self, AdminError> {
-        let planned_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+        let planned_ms = raft_time::timestamp().as_millisecond().unsigned_abs();
         let mut plan = node
             .call(async |client| client.plan_restore(request.clone()).await)
             .await?;

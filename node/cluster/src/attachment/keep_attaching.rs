@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use node_backend::BodyMemory;
 use node_backend::identity::{Found, Verdict};
@@ -15,6 +15,7 @@ use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::{AttachError, Backends, was_removed};
+use raft_time::Age as _;
 use raft_types::BackendName;
 use raft_types::records::Identity;
 use tokio::task::JoinSet;
@@ -226,7 +227,7 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
 async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
     let mut told = None;
     let mut pause = INTERVAL;
-    let mut checked = Instant::now();
+    let mut checked = raft_time::monotonic();
     loop {
         tokio::time::sleep(pause).await;
         let waited = std::mem::replace(&mut pause, INTERVAL);
@@ -234,9 +235,9 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             if told.take().is_some() {
                 parts.local_status.set_problem(settings.name.as_str(), None);
             }
-            if checked.elapsed() >= DIRECTORY_CHECK && parts.local_directory(&settings).is_some() {
+            if checked.age() >= DIRECTORY_CHECK && parts.local_directory(&settings).is_some() {
                 parts.check_directory(&settings).await;
-                checked = Instant::now();
+                checked = raft_time::monotonic();
             }
             continue;
         }

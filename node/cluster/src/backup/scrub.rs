@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use node_backend::Operation;
@@ -13,6 +13,7 @@ use node_common::names;
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::replicas::AttachedBackend;
 use raft_machine::Fault;
+use raft_time::Age as _;
 
 use super::archive::{self, CopyFault, FileCopy, Kind, Name};
 use super::open::Continuation;
@@ -94,8 +95,8 @@ impl Shipper {
         let before = Position::read(&self.backup.metadata.local())?;
         let mut position = before.clone();
         let mut losses = Losses::default();
-        let began = Instant::now();
-        while began.elapsed() < SLICE
+        let began = raft_time::monotonic();
+        while began.age() < SLICE
             && let Some((name, copies)) = scrub.queue.pop()
         {
             if housekeeping(Box::pin(self.scrub_file(scrub, name, &copies))).await? {

@@ -19,6 +19,7 @@ use node_storage::replicas::Backends;
 use prost::Message;
 use raft::{Clock, LogSegment, SystemClock, View};
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use raft_types::records::Identity;
@@ -93,8 +94,7 @@ impl Shipper {
                 .tail
                 .as_ref()
                 .and_then(|tail| tail.changed);
-            metrics::gauge!(names::BACKUP_LAG)
-                .set(changed.map_or(Duration::ZERO, |changed| changed.elapsed()));
+            metrics::gauge!(names::BACKUP_LAG).set(changed.map_or(Duration::ZERO, |changed| changed.age()));
             // The step has reported a state that cannot be read.
             let _ = self.report(changed);
         }
@@ -106,7 +106,7 @@ impl Shipper {
         let wait = Duration::from_millis(position.affordable_ms.saturating_sub(now_ms()));
         let is_far_behind = !wait.is_zero()
             && changed.is_some_and(|changed| {
-                changed.elapsed() + wait > self.config.log_interval.max(15 * LONGEST_DELAY)
+                changed.age() + wait > self.config.log_interval.max(15 * LONGEST_DELAY)
             });
         let problem = if !self.backup.metadata.leads() {
             None
@@ -149,11 +149,11 @@ impl Shipper {
         let is_continuous = position.next > 0 && !tail.has_gap;
         let has_waited = tail
             .changed
-            .is_some_and(|changed| changed.elapsed() >= self.config.log_interval);
+            .is_some_and(|changed| changed.age() >= self.config.log_interval);
         let is_due =
             (has_waited && position.is_affordable(now_ms())) || tail.is_full() || tail.is_long(&self.log);
         if !is_continuous {
-            tail.changed.get_or_insert_with(Instant::now);
+            tail.changed.get_or_insert_with(raft_time::monotonic);
         } else if is_due {
             self.write_log(&mut progress, &mut position).await?;
             if !position.is_short {
@@ -190,9 +190,14 @@ impl Shipper {
             self.renew(&mut progress, &mut position).await?;
         }
 
-        if progress.survey_after.is_none_or(|time| time <= Instant::now()) {
+        if progress
+            .survey_after
+            .is_none_or(|time| time <= raft_time::monotonic())
+        {
             let failure = self.survey_if_due(&mut progress, position).await.err();
-            progress.survey_after = failure.as_ref().map(|_| Instant::now() + 5 * LONGEST_DELAY);
+            progress.survey_after = failure
+                .as_ref()
+                .map(|_| raft_time::monotonic() + 5 * LONGEST_DELAY);
             let problem = failure.map(|error| {
                 format!(
                     "cannot move the metadata backups off a draining backend: {}",

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_backend::{KeyPrefix, Listing, Target};
@@ -11,6 +11,7 @@ use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::RestoreFloor;
 use node_storage::replicas::{AttachedBackend, BackupSizes};
 use raft_machine::{RecoveryHold, queries};
+use raft_time::Age as _;
 use raft_types::records::BackendState;
 
 use super::archive::{self, CopyFault, FileCopy, Name};
@@ -156,12 +157,12 @@ impl Shipper {
                 .collect()
         };
         let secret = &self.backup.secret;
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         for last in archive::backups(needed) {
             if progress.rescued.contains(&last) || last.pieces().all(|name| leaving(&name).is_empty()) {
                 continue;
             }
-            if began.elapsed() > MOVE_SLICE {
+            if began.age() > MOVE_SLICE {
                 return Ok(false);
             }
             let mut after = None;

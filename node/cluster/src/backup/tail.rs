@@ -42,7 +42,7 @@ impl Tail {
             while !self.has_gap && self.segment.end() <= applied && !self.is_full() {
                 self.has_gap = !metadata.handle().read_log_into(&mut self.segment, |proposal| {
                     if is_change(proposal) {
-                        self.changed.get_or_insert_with(Instant::now);
+                        self.changed.get_or_insert_with(raft_time::monotonic);
                     }
                 })?;
             }

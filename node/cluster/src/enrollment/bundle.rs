@@ -116,7 +116,7 @@ impl Bundle {
 
     /// Adds a new CA.
     pub fn create_authority(&mut self) -> Result<Authority, Error> {
-        let validity = Validity::days(OffsetDateTime::now_utc(), AUTHORITY_DAYS)?;
+        let validity = Validity::days(OffsetDateTime::from(raft_time::wall()), AUTHORITY_DAYS)?;
         let (authority, root) = Authority::create("holdfast", validity)?;
         self.files.insert(CA_CERTIFICATE.to_owned(), root.certificate);
         self.files.insert(CA_KEY.to_owned(), root.key.to_string());

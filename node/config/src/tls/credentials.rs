@@ -68,7 +68,9 @@ impl Credentials {
 
     /// What should be told of them, though they can be used.
     pub fn warnings(&self) -> Vec<String> {
-        let ending = self.expiry.ending(UnixTime::now());
+        let ending = self
+            .expiry
+            .ending(UnixTime::since_unix_epoch(raft_time::since_epoch()));
         ending.map(|ending| format!("{ending}; renew it")).collect()
     }
 
@@ -117,7 +119,7 @@ impl FromFiles for Credentials {
     type Files = PeerFiles;
 
     fn read(files: &PeerFiles) -> Result<Self, TlsError> {
-        Self::at(files, UnixTime::now())
+        Self::at(files, UnixTime::since_unix_epoch(raft_time::since_epoch()))
     }
 }
 

@@ -54,7 +54,7 @@ impl Expiry {
     /// Shows when they end, and warns of those that end soon.
     pub fn tell(self) {
         self.show();
-        for ending in self.ending(UnixTime::now()) {
+        for ending in self.ending(UnixTime::since_unix_epoch(raft_time::since_epoch())) {
             tracing::warn!("{ending}: renew it, and reload the node with SIGHUP");
         }
     }

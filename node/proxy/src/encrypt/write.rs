@@ -206,7 +206,7 @@ impl Encrypting {
         let mut response = self.send_encrypted(request, wrapped, number).await?;
         if response.status().is_success() {
             let etag = text(response.headers(), "etag").unwrap_or_default();
-            let now = jiff::Timestamp::now();
+            let now = raft_time::timestamp();
             let result = format!(
                 "<CopyPartResult><LastModified>{now:.3}</LastModified><ETag>{etag}</ETag></CopyPartResult>"
             );

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft_time::Age as _;
 
 use super::phase::after;
 
@@ -70,7 +71,7 @@ pub(super) enum TimeoutKind {
 impl Activity {
     /// A new connection is expected to send a request, so it starts with the head timeout.
     pub(super) fn new(timeouts: IdleTimeouts, multiplexing: Multiplexing) -> Arc<Self> {
-        let opened = Instant::now();
+        let opened = raft_time::monotonic();
         Arc::new(Self {
             opened,
             state: Mutex::new(ConnectionState::New(opened)),
@@ -88,7 +89,7 @@ impl Activity {
         let mut state = self.state.lock();
         match *state {
             ConnectionState::New(since) => *state = ConnectionState::Head(since),
-            ConnectionState::Idle(_) => *state = ConnectionState::Head(Instant::now()),
+            ConnectionState::Idle(_) => *state = ConnectionState::Head(raft_time::monotonic()),
             ConnectionState::Head(_) | ConnectionState::Busy(_) => {}
         }
     }
@@ -111,7 +112,7 @@ impl Activity {
     /// A blocked write has gone on. The end of a response can still be buffered when its request has ended.
     pub(super) fn drained(&self) {
         if let ConnectionState::Idle(since) = &mut *self.state.lock() {
-            *since = Instant::now();
+            *since = raft_time::monotonic();
         }
     }
 
@@ -148,7 +149,7 @@ impl Activity {
     /// The timeout that has expired if waits for the client are limited to `limit`.
     pub(super) fn expired_after(&self, limit: Duration) -> Option<TimeoutKind> {
         let client_wait = self.client_wait()?;
-        (client_wait.since.elapsed() >= limit).then_some(client_wait.timeout_kind)
+        (client_wait.since.age() >= limit).then_some(client_wait.timeout_kind)
     }
 
     /// Whether the connection has received no bytes yet.
@@ -158,7 +159,7 @@ impl Activity {
 
     /// The time since the connection was opened.
     pub(super) fn age(&self) -> Duration {
-        self.opened.elapsed()
+        self.opened.age()
     }
 }
 
@@ -173,7 +174,7 @@ impl Drop for InFlight {
         let mut state = self.activity.state.lock();
         *state = match *state {
             ConnectionState::Busy(requests) if requests > 1 => ConnectionState::Busy(requests - 1),
-            _ => ConnectionState::Idle(Instant::now()),
+            _ => ConnectionState::Idle(raft_time::monotonic()),
         };
     }
 }

@@ -277,7 +277,7 @@ async fn drive<C, E>(
                 Phase::Closed => return,
                 // The connection closes after its first response.
                 Phase::Draining if activity.is_new() => {
-                    close_by = Some(after(std::time::Instant::now(), FIRST_REQUEST_GRACE));
+                    close_by = Some(after(raft_time::monotonic(), FIRST_REQUEST_GRACE));
                     None
                 }
                 Phase::Draining => {
@@ -293,7 +293,7 @@ async fn drive<C, E>(
             Some(TimeoutKind::Head) => return,
             Some(TimeoutKind::Idle) => {
                 shut_down(connection.as_mut());
-                close_by.get_or_insert_with(|| after(std::time::Instant::now(), SHUTDOWN_TIMEOUT));
+                close_by.get_or_insert_with(|| after(raft_time::monotonic(), SHUTDOWN_TIMEOUT));
             }
             None => {}
         }

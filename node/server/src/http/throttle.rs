@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft_time::Age as _;
 
 const MAX_CLIENTS: usize = 10_000;
 
@@ -31,7 +32,7 @@ impl Throttle {
     /// Whether the client has no attempts left.
     pub fn is_blocked(&self, client: IpAddr) -> bool {
         let recent =
-            |(since, count): &(Instant, u32)| since.elapsed() < self.window && *count >= self.max_failures;
+            |(since, count): &(Instant, u32)| since.age() < self.window && *count >= self.max_failures;
         self.failures.lock().get(&client).is_some_and(recent)
     }
 
@@ -43,8 +44,8 @@ impl Throttle {
         }
         let recent = failures
             .get(&client)
-            .filter(|(since, _)| since.elapsed() < self.window);
-        let (since, count) = recent.copied().unwrap_or((Instant::now(), 0));
+            .filter(|(since, _)| since.age() < self.window);
+        let (since, count) = recent.copied().unwrap_or((raft_time::monotonic(), 0));
         failures.insert(client, (since, count + 1));
     }
 }

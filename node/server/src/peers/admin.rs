@@ -42,7 +42,7 @@ impl AdminCredentials {
         let (first, rest) = chain.split_first().ok_or_else(|| own("it is empty".to_owned()))?;
         trust
             .admins
-            .verify_client_cert(first, rest, UnixTime::now())
+            .verify_client_cert(first, rest, UnixTime::since_unix_epoch(raft_time::since_epoch()))
             .map_err(|error| own(judgement(&error, &files.ca_file)))?;
         let wrong = |error: Error| own(error.to_string());
         Ok(Self {

@@ -176,7 +176,7 @@ impl Authority {
     /// # Errors
     /// The authority has expired.
     pub fn validity_for(&self, days: u32) -> Result<Validity, PkiError> {
-        let now = OffsetDateTime::now_utc();
+        let now = OffsetDateTime::from(raft_time::wall());
         self.is_valid_at(now)?;
         let mut validity = Validity::days(now, days)?;
         validity.until = validity.until.min(self.validity.until);

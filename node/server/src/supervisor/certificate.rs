@@ -39,12 +39,16 @@ impl ListenerCertificate {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.until.load(Ordering::Relaxed) < UnixTime::now().as_secs() + DUE_WITHIN
+        self.until.load(Ordering::Relaxed) < raft_time::since_epoch().as_secs() + DUE_WITHIN
     }
 
     pub(super) fn problem(&self) -> Option<String> {
         let until = self.until.load(Ordering::Relaxed);
-        let ending = Ending::of("the certificate of its S3 listener", until, UnixTime::now())?;
+        let ending = Ending::of(
+            "the certificate of its S3 listener",
+            until,
+            UnixTime::since_unix_epoch(raft_time::since_epoch()),
+        )?;
         Some(format!("{ending}; renew {}", self.file.display()))
     }
 }

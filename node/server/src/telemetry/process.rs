@@ -1,7 +1,7 @@
 //! Process metrics, read from the operating system on each scrape.
 
 use std::fs;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use metrics::gauge;
 use rustix::process::{Resource, getrlimit};
@@ -32,7 +32,7 @@ pub(super) fn observe() {
 
 /// Says when the process started and what it is; these do not change.
 pub(super) fn introduce() {
-    if let Ok(now) = SystemTime::now().duration_since(UNIX_EPOCH) {
+    if let Ok(now) = raft_time::wall().duration_since(UNIX_EPOCH) {
         gauge!(names::PROCESS_START_TIME).set(now.as_secs_f64());
     }
     gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);

@@ -128,7 +128,7 @@ impl DemoFolder {
 
     /// Makes what is missing of the authority, the certificates of `nodes` nodes, and that of an admin.
     pub(super) fn certificates(&self, nodes: u32) -> Result<(), DemoError> {
-        let now = OffsetDateTime::now_utc();
+        let now = OffsetDateTime::from(raft_time::wall());
         let out = self.0.join(PKI);
         let authority = pki::Folder::at(&out);
         // The certificate is written last.

@@ -34,7 +34,7 @@ const LISTENERS: [&str; 4] = [
 
 /// Names what is kept of a machine's earlier membership.
 pub(super) fn replaced_suffix() -> String {
-    format!("replaced-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S"))
+    format!("replaced-{}", raft_time::timestamp().strftime("%Y%m%dT%H%M%S"))
 }
 
 fn host_of(member: &Member) -> &str {

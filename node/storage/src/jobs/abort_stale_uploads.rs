@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft::View;
 use raft_machine::Fault;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
+use raft_time::Age as _;
 use raft_types::MillisUtc;
 use raft_types::commands::{AbortUpload, UploadTarget};
 use raft_types::current::{Command, Outcome};
@@ -34,14 +35,14 @@ impl Job for AbortStaleUploads {
         };
         let is_resting = self
             .scanned
-            .is_some_and(|at| at.elapsed() < LONGEST_INTERVAL.min(timeout / 4));
+            .is_some_and(|at| at.age() < LONGEST_INTERVAL.min(timeout / 4));
         if is_resting || !shared.metadata.tells_time() {
             return Ok(());
         }
         let view = shared.metadata.local();
         let stale = tokio::task::spawn_blocking(move || stale_uploads(&view, timeout, BATCH)).await??;
         let is_last_batch = stale.len() < BATCH;
-        self.scanned = Some(Instant::now());
+        self.scanned = Some(raft_time::monotonic());
         for target in stale.into_iter().take_while(|_| !*stopped.borrow()) {
             let bucket = target.bucket;
             let upload = target.upload;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::BackendId;
 use raft_types::keys::GarbageKey;
 use raft_types::limits::CONFIRM_ROWS;
@@ -27,9 +28,9 @@ impl Shared {
         let rows = queries::backend_counters(&self.metadata.local(), backend)?.garbage;
         let rest = Duration::from_millis(rows).max(self.times.tick * TICKS_BETWEEN_SCANS);
         let mut scans = self.full_scans.0.lock();
-        let is_due = rows > CONFIRM_ROWS as u64 && scans.get(&backend).is_none_or(|at| at.elapsed() >= rest);
+        let is_due = rows > CONFIRM_ROWS as u64 && scans.get(&backend).is_none_or(|at| at.age() >= rest);
         if is_due {
-            scans.insert(backend, Instant::now());
+            scans.insert(backend, raft_time::monotonic());
         }
         Ok(is_due)
     }

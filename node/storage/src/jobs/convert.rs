@@ -4,7 +4,7 @@
 //! Writes that were in flight can land behind the walk, so a run repeats it until it neither rewrites nor defers
 //! anything.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -14,6 +14,7 @@ use raft_machine::queries::{
     self, UploadEntry, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
 use raft_machine::{Fault, history};
+use raft_time::Age as _;
 use raft_trace::Instrument;
 use raft_types::commands::ClearBucketKey;
 use raft_types::current::Command;
@@ -103,13 +104,13 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
                 sleep(POLL).await;
             }
         };
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         let walked = tokio::select! {
             walked = Box::pin(run.walk(&mut progress)) => walked,
             () = interrupted => Ok(()),
         };
         self.delay =
-            Some((10 * began.elapsed()).clamp(RETRY_AFTER, LONGEST_DELAY)).filter(|_| shared.may_run(job));
+            Some((10 * began.age()).clamp(RETRY_AFTER, LONGEST_DELAY)).filter(|_| shared.may_run(job));
         progress.save(shared, job).await.and(walked)
     }
 
@@ -176,7 +177,7 @@ impl Run<'_> {
     ) -> Result<(), JobError> {
         let resumed = Some(progress.walk.after_key.clone()).filter(|key| !key.is_empty());
         let mut next = Some(resumed.map_or(VersionStart::Beginning, VersionStart::AfterKey));
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         while let Some(start) = next {
             let query = VersionsQuery {
                 bucket,
@@ -205,9 +206,9 @@ impl Run<'_> {
                 // A proper prefix sorts before the key, so a resumed walk sees the key's other versions too.
                 let key = key.as_str().as_bytes();
                 progress.walk.after_key = Bytes::copy_from_slice(&key[..POSITION_BYTES.min(key.len() - 1)]);
-                if saved.elapsed() >= SAVE_INTERVAL {
+                if saved.age() >= SAVE_INTERVAL {
                     progress.save(self.shared, self.job).await?;
-                    saved = Instant::now();
+                    saved = raft_time::monotonic();
                 }
             }
         }
@@ -222,7 +223,7 @@ impl Run<'_> {
         progress: &mut Progress,
     ) -> Result<(), JobError> {
         let mut after: Option<RemovedVersionKey> = None;
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         loop {
             let view = self.shared.metadata.local();
             let range = RemovedVersionKey::with_prefix(bucket, b"");
@@ -240,9 +241,9 @@ impl Run<'_> {
             let mut converted = stream::iter(converting).buffered(CONCURRENCY);
             while let Some((outcome, row)) = converted.next().await {
                 self.count(outcome, (name, &row.key, row.object.as_ref()), progress);
-                if saved.elapsed() >= SAVE_INTERVAL {
+                if saved.age() >= SAVE_INTERVAL {
                     progress.save(self.shared, self.job).await?;
-                    saved = Instant::now();
+                    saved = raft_time::monotonic();
                 }
             }
         }

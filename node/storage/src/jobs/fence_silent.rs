@@ -41,9 +41,13 @@ impl Job for FenceSilent {
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        self.0 = LeaderTenure::next(self.0, turn.shared.metadata.leading_term(), Instant::now());
+        self.0 = LeaderTenure::next(
+            self.0,
+            turn.shared.metadata.leading_term(),
+            raft_time::monotonic(),
+        );
         match self.0 {
-            Some(tenure) => turn.shared.fence_silent(tenure, Instant::now()).await,
+            Some(tenure) => turn.shared.fence_silent(tenure, raft_time::monotonic()).await,
             None => Ok(()),
         }
     }

@@ -10,6 +10,7 @@ use node_backend::space::Reserve;
 use node_common::names;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
+use raft_time::Age as _;
 use raft_types::FeatureLevel;
 
 use crate::disk_gauge::DiskGauge;
@@ -123,7 +124,7 @@ impl LocalNodeStatus {
         let mut problems = self.problems.lock();
         let earlier = problems.remove(subject);
         if let Some(text) = problem {
-            let from = earlier.map_or_else(|| Instant::now() + delay, |(from, _)| from);
+            let from = earlier.map_or_else(|| raft_time::monotonic() + delay, |(from, _)| from);
             problems.insert(
                 subject.to_owned(),
                 (from, text.chars().take(MAX_PROBLEM_CHARS).collect()),
@@ -150,7 +151,7 @@ impl LocalNodeStatus {
         About {
             applied,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            uptime_ms: u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX),
+            uptime_ms: u64::try_from(self.began.age().as_millis()).unwrap_or(u64::MAX),
             disk_free,
             disk_total,
             disk_reserve: space.map_or(0, |space| space.reserve),
@@ -170,7 +171,7 @@ impl LocalNodeStatus {
             keys_locked: keys_locked as u64,
             oldest_level: FeatureLevel::OLDEST.0,
             newest_level: FeatureLevel::NEWEST.0,
-            problems: self.problems_at(Instant::now()),
+            problems: self.problems_at(raft_time::monotonic()),
             jobs: self.job_status.reports(),
             ..About::default()
         }

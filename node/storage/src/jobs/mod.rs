@@ -80,7 +80,7 @@ pub use tick::next_tick;
 pub use transfer::LOST_ORIGINAL;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft::{Clock, PeerStream, SystemClock};
 use raft_types::{ClusterId, Incarnation, MillisUtc};
@@ -365,7 +365,7 @@ impl Jobs {
         jobs.add(|with| repair::Walk::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|_| replicate_buckets::ReplicateBuckets::default());
         jobs.add(|_| report_usage::ReportUsage {
-            clients_flushed: Instant::now(),
+            clients_flushed: raft_time::monotonic(),
             reached: Default::default(),
         });
         jobs.add(|_| rewrap::Rewrap::new());

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use node_common::audit;
 use node_common::human::counted;
 use raft_machine::named_keys;
+use raft_time::Age as _;
 use raft_types::named_key::{KeyName, NamedKeyState};
 
 use super::runner::{Job, Scope, Turn};
@@ -37,13 +38,13 @@ impl Job for RenewShares {
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         let revision = named_keys::revision(&shared.metadata.local())?;
-        if revision == self.revision && self.renewed.is_none_or(|at| at.elapsed() < RETRY_AFTER) {
+        if revision == self.revision && self.renewed.is_none_or(|at| at.age() < RETRY_AFTER) {
             return Ok(());
         }
         self.revision = revision;
-        self.renewed = Some(Instant::now());
+        self.renewed = Some(raft_time::monotonic());
         let failures = tokio::select! {
-            failures = shared.keys.renew_shares(Instant::now()) => failures?,
+            failures = shared.keys.renew_shares(raft_time::monotonic()) => failures?,
             _ = stopped.changed() => return Ok(()),
         };
         let problem = failures.iter().min().map(|first| {
@@ -72,7 +73,7 @@ impl Job for DestroyKeys {
         let mut due = BTreeMap::from_iter(named_keys::all(&shared.metadata.local())?);
         due.retain(|_, key| key.state == NamedKeyState::Scheduled && key.destruction <= Some(now()));
         self.locked
-            .retain(|name, (at, _)| due.contains_key(name) && at.elapsed() < RESCAN_AFTER);
+            .retain(|name, (at, _)| due.contains_key(name) && at.age() < RESCAN_AFTER);
         due.retain(|name, _| !self.locked.contains_key(name));
         for name in due.into_keys() {
             let result = shared.keys.destroy_named(&name).await;
@@ -80,7 +81,8 @@ impl Job for DestroyKeys {
                 Ok(true) => audit!(WARN, "named_key.destroyed", key = %name, "destroyed a named key"),
                 Ok(false) => {}
                 Err(error @ NamedKeyError::Locked(..)) => {
-                    self.locked.insert(name, (Instant::now(), error.to_string()));
+                    self.locked
+                        .insert(name, (raft_time::monotonic(), error.to_string()));
                 }
                 Err(error) => return Err(error.into()),
             }

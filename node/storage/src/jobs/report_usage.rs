@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use node_common::{UsageFlush, names};
+use raft_time::Age as _;
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
@@ -81,8 +82,8 @@ impl Job for ReportUsage {
                 .flush(metadata, if is_near_limit { fast_interval } else { interval })
                 .await?;
         }
-        if self.clients_flushed.elapsed() >= interval {
-            self.clients_flushed = Instant::now();
+        if self.clients_flushed.age() >= interval {
+            self.clients_flushed = raft_time::monotonic();
             usage.clients.flush(metadata).await?;
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use node_common::chain;
 use raft_machine::{history, queries};
+use raft_time::Age as _;
 use raft_types::BlobId;
 use raft_types::commands::RewrapDataKeys;
 use raft_types::current::{Command, Feature, Outcome};
@@ -31,7 +32,7 @@ pub(super) struct Rewrap {
 impl Rewrap {
     pub(super) fn new() -> Self {
         Self {
-            checked: Instant::now(),
+            checked: raft_time::monotonic(),
             failed: BTreeSet::new(),
         }
     }
@@ -75,13 +76,13 @@ impl Job for Rewrap {
             return Ok(());
         }
         let mut has_stale = false;
-        if self.checked.elapsed()
+        if self.checked.age()
             >= shared
                 .times
                 .rotate_every
                 .map_or(CHECK_INTERVAL, |age| age.min(CHECK_INTERVAL))
         {
-            self.checked = Instant::now();
+            self.checked = raft_time::monotonic();
             let stale = check_buckets(shared).await? + check_named_keys(shared).await;
             has_stale = stale > 0 && stale != self.count_failing(shared).await?;
         }
@@ -99,9 +100,9 @@ impl Job for Rewrap {
             check_named_keys(shared).await;
         }
         while !*stopped.borrow() && shared.may_run(JobId::Rewrap) {
-            if saved.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
+            if saved.is_none_or(|at| at.age() >= SAVE_INTERVAL) {
                 progress.save(shared, JobId::Rewrap).await?;
-                saved = Some(Instant::now());
+                saved = Some(raft_time::monotonic());
             }
             let blobs = shared.blobs_after(progress.after(), REWRAPPED_KEYS).await?;
             JobId::Rewrap.count_scanned(blobs.len());

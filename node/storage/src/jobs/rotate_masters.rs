@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use node_common::chain;
 use raft_machine::queries;
+use raft_time::Age as _;
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
@@ -34,9 +35,9 @@ impl Job for FollowMasters {
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         let masters = &shared.keys.masters;
         let mut result = shared.keys.follow_masters().await;
-        let is_due = |interval| self.has_failed || self.maintained.is_none_or(|at| at.elapsed() >= interval);
+        let is_due = |interval| self.has_failed || self.maintained.is_none_or(|at| at.age() >= interval);
         if result.is_ok() && masters.service_interval().is_some_and(is_due) {
-            self.maintained = Some(Instant::now());
+            self.maintained = Some(raft_time::monotonic());
             result = masters.maintain_service().await;
         }
         self.has_failed = result.is_err();
@@ -74,7 +75,8 @@ impl Job for RotateMasters {
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         // Nodes report to the current leader only, so a new leader cannot yet tell that a node is down.
-        let knows_who_is_down = self.leads_since.get_or_insert_with(Instant::now).elapsed() >= LIVE_WITHIN;
+        let knows_who_is_down =
+            self.leads_since.get_or_insert_with(raft_time::monotonic).age() >= LIVE_WITHIN;
         let view = shared.metadata.local();
         let reports = shared.metadata.handle().reports();
         let mut nodes = vec![shared.own_report().about];

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use raft_machine::queries;
+use raft_time::Age as _;
 use raft_types::SessionId;
 use raft_types::commands::ActivateKey;
 use raft_types::current::{Command, Outcome};
@@ -35,7 +36,7 @@ impl Job for SkipUnreachable {
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        if self.leads_since.get_or_insert_with(Instant::now).elapsed() < SILENT_AFTER {
+        if self.leads_since.get_or_insert_with(raft_time::monotonic).age() < SILENT_AFTER {
             return Ok(());
         }
         let heard = turn.shared.metadata.reported_within(SILENT_AFTER);

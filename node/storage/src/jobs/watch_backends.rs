@@ -71,7 +71,7 @@ impl Job for FollowHints {
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         if let Some(overview) = self.overview.take() {
-            let silent = self.silence.observe(&overview.members, Instant::now());
+            let silent = self.silence.observe(&overview.members, raft_time::monotonic());
             mark_silent(shared, &silent)?;
             let reports = overview.reports;
             let recent = reports.iter().filter(|report| report.age < HINT_KEPT);
@@ -79,7 +79,7 @@ impl Job for FollowHints {
                 .map(|report| NodeReport::decode(report.content.clone()).about)
                 .collect();
             let mut hints = failing_elsewhere(reports, shared.metadata.session().id());
-            hints.extend(shared.backends.long_silent(Instant::now()));
+            hints.extend(shared.backends.long_silent(raft_time::monotonic()));
             shared.backends.take_hints(&hints);
             shared.follow_load(&nodes)?;
         }
@@ -118,7 +118,7 @@ fn mark_silent(shared: &Shared, nodes: &[NodeId]) -> Result<(), JobError> {
     for &node in nodes {
         names.extend(queries::node(&view, node)?.map(|record| record.name));
     }
-    shared.backends.set_silent_nodes(&names, Instant::now());
+    shared.backends.set_silent_nodes(&names, raft_time::monotonic());
     Ok(())
 }
 

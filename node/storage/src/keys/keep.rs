@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node_crypto::keys::{KeyringContents, MasterKey};
 use raft_machine::queries;
+use raft_time::Age as _;
 use raft_types::BackendId;
 use raft_types::commands::RecordKeyring;
 use raft_types::current::{Command, Outcome, Rejection};
@@ -62,7 +63,7 @@ impl BucketKeys {
             return Ok(());
         }
         let last_full_write = *self.last_full_write.lock();
-        let written = if is_due || last_full_write.is_none_or(|at| at.elapsed() >= MAX_BASE_AGE) {
+        let written = if is_due || last_full_write.is_none_or(|at| at.age() >= MAX_BASE_AGE) {
             self.write_keyring().await?
         } else {
             self.update_keyring().await?
@@ -98,7 +99,7 @@ impl BucketKeys {
         let is_recent = self
             .last_full_write
             .lock()
-            .is_some_and(|at| at.elapsed() < RENEWAL_INTERVAL);
+            .is_some_and(|at| at.age() < RENEWAL_INTERVAL);
         if is_recent && !is_forced {
             return Ok(());
         }
@@ -221,7 +222,7 @@ impl BucketKeys {
         self.record_keyring(KeyringName::of(&contents, None), &verified, Vec::new())
             .await?;
         self.owns_keyring.store(true, Ordering::Relaxed);
-        *self.last_full_write.lock() = Some(Instant::now());
+        *self.last_full_write.lock() = Some(raft_time::monotonic());
         Ok(Some(contents))
     }
 

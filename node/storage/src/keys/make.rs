@@ -358,7 +358,7 @@ impl BucketKeys {
 
     /// Activates a key version once every node has proved that it can unwrap it.
     async fn activate(&self, bucket: BucketId, version: KeyVersion) -> Result<(), KeysError> {
-        let deadline = Instant::now() + PROOF_LIMIT;
+        let deadline = raft_time::monotonic() + PROOF_LIMIT;
         loop {
             // If nodes are unreachable, the leader activates the key instead (`jobs::skip_unreachable`).
             let activate = Command::ActivateKey(ActivateKey {
@@ -368,7 +368,7 @@ impl BucketKeys {
             });
             match self.metadata.execute(activate).await? {
                 Outcome::Done => return Ok(()),
-                Outcome::Rejected(Rejection::SessionMissing(_)) if Instant::now() < deadline => {
+                Outcome::Rejected(Rejection::SessionMissing(_)) if raft_time::monotonic() < deadline => {
                     tokio::time::sleep(PROOF_PAUSE).await;
                 }
                 // Another node activated a key first.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::SystemTime;
 
 use api_s3::port::Error;
 use bytes::Bytes;
@@ -112,7 +111,7 @@ impl ObjectCopy<'_> {
             target: UploadTarget {
                 bucket: self.source.bucket,
                 key: self.key.clone(),
-                upload: upload_id::generate(SystemTime::now()).map_err(|_| Error::Internal)?,
+                upload: upload_id::generate(raft_time::wall()).map_err(|_| Error::Internal)?,
             },
         };
         // A rebuild leaves the upload open, and completing it then restores the headers and metadata too.

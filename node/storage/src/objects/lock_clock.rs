@@ -4,7 +4,7 @@
 //! not follow a jump ahead, even if all nodes make it. It stands still while the whole cluster is down, and catches up
 //! slowly afterwards.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use api_s3::port::Error;
 use parking_lot::Mutex;
@@ -29,11 +29,7 @@ impl LockClock {
     /// Notes the stored time. Returns the command that advances it, if it is more than `lag` behind.
     pub(crate) fn observe(&self, stored: Option<MillisUtc>, lag: Duration) -> Option<Command> {
         let stored = Duration::from_millis(stored?.0);
-        let estimate = self.estimate(
-            stored,
-            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
-            Instant::now(),
-        );
+        let estimate = self.estimate(stored, raft_time::since_epoch(), raft_time::monotonic());
         (estimate > stored + lag).then(|| {
             Command::AdvanceLockClock(AdvanceLockClock {
                 to: MillisUtc(estimate.as_millis() as u64),

@@ -1,7 +1,5 @@
 //! Multipart uploads.
 
-use std::time::SystemTime;
-
 use api_s3::port::{
     Caller, ChecksumType, CompleteUpload, CompletedObject, CreateUpload, CreatedUpload, ETag, Encryption,
     Error, ListParts, ListUploads, ObjectChecksum, PartInfo, PartNumber, PartPage, StorageClasses,
@@ -80,7 +78,7 @@ impl Gateway {
         caller.context().kms_report.set(request.metadata.kms());
         let UsableBucket { id, record } = &bucket;
         drop(view);
-        let upload = upload_id::generate(SystemTime::now()).map_err(|error| {
+        let upload = upload_id::generate(raft_time::wall()).map_err(|error| {
             tracing::error!(%error, "failed to generate a random upload id");
             Error::Internal
         })?;

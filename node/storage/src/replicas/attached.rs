@@ -11,6 +11,7 @@ use node_backend::identity::{Identity, Verdict};
 use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix, Operation};
 use node_common::MinSpread;
 use parking_lot::Mutex;
+use raft_time::Age as _;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
 use raft_types::{BackendName, MillisUtc};
@@ -106,8 +107,8 @@ impl AttachedBackend {
     /// How long the identity has been known not to match; `None` if it matches.
     pub(super) fn not_ours_for(&self) -> Option<Duration> {
         let mut since = self.not_ours_since.lock();
-        *since = (!self.takes_writes()).then(|| since.unwrap_or_else(Instant::now));
-        since.map(|since| since.elapsed())
+        *since = (!self.takes_writes()).then(|| since.unwrap_or_else(raft_time::monotonic));
+        since.map(|since| since.age())
     }
 
     /// Probes the backend if its circuit breaker is due for a probe. The probe reads the identity, because a backend
@@ -210,8 +211,8 @@ impl Backends {
         self.missed
             .lock()
             .entry(id)
-            .or_insert_with(Instant::now)
-            .elapsed()
+            .or_insert_with(raft_time::monotonic)
+            .age()
     }
 
     /// The backend of this id, if this node has attached it.

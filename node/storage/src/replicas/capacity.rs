@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use raft_time::Age as _;
 use raft_types::BackendId;
 use raft_types::records::BackendCounters;
 
@@ -53,7 +54,7 @@ impl Capacity {
     }
 
     pub(crate) fn put_under_pressure(&mut self, backend: BackendId) {
-        self.short_at.insert(backend, Instant::now());
+        self.short_at.insert(backend, raft_time::monotonic());
     }
 
     pub(super) fn space(&self, backend: BackendId, used: u64) -> Option<DiskSpace> {
@@ -64,7 +65,7 @@ impl Capacity {
     pub(crate) fn is_under_pressure(&self, backend: BackendId) -> bool {
         self.short_at
             .get(&backend)
-            .is_some_and(|at| at.elapsed() < PRESSURE_LASTS)
+            .is_some_and(|at| at.age() < PRESSURE_LASTS)
     }
 
     pub(crate) fn has_pressure(&self) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft_time::Age as _;
 use raft_types::BucketId;
 use raft_types::records::StorageClass;
 
@@ -55,7 +56,7 @@ impl Demands {
         if let Some(oldest) = oldest.filter(|_| demands.len() >= MAX_DEMANDS) {
             demands.remove(&oldest);
         }
-        demands.insert(kind, (Instant::now(), demand));
+        demands.insert(kind, (raft_time::monotonic(), demand));
     }
 
     /// The demand of a write that was just refused before its body, if it lacked space.
@@ -66,7 +67,7 @@ impl Demands {
 
     pub(crate) fn report(&self) -> Vec<SpaceDemand> {
         let mut demands = self.0.lock();
-        demands.retain(|_, (at, _)| at.elapsed() < REPORTED_FOR);
+        demands.retain(|_, (at, _)| at.age() < REPORTED_FOR);
         demands.values().map(|(_, demand)| demand.clone()).collect()
     }
 }

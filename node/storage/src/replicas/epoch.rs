@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use raft::ExecuteError;
 use raft_machine::Effect;
 use raft_machine::queries;
+use raft_time::Age as _;
 use raft_types::address::{AttemptAddress, PhysicalKey};
 use raft_types::commands::{CloseEpoch, OpenEpoch, SealEpoch};
 use raft_types::current::{Command, Outcome, Rejection};
@@ -162,7 +163,7 @@ impl EpochInUse {
         Self {
             id,
             session,
-            opened: Instant::now(),
+            opened: raft_time::monotonic(),
             next_attempt: AtomicU32::new(0),
             in_flight: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
@@ -205,7 +206,7 @@ impl EpochInUse {
 
     /// Stops accepting new attempts. Returns when the epoch was first closed.
     fn close(&self) -> Instant {
-        *self.usage.lock().closed.get_or_insert_with(Instant::now)
+        *self.usage.lock().closed.get_or_insert_with(raft_time::monotonic)
     }
 
     /// The used backends, or `None` once [`note_reported`](Self::note_reported) has been called.
@@ -336,7 +337,7 @@ impl Epochs {
     fn is_kept_unfenced(&self, epoch: &EpochInUse) -> bool {
         let closed = epoch.usage.lock().closed;
         epoch.session == self.metadata.session().id()
-            && closed.is_none_or(|at| at.elapsed() < self.limits.force_fence_after)
+            && closed.is_none_or(|at| at.age() < self.limits.force_fence_after)
     }
 
     /// Moves a claim from an ended epoch to the current one. Releases it first, because the quota may not fit it twice.
@@ -386,7 +387,7 @@ impl Epochs {
     }
 
     fn is_used_up(&self, epoch: &EpochInUse) -> bool {
-        epoch.opened.elapsed() >= self.limits.in_use
+        epoch.opened.age() >= self.limits.in_use
             || epoch.next_attempt.load(Ordering::Relaxed) >= self.limits.attempts
             || epoch.session != self.metadata.session().id()
             || epoch.reservations.are_outdated()
@@ -532,7 +533,7 @@ impl Epochs {
         // Check before trimming: the last attempt may release quota as it ends, and a fenced epoch cannot be trimmed.
         let is_settled = epoch.is_settled();
         self.trim(epoch, Trim::Always).await?;
-        if !is_settled && since.elapsed() < self.limits.force_fence_after {
+        if !is_settled && since.age() < self.limits.force_fence_after {
             return Ok(Advanced::Waits);
         }
         let seal = Command::SealEpoch(SealEpoch { epoch: id });

@@ -1,8 +1,9 @@
 //! Reports how both sides differ, and changes nothing.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_machine::{queries, replication};
+use raft_time::Age as _;
 use raft_types::records::{MetadataPair, VersionName};
 use raft_types::{MillisUtc, ObjectKey};
 
@@ -53,7 +54,7 @@ impl Verification {
 impl Link {
     /// Compares the keys after `after` for about `time`. It reads no content.
     pub async fn verify(&self, after: Option<ObjectKey>, time: Duration) -> Result<Verification, Error> {
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         let mut walk = Walk::new(self, after);
         let mut result = Verification::default();
         while let Some(key) = walk.next_key().await? {
@@ -86,7 +87,7 @@ impl Link {
                     }
                 }
             }
-            if began.elapsed() >= time {
+            if began.age() >= time {
                 result.next = Some(key.key);
                 break;
             }

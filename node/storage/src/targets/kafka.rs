@@ -98,7 +98,7 @@ fn record(message: &Message) -> Record {
         key: Some(message.key.as_bytes().to_vec()),
         value: Some(message.body.to_vec()),
         headers: BTreeMap::new(),
-        timestamp: DateTime::from_timestamp_millis(jiff::Timestamp::now().as_millisecond())
+        timestamp: DateTime::from_timestamp_millis(raft_time::timestamp().as_millisecond())
             .unwrap_or_default(),
     }
 }

@@ -154,7 +154,7 @@ async fn open_bucket(account: &Store, bucket: &str) -> Result<Store, String> {
 /// Tries a target on a new connection, and describes what succeeded.
 pub async fn probe(target: &Target) -> Result<String, String> {
     if !matches!(target.kind, TargetKind::S3(_)) {
-        let time = jiff::Timestamp::now().to_string();
+        let time = raft_time::timestamp().to_string();
         let event = serde_json::json!({"Service": "Holdfast", "Event": "s3:TestEvent", "Time": time});
         let message = Message {
             key: "s3:TestEvent".to_owned(),

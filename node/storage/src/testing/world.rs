@@ -1,7 +1,7 @@
 //! A single-node cluster with its backends, use cases and jobs.
 
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api_s3::port::{Caller, Credential, SecretKey};
 use api_s3::s3::body::{BodyConfig, BodyResources};
@@ -333,7 +333,7 @@ impl World {
         let local_status = Arc::new(LocalNodeStatus::new(
             folder.path().to_owned(),
             "127.0.0.1:9000".to_owned(),
-            Instant::now(),
+            raft_time::monotonic(),
             SharedSettingsStatus::default(),
         ));
         let jobs = Steps::new(JobParts {

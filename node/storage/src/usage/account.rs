@@ -11,6 +11,7 @@ use node_common::{Budget, BudgetSettings, chain};
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::commands::ReportUsage;
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{Counts, Limit, UsageRecord};
@@ -140,7 +141,7 @@ impl State {
         month.recent = month.recent + cost - refund;
         let total = month.total(purpose);
         *total = *total + cost - refund;
-        self.spent_at = Instant::now();
+        self.spent_at = raft_time::monotonic();
     }
 
     fn try_spend(&mut self, month: u32, purpose: Purpose, cost: Counts) -> bool {
@@ -173,8 +174,8 @@ impl Account {
             current: (0, 0..0),
             months: BTreeMap::new(),
             session: None,
-            spent_at: Instant::now(),
-            flushed_at: Some(Instant::now()),
+            spent_at: raft_time::monotonic(),
+            flushed_at: Some(raft_time::monotonic()),
             refused: None,
             cached: None,
         };
@@ -278,14 +279,14 @@ impl Account {
     }
 
     fn note_refusal(&self, budget: &Budget) {
-        self.state.lock().refused = Some((budget.name.clone(), Instant::now()));
+        self.state.lock().refused = Some((budget.name.clone(), raft_time::monotonic()));
     }
 
     /// The budget that has turned a request away within `time`.
     pub(crate) fn refused_within(&self, time: Duration) -> Option<String> {
         let refused = self.state.lock().refused.clone();
         refused
-            .filter(|(_, at)| at.elapsed() < time)
+            .filter(|(_, at)| at.age() < time)
             .map(|(budget, _)| budget)
     }
 
@@ -349,11 +350,11 @@ impl Account {
         let is_scarce = self.fullness()? >= SCARCE;
         let (months, renews) = {
             let mut state = self.state.lock();
-            let is_idle = state.spent_at.elapsed() >= IDLE;
-            if state.flushed_at.is_some_and(|at| at.elapsed() < interval) && !(is_scarce && is_idle) {
+            let is_idle = state.spent_at.age() >= IDLE;
+            if state.flushed_at.is_some_and(|at| at.age() < interval) && !(is_scarce && is_idle) {
                 return Ok(());
             }
-            state.flushed_at = Some(Instant::now());
+            state.flushed_at = Some(raft_time::monotonic());
             // A long download may still correct last month's totals.
             let oldest = state.months_at(SystemClock.now().0).start().saturating_sub(1);
             state

@@ -74,7 +74,7 @@ impl AmzDate {
 
     /// The time elapsed since this date. `None` if it is further ahead than the allowed clock skew: it would never age.
     pub(super) fn age(&self) -> Option<std::time::Duration> {
-        let seconds = unix_seconds(SystemTime::now()) - self.seconds();
+        let seconds = unix_seconds(raft_time::wall()) - self.seconds();
         (seconds >= -super::request::ALLOWED_SKEW)
             .then(|| std::time::Duration::from_secs(seconds.max(0).unsigned_abs()))
     }

@@ -39,7 +39,7 @@ where
         service.config.limits.max_put,
     )?;
     let expiration = call.documents.lifecycle.as_ref().and_then(|rules| {
-        let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+        let now = raft_time::timestamp().as_millisecond().unsigned_abs();
         let (time, rule) = rules.expiry(
             key.as_str(),
             spec.length(),

@@ -4,7 +4,6 @@ mod parameters;
 mod port;
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -114,7 +113,7 @@ async fn authenticate<G: ObjectGateway>(
     parameters: &Query<'_>,
     record: &mut RequestRecord,
 ) -> Result<Caller, S3Error> {
-    let signature = StsSignature::parse(parts, body, &service.auth, SystemTime::now());
+    let signature = StsSignature::parse(parts, body, &service.auth, raft_time::wall());
     let Some(signature) = signature.map_err(|error| refused(&error, record))? else {
         record.unauthenticated = Some(MISSING_CREDENTIALS);
         let message = "This action needs a Version 4 signature in the Authorization header.";

@@ -182,13 +182,13 @@ impl Delivery {
                 } else {
                     (attempts.backoff * 2).clamp(POLL, MAX_BACKOFF)
                 };
-                attempts.failure = Some((Instant::now() + attempts.backoff, failure.reason));
+                attempts.failure = Some((raft_time::monotonic() + attempts.backoff, failure.reason));
             }
             Some(_) => *attempts = Attempts::default(),
             None => {}
         }
         let is_due = match &attempts.failure {
-            Some((retry_at, _)) => *retry_at <= Instant::now(),
+            Some((retry_at, _)) => *retry_at <= raft_time::monotonic(),
             None => self.status.pending > 0,
         };
         if is_due && attempts.running.is_empty() {

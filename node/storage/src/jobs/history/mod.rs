@@ -113,7 +113,7 @@ impl History {
         let view = shared.metadata.local();
         let default = history::default_window(&view)?;
         let has_new_default = default != self.scanned_default;
-        if !has_new_default && self.next_scan.is_some_and(|at| Instant::now() < at) {
+        if !has_new_default && self.next_scan.is_some_and(|at| raft_time::monotonic() < at) {
             return Ok(());
         }
         let (due, rows) =
@@ -121,7 +121,8 @@ impl History {
         JobId::History.count_scanned(rows);
         self.scanned_default = default;
         // A millisecond of rest for each row keeps the cost of idling independent of the number of buckets.
-        self.next_scan = Some(Instant::now() + shared.times.tick.max(Duration::from_millis(rows as u64)));
+        self.next_scan =
+            Some(raft_time::monotonic() + shared.times.tick.max(Duration::from_millis(rows as u64)));
         self.failures.retain(|bucket, _| due.contains(bucket));
         let queued: BTreeSet<_> = self.queue.iter().copied().collect();
         self.queue.extend(due.difference(&queued).copied());

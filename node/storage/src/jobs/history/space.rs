@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use node_common::{audit, human};
 use raft::View;
 use raft_machine::{Fault, history, queries};
+use raft_time::Age as _;
 use raft_types::current::{Command, Outcome};
 use raft_types::history::{ExpireHistory, HistoryChange};
 use raft_types::{BackendId, BucketId, MillisUtc};
@@ -66,7 +67,7 @@ impl Relief {
         }
         let view = shared.metadata.local();
         let spaces = self.spaces(shared, &view)?;
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         if self.next_plan.is_some_and(|at| began < at) {
             return Ok(());
         }
@@ -86,7 +87,7 @@ impl Relief {
         shared.local_status.set_problem(PROBLEM, plan.problem);
         if is_releasing || plan.cuts.is_empty() {
             self.awaited = is_releasing.then_some(awaited);
-            self.next_plan = Some(Instant::now() + began.elapsed() * REST_FACTOR);
+            self.next_plan = Some(raft_time::monotonic() + began.age() * REST_FACTOR);
             return Ok(());
         }
         self.awaited = None;
@@ -101,9 +102,9 @@ impl Relief {
         let mut spaces = Vec::new();
         for surveyed in shared.backends.survey(view)? {
             let backend = surveyed.id;
-            let seen = (surveyed.capacity().unwrap_or(u64::MAX), Instant::now());
+            let seen = (surveyed.capacity().unwrap_or(u64::MAX), raft_time::monotonic());
             let peak = self.capacities.entry(backend).or_insert(seen);
-            if seen.0 >= peak.0 || peak.1.elapsed() > REPORT_LAG {
+            if seen.0 >= peak.0 || peak.1.age() > REPORT_LAG {
                 *peak = seen;
             }
             if surveyed.condition.is_reachable() {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use node_common::names;
 use raft_machine::queries;
+use raft_time::Age as _;
 use raft_types::BucketName;
 use raft_types::commands::{AbortUpload, ExpireObjects, UploadTarget};
 use raft_types::current::{Command, DeleteResult, Feature, Outcome, Rejection};
@@ -68,7 +69,7 @@ impl Job for Lifecycle {
             && self
                 .idle_since
                 .zip(interval)
-                .is_some_and(|(since, interval)| since.elapsed() < interval);
+                .is_some_and(|(since, interval)| since.age() < interval);
         let Some(mut progress) = Progress::due(&record, interval).filter(|_| !is_resting) else {
             return Ok(());
         };
@@ -83,7 +84,7 @@ impl Job for Lifecycle {
             tokio::task::spawn_blocking(move || queries::buckets_after(&view, first.as_ref(), usize::MAX))
                 .await??;
         let mut pass = None;
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         // Only a run that reaches its end puts them back.
         let baselines = self
             .baselines
@@ -131,11 +132,11 @@ impl Job for Lifecycle {
                 baselines.recheck(&scan, &expired);
                 delete(shared, &scan, expired, pass).await?;
                 transition::apply(shared, &mut scan, pass).await?;
-                if saved.elapsed() > SAVE_EVERY {
+                if saved.age() > SAVE_EVERY {
                     (progress.running, progress.walk.bucket, progress.walk.after_key) =
                         (true, id.0, scan.done.clone());
                     progress.save(shared, JobId::Lifecycle).await?;
-                    saved = Instant::now();
+                    saved = raft_time::monotonic();
                 }
                 next = Some(scan);
             }
@@ -143,7 +144,8 @@ impl Job for Lifecycle {
         }
         baselines.end_run();
         self.baselines = Some(baselines);
-        self.idle_since = (pass.is_none() && !progress.running && !progress.requested).then(Instant::now);
+        self.idle_since =
+            (pass.is_none() && !progress.running && !progress.requested).then(raft_time::monotonic);
         if self.idle_since.is_some() {
             return Ok(());
         }

@@ -1,9 +1,10 @@
 //! Posts one event to an endpoint, as a CloudEvent.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use node_common::{Webhook, event_type, names};
+use raft_time::Age as _;
 use raft_types::records::{Event, EventsRecord};
 use sha2::{Digest as _, Sha256};
 
@@ -58,11 +59,11 @@ pub(super) async fn deliver(
     let mut backoff = Duration::from_millis(500);
     let mut retries = 0;
     loop {
-        let started = Instant::now();
+        let started = raft_time::monotonic();
         let sent =
             tokio::time::timeout(webhook.timeout, post(client, webhook, CLOUD_EVENT, body.clone())).await;
         metrics::histogram!(names::NOTIFICATION_DURATION, "endpoint" => label.to_owned())
-            .record(started.elapsed());
+            .record(started.age());
         let Err(error) = sent.unwrap_or_else(|_| Err("no response within the timeout".to_owned())) else {
             report(None);
             return metrics::counter!(names::NOTIFICATIONS_SENT, &labels).increment(1);

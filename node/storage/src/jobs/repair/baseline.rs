@@ -8,12 +8,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use node_planner::repair::{Batch, Goals, Lane};
 use raft::{RowWatch, View};
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::BlobId;
 use raft_types::keys::{BlobKey, KeyRange, Table, TableKey};
 use raft_types::records::WorkKind;
@@ -90,14 +91,14 @@ impl Baseline {
             return Ok(None);
         }
         JobId::Replicate.count_scanned(written.len());
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         let check = tokio::task::spawn_blocking(move || -> Result<Option<(Batch, u64)>, Fault> {
             Ok(plan_rows(&view, &policies, &written)?.zip(count_awaiting(&view)?))
         });
         let Some((work, awaiting_repair)) = check.await??.filter(|(work, _)| self.accepts_work(work)) else {
             return Ok(None);
         };
-        let reading = began.elapsed();
+        let reading = began.age();
         let mut scan = Scan::new(context, Lane::Walk, self.sampled);
         for _ in 0..SAMPLE_PAGES {
             let Some(page) = scan.next().await? else { break };

@@ -4,7 +4,7 @@
 //! committed like a drain.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use node_backend::Operation;
 use node_backend::meter::cost;
@@ -13,6 +13,7 @@ use node_planner::repair::{Balance, Lane, Load, Move};
 use node_planner::{Availability, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use raft_types::records::Counts;
@@ -177,7 +178,7 @@ impl Rebalance {
         pass: &Arc<Pass>,
         mut stopped: watch::Receiver<bool>,
     ) -> Result<bool, JobError> {
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         if !std::mem::replace(&mut progress.running, true) {
             tracing::info!(strategy = self.strategy(), "rebalancing started");
             progress.save(&self.shared, JobId::Rebalance).await?;
@@ -209,7 +210,7 @@ impl Rebalance {
                     && let Some((step, stored)) = balance.choose_for(policies.of(record), record, allows)
                 {
                     let rate = settings.bytes_per_sec.map_or(f64::INFINITY, |rate| rate as f64);
-                    let next = Instant::now() + Duration::from_secs_f64(stored as f64 / rate);
+                    let next = raft_time::monotonic() + Duration::from_secs_f64(stored as f64 / rate);
                     self.pool.start_move(*blob, step, pass).await;
                     moves.push((*blob, step, stored));
                     if rate.is_finite() {
@@ -237,9 +238,9 @@ impl Rebalance {
             if self.pool.context.may_run() {
                 progress.set_after(blobs.last().map(|(blob, _)| *blob));
             }
-            if !moves.is_empty() || saved.elapsed() >= SAVE_INTERVAL {
+            if !moves.is_empty() || saved.age() >= SAVE_INTERVAL {
                 progress.save(&self.shared, JobId::Rebalance).await?;
-                saved = Instant::now();
+                saved = raft_time::monotonic();
             }
             // Leaves CPU to clients while nothing moves.
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -1,9 +1,10 @@
 //! Paginated scan of a lane, off the threads that serve clients and with bounded CPU use.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use node_planner::repair::{Batch, Goals, Lane, plan_batch};
+use raft_time::Age as _;
 use raft_types::BlobId;
 
 use super::worker_pool::Context;
@@ -59,10 +60,10 @@ impl Scan {
         let after = self.after;
         let limit = context.settings().batch_size.max(1);
         let read = tokio::task::spawn_blocking(move || {
-            let began = Instant::now();
+            let began = raft_time::monotonic();
             let view = context.shared.metadata.local();
             let policies = context.policies(&view)?;
-            plan_batch(&view, &policies, lane, after, limit).map(|page| (page, policies, began.elapsed()))
+            plan_batch(&view, &policies, lane, after, limit).map(|page| (page, policies, began.age()))
         });
         let (page, policies, took) = read.await??;
         if lane == Lane::Walk && page.next.is_some() {

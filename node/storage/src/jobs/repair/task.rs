@@ -6,7 +6,6 @@ mod salvage;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Instant;
 
 use node_common::names;
 use node_planner::repair::{
@@ -319,7 +318,7 @@ impl RepairTask {
                     self.context
                         .targets
                         .lock()
-                        .fail(target, Obstacle::NoTarget, Instant::now());
+                        .fail(target, Obstacle::NoTarget, raft_time::monotonic());
                 }
             }
         }

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use node_common::names;
 use node_planner::repair::{Batch, Goals, Lane, Obstacle};
+use raft_time::Age as _;
 use raft_types::BlobId;
 use tokio::sync::watch;
 
@@ -77,7 +78,7 @@ impl Job for Walk {
             shared: self.shared.clone(),
             pool: self.pool.successor(),
             pause: Duration::ZERO,
-            due: Instant::now(),
+            due: raft_time::monotonic(),
             rescued: None,
             baseline: self.baseline.take(),
         })
@@ -94,7 +95,7 @@ impl Walk {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Replicate, shared, claims, stopped),
             pause: Duration::ZERO,
-            due: Instant::now(),
+            due: raft_time::monotonic(),
             rescued: None,
             baseline: None,
         }
@@ -116,12 +117,12 @@ impl Walk {
             return Ok(());
         }
         if self.pool.take_news(requested)? {
-            (self.pause, self.due, self.rescued) = (Duration::ZERO, Instant::now(), None);
+            (self.pause, self.due, self.rescued) = (Duration::ZERO, raft_time::monotonic(), None);
             self.baseline = None;
         }
-        if self.due <= Instant::now() {
+        if self.due <= raft_time::monotonic() {
             let rest = self.round().await?;
-            self.due = Instant::now() + rest.max(self.pool.end_pass());
+            self.due = raft_time::monotonic() + rest.max(self.pool.end_pass());
         }
         Ok(())
     }
@@ -178,7 +179,7 @@ impl Walk {
         let mut held = 0;
         let mut baseline = Some(Baseline::begin(&self.pool.context));
         let mut forecast = Forecast::new(resumed);
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         while let Some(mut page) = scan.next().await? {
             if !self.pool.context.may_run() {
                 self.pool.stand_by();
@@ -193,9 +194,9 @@ impl Walk {
             self.pool.dispatch(Lane::Walk, &mut page, &pass).await;
             due += page.due.len();
             held += show_held(&page, &pass);
-            if page.next.is_none() || saved.elapsed() >= self.shared.times.repair_tick * SAVE_EVERY {
+            if page.next.is_none() || saved.age() >= self.shared.times.repair_tick * SAVE_EVERY {
                 self.save(page.next).await?;
-                saved = Instant::now();
+                saved = raft_time::monotonic();
             }
         }
         if resumed.is_some() {
@@ -223,7 +224,7 @@ impl Walk {
         let policy = self.pool.context.comparable_policies()?;
         if let Some((earlier, again)) = &self.rescued
             && !policy.differs_from(earlier)
-            && Instant::now() < *again
+            && raft_time::monotonic() < *again
         {
             return Ok(());
         }
@@ -236,7 +237,7 @@ impl Walk {
             self.pool.dispatch(Lane::Walk, &mut page, pass).await;
         }
         let rest = scan.rest().max(self.pool.context.settings().worker_interval);
-        self.rescued = Some((policy, Instant::now() + rest));
+        self.rescued = Some((policy, raft_time::monotonic() + rest));
         Ok(())
     }
 

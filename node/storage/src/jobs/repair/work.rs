@@ -59,7 +59,7 @@ impl Job for Repair {
         self.effects = Some(self.shared.metadata.handle().effects());
         if let Err(error) = self.turn(turn.requested).await {
             self.shared.begin_pass(JobId::Repair, None).fail(&error);
-            self.due = Instant::now() + self.shared.times.repair_tick;
+            self.due = raft_time::monotonic() + self.shared.times.repair_tick;
         }
         Ok(())
     }
@@ -80,8 +80,8 @@ impl Repair {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Repair, shared, claims, stopped),
             alarm: SafetyStop::default(),
-            due: Instant::now(),
-            suspects_due: Instant::now(),
+            due: raft_time::monotonic(),
+            suspects_due: raft_time::monotonic(),
             effects: None,
         }
     }
@@ -93,9 +93,9 @@ impl Repair {
             self.pool.stand_by();
             return self.count().await;
         }
-        if self.pool.take_news(requested)? || self.due <= Instant::now() {
+        if self.pool.take_news(requested)? || self.due <= raft_time::monotonic() {
             let rest = self.pass().await?;
-            self.due = Instant::now() + rest.max(self.pool.end_pass()).max(SHORTEST_REST);
+            self.due = raft_time::monotonic() + rest.max(self.pool.end_pass()).max(SHORTEST_REST);
         }
         Ok(())
     }
@@ -115,7 +115,7 @@ impl Repair {
             self.pool.dispatch(Lane::Missing, &mut page, &pass).await;
             held += show_held(&page, &pass);
             // After an outage this pass may take hours. What the suspects hold back was shown at its beginning.
-            if self.suspects_due <= Instant::now() {
+            if self.suspects_due <= raft_time::monotonic() {
                 self.mend_suspects(&pass, |_| {}).await?;
             }
         }
@@ -140,7 +140,7 @@ impl Repair {
             self.pool.dispatch(Lane::Suspect, &mut page, pass).await;
             dispatched(&page);
         }
-        self.suspects_due = Instant::now() + scan.rest().max(self.shared.times.repair_tick);
+        self.suspects_due = raft_time::monotonic() + scan.rest().max(self.shared.times.repair_tick);
         Ok(scan)
     }
 
@@ -150,7 +150,7 @@ impl Repair {
 
     /// Keeps the gauges true while the job does not run: a leader counts the rows, other nodes say nothing.
     async fn count(&mut self) -> Result<(), JobError> {
-        if self.due > Instant::now() {
+        if self.due > raft_time::monotonic() {
             return Ok(());
         }
         let mut rest = Duration::ZERO;
@@ -161,7 +161,7 @@ impl Repair {
             rest += scan.rest();
         }
         metrics::gauge!(names::BLOBS_HELD, "job" => JobId::Repair.name()).set(0.0);
-        self.due = Instant::now() + rest;
+        self.due = raft_time::monotonic() + rest;
         Ok(())
     }
 }

@@ -12,6 +12,7 @@ use raft::StatePosition;
 use raft::View;
 use raft_machine::Fault;
 use raft_machine::RecoveryHold;
+use raft_time::Age as _;
 use raft_trace::Instrument;
 use raft_types::{BackendId, BlobId};
 use tokio::sync::watch;
@@ -91,11 +92,11 @@ impl Context {
     pub(super) fn recent_policies(&self, view: &View) -> Result<Arc<Goals>, Fault> {
         if let Some((position, at, goals)) = &*self.recent.lock()
             && *position == view.position()
-            && at.elapsed() < POLICY_REUSE
+            && at.age() < POLICY_REUSE
         {
             return Ok(Arc::clone(goals));
         }
-        let at = Instant::now();
+        let at = raft_time::monotonic();
         let goals = Arc::new(self.policies(view)?);
         *self.recent.lock() = Some((view.position(), at, Arc::clone(&goals)));
         Ok(goals)
@@ -113,7 +114,7 @@ impl Context {
 
     fn policies_for(&self, view: &View, survey: Vec<BackendView>) -> Result<Goals, Fault> {
         let backends = &self.shared.backends;
-        let now = Instant::now();
+        let now = raft_time::monotonic();
         let is_backed_off = |backend| self.targets.lock().obstacle(backend, now).is_some();
         // One hold covers every job that repairs or moves replicas, because they share the planner.
         let drained = RecoveryHold::on(view, JobId::Replicate.name())?.map(|hold| {
@@ -215,7 +216,7 @@ impl WorkerPool {
     /// Starts a repair task for each due blob of the page, waiting for a free slot. Blobs in backoff are counted as
     /// held.
     pub(super) async fn dispatch(&mut self, lane: Lane, page: &mut Batch, pass: &Arc<Pass>) {
-        let now = Instant::now();
+        let now = raft_time::monotonic();
         page.due.retain(|blob| {
             let obstacle = self.context.blobs.lock().obstacle((lane, *blob), now);
             if let Some(obstacle) = obstacle {
@@ -237,7 +238,7 @@ impl WorkerPool {
     /// whole job backs off.
     pub(super) fn end_pass(&self) -> Duration {
         let mut blobs = self.context.blobs.lock();
-        blobs.prune(Instant::now());
+        blobs.prune(raft_time::monotonic());
         if blobs.is_full() {
             self.context.settings().worker_interval
         } else {
@@ -294,7 +295,10 @@ impl WorkerPool {
                 None | Some(Hold::Obstacle(Obstacle::Pending)) => context.blobs.lock().succeed((lane, blob)),
                 // A failed move is tried again by the next run.
                 Some(_) if moving.is_some() => {}
-                Some(obstacle) => context.blobs.lock().fail((lane, blob), obstacle, Instant::now()),
+                Some(obstacle) => context
+                    .blobs
+                    .lock()
+                    .fail((lane, blob), obstacle, raft_time::monotonic()),
             }
             context.converting.lock().remove(&blob);
             drop(claim);

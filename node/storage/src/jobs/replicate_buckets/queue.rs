@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use raft::View;
 use raft_machine::replication;
+use raft_time::Age as _;
 use raft_types::replication::{PendingRecord, SiteRecord};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
@@ -80,13 +81,13 @@ impl Queue {
         }
         if site.failed == 0 {
             self.retry_cursor = None;
-            self.retried = Some(Instant::now());
+            self.retried = Some(raft_time::monotonic());
         }
-        let is_retry_due = self.failed == 0 && self.retried.is_none_or(|last| last.elapsed() >= RETRY_EVERY);
+        let is_retry_due = self.failed == 0 && self.retried.is_none_or(|last| last.age() >= RETRY_EVERY);
         if is_retry_due {
             let rows = read(view, bucket, self.retry_cursor.take()).await?;
             if rows.is_empty() && !std::mem::take(&mut self.is_recovering) {
-                self.retried = Some(Instant::now());
+                self.retried = Some(raft_time::monotonic());
             }
             for (version, row) in rows {
                 self.retry_cursor = Some(version);

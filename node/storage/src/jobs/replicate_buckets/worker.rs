@@ -11,6 +11,7 @@ use node_backend::meter::housekeeping;
 use node_common::names;
 use parking_lot::Mutex;
 use raft_machine::replication;
+use raft_time::Age as _;
 use raft_types::BucketId;
 use raft_types::replication::{MAX_MARKS, MAX_TEXT, Mark, Progress, Revisions, SiteRecord};
 use tokio::sync::watch;
@@ -87,7 +88,7 @@ impl Worker {
         targets: &Arc<TargetSlots>,
         state: watch::Sender<State>,
     ) -> Self {
-        let now = Instant::now();
+        let now = raft_time::monotonic();
         Self {
             shared: shared.clone(),
             bucket,
@@ -147,9 +148,9 @@ impl Worker {
             .send_if_modified(|state| std::mem::take(&mut state.is_retry_requested))
         {
             self.queue.retried = None;
-            self.resume_at = Instant::now();
+            self.resume_at = raft_time::monotonic();
         }
-        if Instant::now() < self.resume_at || !self.shared.may_run(JOB) {
+        if raft_time::monotonic() < self.resume_at || !self.shared.may_run(JOB) {
             return Ok(false);
         }
         let Some(link) = Box::pin(self.checked_link()).await? else {
@@ -157,7 +158,7 @@ impl Worker {
         };
         let view = self.shared.metadata.local();
         let site = replication::site(&view, self.bucket)?.unwrap_or_default();
-        let was_checked = Instant::now() < self.check_at;
+        let was_checked = raft_time::monotonic() < self.check_at;
         let has_loaded = self.queue.load(&view, self.bucket, &site).await?;
         while was_checked
             && self.running.len() < LANES
@@ -178,7 +179,7 @@ impl Worker {
     async fn checked_link(&mut self) -> Result<Option<Arc<Link>>, Error> {
         // A provider bills each request, so an idle plain destination is left alone.
         if let Some(link) = &self.link
-            && (Instant::now() < self.check_at || (link.peer.is_none() && self.queue.is_empty()))
+            && (raft_time::monotonic() < self.check_at || (link.peer.is_none() && self.queue.is_empty()))
         {
             return Ok(Some(Arc::clone(link)));
         }
@@ -186,7 +187,7 @@ impl Worker {
         if !link.accepts_versions()? {
             self.reset();
             self.recover();
-            self.resume_at = Instant::now() + self.tick * IDLE_TICKS;
+            self.resume_at = raft_time::monotonic() + self.tick * IDLE_TICKS;
             return Ok(None);
         }
         if self.link.as_ref().is_none_or(|old| old.goal != link.goal) {
@@ -196,7 +197,7 @@ impl Worker {
             }
             self.queue = Queue::new(&link.site);
         }
-        self.check_at = Instant::now() + self.tick * CHECK_TICKS;
+        self.check_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
         self.link = Some(Arc::clone(&link));
         Ok(Some(link))
     }
@@ -261,7 +262,7 @@ impl Worker {
 
     async fn record(&mut self, link: &Link) -> Result<(), Error> {
         let is_due = self.unrecorded.len() >= MAX_MARKS
-            || Instant::now() >= self.record_at
+            || raft_time::monotonic() >= self.record_at
             || self
                 .unrecorded
                 .iter()
@@ -276,7 +277,7 @@ impl Worker {
             progress: done.progress.clone(),
         }));
         link.mark(&marks).await.inspect_err(|_| self.reset())?;
-        self.record_at = Instant::now() + self.tick * RECORD_TICKS;
+        self.record_at = raft_time::monotonic() + self.tick * RECORD_TICKS;
         for (task, done) in self.unrecorded.drain(..) {
             // A change of attributes can requeue a version ahead of failed ones.
             let was_in_order = done.added.is_some() && done.seen == Revisions::default();
@@ -295,10 +296,10 @@ impl Worker {
             } else {
                 CHECK_TICKS
             };
-            time.elapsed() >= self.tick * ticks
+            time.age() >= self.tick * ticks
         });
         if is_due {
-            self.reported = Some((Instant::now(), site.pending));
+            self.reported = Some((raft_time::monotonic(), site.pending));
             link.report().await?;
         }
         Ok(())
@@ -306,7 +307,7 @@ impl Worker {
 
     /// Starts nothing for an exponentially growing time, and then checks the destination first.
     fn back_off(&mut self, error: &Error) {
-        let now = Instant::now();
+        let now = raft_time::monotonic();
         if now >= self.resume_at {
             // An error about one version may name its key.
             if self.backoff_ticks == 0 && error.scope != Scope::Version {

@@ -1,13 +1,14 @@
 //! One run of a transfer: its phases and its saved progress.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::try_join;
 use node_common::chain;
 use parking_lot::Mutex;
 use raft_machine::Fault;
 use raft_machine::queries::{self, KeyWriter};
+use raft_time::Age as _;
 use raft_types::ObjectKey;
 use raft_types::commands::{SaveTransfer, TransferChange};
 use raft_types::keys::TransferKey;
@@ -134,7 +135,7 @@ impl Run {
     /// Runs to the end. Returns whether the copying phase has left nothing that a repetition could do.
     pub(super) async fn finish(mut self) -> Result<bool, Interrupted> {
         let mut delay = Duration::ZERO;
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         while self.row.progress.phase != TransferPhase::Done {
             let page = self.watched_page(delay).await?;
             let before = self.row.progress.clone();
@@ -157,9 +158,9 @@ impl Run {
             let progress = &self.row.progress;
             let is_news = (progress.phase, &progress.waits_for) != (before.phase, &before.waits_for)
                 || !skipped.is_empty();
-            if is_news || (delay.is_zero() && saved.elapsed() >= SAVE_INTERVAL) {
+            if is_news || (delay.is_zero() && saved.age() >= SAVE_INTERVAL) {
                 self.save(progress.clone(), skipped).await?;
-                saved = Instant::now();
+                saved = raft_time::monotonic();
             }
         }
         let TransferProgress {
@@ -189,20 +190,18 @@ impl Run {
 
     /// Until the page has finished, checks for changes of the transfer and saves the count of copies.
     async fn watch(&self, finished: &Notify) -> Result<(), Interrupted> {
-        let mut saved = Instant::now();
+        let mut saved = raft_time::monotonic();
         while timeout(POLL, finished.notified()).await.is_err() {
             let row = queries::transfer(&self.shared.metadata.local(), self.key.bucket, self.key.transfer);
             let row = row.ok().flatten().filter(|row| row.revision <= self.revision());
             let has_copied = row.ok_or(Interrupted)?.progress.copied != self.copied();
             // The commands of the copying phase name the revision, which a save would raise under them.
-            if has_copied
-                && self.row.progress.phase == TransferPhase::Listing
-                && saved.elapsed() >= SAVE_INTERVAL
+            if has_copied && self.row.progress.phase == TransferPhase::Listing && saved.age() >= SAVE_INTERVAL
             {
                 let mut progress = self.row.progress.clone();
                 progress.node.clone_from(&self.node);
                 self.save(progress, Vec::new()).await?;
-                saved = Instant::now();
+                saved = raft_time::monotonic();
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The operator's changes of named keys.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use node_common::chain;
@@ -61,7 +61,7 @@ impl BucketKeys {
             }
             if self.try_change(name, NamedKeyChange::Create(first)).await? {
                 if transit_key.is_some() {
-                    self.masters.shares.insert(base, share, Instant::now());
+                    self.masters.shares.insert(base, share, raft_time::monotonic());
                     self.read_anew()?;
                 }
                 return Ok(());

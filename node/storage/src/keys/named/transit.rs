@@ -9,6 +9,7 @@ use futures_util::{StreamExt, stream};
 use node_crypto::MasterVersion;
 use node_crypto::keys::MasterKey;
 use raft_machine::named_keys;
+use raft_time::Age as _;
 use raft_types::named_key::{NamedKeyRecord, NamedKeyState};
 
 use super::error::NamedKeyError;
@@ -68,10 +69,10 @@ impl BucketKeys {
                 due.push(async move { (name, record.base, self.decrypt_share(&record).await) });
             }
         }
-        let began = Instant::now();
+        let began = raft_time::monotonic();
         let mut failures = Vec::new();
         let mut results = stream::iter(due).buffer_unordered(CONCURRENCY);
-        while began.elapsed() < ROUND_LIMIT
+        while began.age() < ROUND_LIMIT
             && let Some((name, base, result)) = results.next().await
         {
             match result {

@@ -46,7 +46,7 @@ pub(super) fn check(encoded: &str, fields: &Fields) -> Result<RangeInclusive<u64
     let expiration = parse_time(&policy.expiration)
         .filter(|_| !policy.expiration.trim().contains(' '))
         .ok_or_else(|| invalid("expiration must be an ISO 8601 time, such as 2030-01-31T12:00:00Z"))?;
-    if expiration < jiff::Timestamp::now().as_millisecond().unsigned_abs() {
+    if expiration < raft_time::timestamp().as_millisecond().unsigned_abs() {
         return Err(denied("the policy has expired"));
     }
     let mut sizes = 0..=u64::MAX;

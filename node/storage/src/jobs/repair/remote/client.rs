@@ -10,6 +10,7 @@ use node_crypto::Crc64Nvme;
 use parking_lot::Mutex;
 use raft::PeerStream;
 use raft_machine::{Fault, queries};
+use raft_time::Age as _;
 use raft_types::records::BlobContent;
 use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, Record};
 use tokio::sync::OwnedSemaphorePermit;
@@ -69,7 +70,7 @@ impl RemoteWorkers {
         let owner = owner?;
         let failed_at = self.nodes.lock().get(owner).and_then(|state| state.failed_at);
         failed_at
-            .is_none_or(|at| at.elapsed() >= BACKOFF)
+            .is_none_or(|at| at.age() >= BACKOFF)
             .then(|| owner.clone())
     }
 
@@ -78,7 +79,7 @@ impl RemoteWorkers {
         let failed_at = nodes
             .get(node)
             .and_then(|state| state.failed_at.max(state.coding_failed_at));
-        failed_at.is_none_or(|at| at.elapsed() >= BACKOFF)
+        failed_at.is_none_or(|at| at.age() >= BACKOFF)
     }
 
     async fn connect(&self, node: &NodeName) -> io::Result<Connection> {
@@ -94,14 +95,14 @@ impl RemoteWorkers {
     fn take_idle(&self, node: &NodeName) -> Option<Connection> {
         let mut nodes = self.nodes.lock();
         let idle = &mut nodes.get_mut(node)?.idle;
-        idle.retain(|(_, used)| used.elapsed() < IDLE_TIMEOUT);
+        idle.retain(|(_, used)| used.age() < IDLE_TIMEOUT);
         idle.pop().map(|(connection, _)| connection)
     }
 
     fn keep_idle(&self, node: &NodeName, connection: Connection) {
         let mut nodes = self.nodes.lock();
         let state = nodes.entry(node.clone()).or_default();
-        state.idle.push((connection, Instant::now()));
+        state.idle.push((connection, raft_time::monotonic()));
     }
 
     fn back_off(&self, node: &NodeName, request: &Request) {
@@ -109,9 +110,9 @@ impl RemoteWorkers {
         let state = nodes.entry(node.clone()).or_default();
         state.idle.clear();
         if request.coding.is_some() {
-            state.coding_failed_at = Some(Instant::now());
+            state.coding_failed_at = Some(raft_time::monotonic());
         } else {
-            state.failed_at = Some(Instant::now());
+            state.failed_at = Some(raft_time::monotonic());
         }
     }
 }

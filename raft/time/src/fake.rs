@@ -1,4 +1,4 @@
-//! A controllable clock for the tests of this crate and its users.
+//! A controllable clock for tests.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use raft_types::MillisUtc;
 use super::{Clock, system_time};
 
 thread_local! {
-    static INSTALLED: RefCell<Option<Arc<FakeClock>>> = const { RefCell::new(None) };
+    static INSTALLED: RefCell<Option<Installed>> = const { RefCell::new(None) };
 }
 
 /// A clock for tests: the system time, or a fixed time, plus an offset.
@@ -22,17 +22,18 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
-    /// Makes [`SystemClock`](super::SystemClock) show this clock on the calling thread. Debug builds only.
+    /// Makes [`SystemClock`](super::SystemClock) show this clock on the calling thread, as the date of a whole cluster.
+    /// Signatures, certificates and durations keep the machine's time, which real clients use. Debug builds only.
     #[doc(hidden)]
     pub fn install(self: &Arc<Self>) {
-        INSTALLED.set(Some(Arc::clone(self)));
+        INSTALLED.set(Some(Installed::Shared(Arc::clone(self))));
     }
 
-    pub(super) fn installed() -> Option<Arc<Self>> {
-        if !cfg!(debug_assertions) {
-            return None;
-        }
-        INSTALLED.try_with(|clock| clock.borrow().clone()).ok()?
+    /// Replaces all time on the calling thread, until the next installation: this is the wall clock, and the current
+    /// tokio runtime has the monotonic clock. Debug builds only.
+    #[doc(hidden)]
+    pub fn install_for_node(self: &Arc<Self>) {
+        INSTALLED.set(Some(Installed::Node(Arc::clone(self))));
     }
 
     /// Stops the clock at `time`.
@@ -63,15 +64,30 @@ impl Clock for FakeClock {
     }
 }
 
-/// An installed clock, which every node of the test inherits.
-pub(super) struct Shared(pub(super) Arc<FakeClock>);
+/// A thread's replacement for the machine's clocks.
+#[derive(Clone)]
+pub(super) enum Installed {
+    /// The date that every node of a test inherits.
+    Shared(Arc<FakeClock>),
+    /// The wall clock of one simulated node.
+    Node(Arc<FakeClock>),
+}
 
-impl Clock for Shared {
+#[inline]
+pub(super) fn installed() -> Option<Installed> {
+    if !cfg!(debug_assertions) {
+        return None;
+    }
+    INSTALLED.try_with(|clock| clock.borrow().clone()).ok()?
+}
+
+impl Clock for Installed {
     fn now(&self) -> MillisUtc {
-        self.0.now()
+        let (Self::Shared(clock) | Self::Node(clock)) = self;
+        clock.now()
     }
 
     fn is_shared(&self) -> bool {
-        true
+        matches!(self, Self::Shared(_))
     }
 }
