@@ -27,7 +27,7 @@ const TYPES: [(&str, &str, &str); 2] = [
     ),
     ("node", "A disk of a node", "That node serves it to the others."),
 ];
-const PROVIDERS: [(&str, &str); 11] = [
+const PROVIDERS: [(&str, &str); 13] = [
     ("", "Other"),
     ("aws", "Amazon S3"),
     ("b2", "Backblaze B2"),
@@ -35,6 +35,8 @@ const PROVIDERS: [(&str, &str); 11] = [
     ("garage", "Garage"),
     ("gcs", "Google Cloud Storage"),
     ("hetzner", "Hetzner"),
+    ("ibm", "IBM Cloud"),
+    ("e2", "IDrive e2"),
     ("minio", "MinIO"),
     ("oci", "Oracle Cloud"),
     ("scaleway", "Scaleway"),

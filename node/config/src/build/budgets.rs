@@ -16,7 +16,7 @@ use crate::values::provider::{CLASSES, Profile};
 
 const MAX_REQUEST_LIMITS: usize = 16;
 /// Operations that s3-orchestrator sends to providers and Holdfast does not.
-const NEVER_SENT: [&str; 7] = [
+const NEVER_SENT: [&str; 8] = [
     "CopyObject",
     "CreateMultipartUpload",
     "UploadPart",
@@ -24,6 +24,7 @@ const NEVER_SENT: [&str; 7] = [
     "CompleteMultipartUpload",
     "AbortMultipartUpload",
     "ListParts",
+    "GetParts",
 ];
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, BudgetSettings> {

@@ -16,6 +16,7 @@ mod node;
 mod oidc;
 mod pass_through;
 mod peers;
+mod provider_options;
 mod remotes;
 mod s3;
 mod safeguards;
@@ -167,6 +168,7 @@ fn cluster(
         compression::needs_feature(tree, root).then_some(Feature::Compression),
         root.history.window.is_given().then_some(Feature::History),
         root.targets.is_given().then_some(Feature::Targets),
+        provider_options::needs_feature(root).then_some(Feature::ProviderOptions),
     ];
     let replaced = storage::replaced(root, findings);
     let mut settings = ClusterSettings {

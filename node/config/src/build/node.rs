@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_types::NodeName;
 
@@ -57,7 +58,6 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         logging.level = root.server.log_level.unwrap_or(logging.level);
     }
     let flush = &root.usage_flush;
-    let degraded = &root.circuit_breaker;
     let previous_keys = master_key::previous(&root.encryption, &mut findings.problems);
     let vault = master_key::vault(&root.encryption, &mut findings.problems);
     if master_key.is_some() && vault.is_some() {
@@ -113,7 +113,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
             fast_interval: *flush.fast_interval,
             threshold: flush.adaptive_enabled.then_some(*flush.adaptive_threshold),
         },
-        max_staleness: degraded.degraded_reads.then_some(*degraded.max_staleness),
+        max_staleness: max_staleness(root, findings),
         has_database: root.database.is_given(),
         name: name?,
         data_dir,
@@ -125,6 +125,24 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         backend_secrets,
         cluster,
     })
+}
+
+/// `None` if degraded reads are off.
+fn max_staleness(root: &RootKeys, findings: &mut Diagnostics) -> Option<Duration> {
+    let keys = &root.circuit_breaker;
+    let alias = &keys.degraded_reads_enabled;
+    if let Some((key, path)) = keys.degraded_reads.given_at().zip(alias.given_at()) {
+        findings.problem(path, format!("is an alias of {key}; set only one of them"));
+    }
+    if alias.value() == Some(true) {
+        findings.warning(
+            alias.path(),
+            "lets a node without a quorum accept revoked keys and return deleted objects; rename it to \
+             degraded_reads to confirm this",
+        );
+    }
+    let is_enabled = alias.unwrap_or(*keys.degraded_reads);
+    is_enabled.then_some(*keys.max_staleness)
 }
 
 fn cache(root: &RootKeys, findings: &mut Diagnostics) -> crate::CacheConfig {

@@ -60,12 +60,12 @@ pub(super) fn options(section: &BackendKeys, findings: &mut Diagnostics) -> Opti
         } else {
             Payload::Signed
         },
-        checksums: if section.disable_checksum.unwrap_or(profile.plain_requests) {
+        checksums: if section.disable_checksum.unwrap_or(profile.rejects_checksums) {
             Checksums::Disabled
         } else {
             Checksums::Probed
         },
-        sdk_headers: if section.strip_sdk_headers.unwrap_or(profile.plain_requests) {
+        sdk_headers: if section.strip_sdk_headers.unwrap_or(profile.rejects_sdk_headers) {
             SdkHeaders::Stripped
         } else {
             SdkHeaders::Kept

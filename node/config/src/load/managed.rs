@@ -17,7 +17,7 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
     let root = RootKeys::from_section(tree);
     let key = &root.cluster.settings_file;
     let mut file = FileSource {
-        node_keys: given(tree, &|scope| scope == Scope::Node).into(),
+        node_keys: node_keys(tree),
         cluster_keys: given(tree, &|scope| scope != Scope::Node).into(),
         settings_file: key.value(),
         saved: SavedCluster::default(),
@@ -78,6 +78,22 @@ fn deprecated_copies(node: &NodeConfig) -> FileSource {
             .is_some_and(|cluster| cluster.discovery.is_some()),
         ..FileSource::default()
     }
+}
+
+/// The node keys that the file sets. Recovery kits and invitations find earlier master keys only under
+/// `previous_keys`, so `previous_key_files` is merged into that list.
+fn node_keys(tree: &Section) -> Json {
+    let mut keys = given(tree, &|scope| scope == Scope::Node);
+    if let Some(Json::Object(encryption)) = keys.get_mut("encryption")
+        && let Some(Json::Array(files)) = encryption.remove("previous_key_files")
+        && let Json::Array(previous) = encryption
+            .entry("previous_keys")
+            .or_insert(Json::Array(Vec::new()))
+    {
+        let paths = files.iter().filter_map(Json::as_str);
+        previous.extend(paths.map(|path| Json::from(format!("file:{path}"))));
+    }
+    keys.into()
 }
 
 /// The values that the file sets in the selected scopes, as a file would have them.

@@ -29,6 +29,9 @@ section! {
         storage_class: Option<StorageClass> = key(CLASS);
         /// Whether new objects are compressed, instead of `compression.enabled`.
         compression: Option<bool> = key(Form::Flag);
+        /// The layers of s3-orchestrator: `compressed`, `encrypted` and `hashed`. Sets `compression`. Encryption follows
+        /// `encryption.enabled`, and all data is hashed.
+        stored_form: Option<Vec<String>> = key(Form::Texts);
         /// Maximum logical size of all versions and parts; 0 means no limit. Checked when a write starts, so concurrent
         /// writes can exceed it by their size.
         quota_bytes: Option<u64> = key(ANY_SIZE);

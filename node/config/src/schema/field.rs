@@ -197,7 +197,7 @@ field_types! {
     LogLevel { "trace" => Trace, "debug" => Debug, "info" => Info, "warn" => Warn, "error" => Error } else Info;
     Provider {
         "aws" => Aws, "r2" => R2, "b2" => B2, "oci" => Oci, "gcs" => Gcs, "wasabi" => Wasabi, "hetzner" => Hetzner,
-        "scaleway" => Scaleway, "minio" => Minio, "garage" => Garage
+        "scaleway" => Scaleway, "minio" => Minio, "garage" => Garage, "e2" => E2, "ibm" => Ibm
     } else Aws;
     ScrubMode { "auto" => Auto, "full" => Full, "sample" => Sample } else Auto;
     RoutingStrategy { "pack" => Pack, "spread" => Spread } else Pack;

@@ -39,6 +39,8 @@ section! {
         /// Serve reads and listings from this node's metadata while it has no quorum. They may return deleted or
         /// overwritten objects and accept revoked keys, and carry the header `x-holdfast-stale-seconds`.
         degraded_reads: bool = key(Form::Flag).default("false").local();
+        /// The name that s3-orchestrator has for `degraded_reads`.
+        degraded_reads_enabled: Option<bool> = key(Form::Flag).local();
         /// How long after the last contact with a quorum such reads are served.
         max_staleness: Duration = key(POSITIVE_TIME).default("5m").local();
         /// How many backends are queried at once.

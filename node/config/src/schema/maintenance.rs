@@ -58,6 +58,8 @@ section! {
     struct CleanupKeys {
         /// Concurrent deletions.
         concurrency = key(ANY_COUNT).no_effect("deletions are batched by backend");
+        /// How long s3-orchestrator waits before it takes over another worker's deletion.
+        claim_grace_period = key(Form::Any).no_effect("a new leader resumes the deletions");
         /// Age at which a multipart upload is aborted. If unset, uploads never expire.
         multipart_stale_timeout: Option<Duration> = key(POSITIVE_TIME).live();
     }

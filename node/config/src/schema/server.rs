@@ -37,6 +37,8 @@ section! {
         /// Maximum size of the request headers; larger requests get 431. S3 requests are limited to 16 KiB
         /// regardless of this value, and others to 2 MiB.
         pub max_header_bytes: usize = key(Form::Size(8 << 10, 16 << 20)).default("64KiB").local();
+        /// The limit of s3-orchestrator on the number of header values.
+        max_header_value_count = key(Form::Any).no_effect("`max_header_bytes` limits the headers");
         /// Maximum number of open connections. Additional connections wait until one closes.
         pub max_connections: usize = key(Form::Count(1, 1_000_000)).default("4096").local();
         /// Memory budget for all request and response bodies in flight. When it is exhausted, requests wait and

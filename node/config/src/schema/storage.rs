@@ -127,8 +127,8 @@ section! {
         vault: VaultKeys = key(Form::Section(VaultKeys::KEYS)).local().live().switch();
         /// Give each bucket a new key when its key is this old, and rewrap its data keys. The leader's value applies.
         rotate_every: Option<Duration> = key(Form::Time(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400))).local();
-        /// The earlier key files of s3-orchestrator.
-        previous_key_files = key(Form::Any).not_built(&[], "earlier keys are read only from `previous_keys`");
+        /// Files with earlier master keys; the same as `file:PATH` entries at the end of `previous_keys`.
+        previous_key_files: Option<Vec<String>> = key(Form::Texts).local().live();
     }
 
     /// Encryption of data written to backends.

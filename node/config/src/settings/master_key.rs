@@ -114,6 +114,11 @@ pub(crate) fn previous(keys: &EncryptionKeys, problems: &mut Vec<Problem>) -> Ve
         source.check(&format!("{}[{index}]", keys.previous_keys.path()), problems);
         sources.push(source);
     }
+    for (index, path) in keys.previous_key_files.iter().flatten().enumerate() {
+        let source = MasterKeySource::File(path.into());
+        source.check(&format!("{}[{index}]", keys.previous_key_files.path()), problems);
+        sources.push(source);
+    }
     sources
 }
 

@@ -5,7 +5,7 @@ use raft_types::records::{Limit, Resource};
 
 use super::*;
 
-fn backend(keys: &str) -> String {
+pub(super) fn backend(keys: &str) -> String {
     format!(
         "backends: [{{name: a, endpoint: 'https://example.com', bucket: b, access_key_id: k, secret_access_key: s, {keys}}}]"
     )

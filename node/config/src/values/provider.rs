@@ -15,6 +15,8 @@ pub(crate) enum Provider {
     Scaleway,
     Minio,
     Garage,
+    E2,
+    Ibm,
 }
 
 /// The names of the request classes, in the order of [`Profile::classes`].
@@ -25,8 +27,8 @@ pub(crate) struct Profile {
     pub(crate) classes: [&'static [Resource]; 3],
     pub(crate) region: &'static str,
     pub(crate) path_style: bool,
-    /// Whether it rejects checksum and SDK headers.
-    pub(crate) plain_requests: bool,
+    pub(crate) rejects_checksums: bool,
+    pub(crate) rejects_sdk_headers: bool,
     pub(crate) max_connections: Option<usize>,
 }
 
@@ -35,7 +37,8 @@ const DEFAULT: Profile = Profile {
     // Providers without regions accept this one.
     region: "us-east-1",
     path_style: false,
-    plain_requests: false,
+    rejects_checksums: false,
+    rejects_sdk_headers: false,
     max_connections: None,
 };
 
@@ -58,7 +61,8 @@ impl Profile {
             },
             Some(Provider::Gcs) => Self {
                 region: "auto",
-                plain_requests: true,
+                rejects_checksums: true,
+                rejects_sdk_headers: true,
                 ..DEFAULT
             },
             // It allows 256 per address; the rest is for batches of single deletes.
@@ -66,7 +70,12 @@ impl Profile {
                 max_connections: Some(224),
                 ..DEFAULT
             },
-            Some(Provider::Minio) => Self {
+            Some(Provider::E2) => Self {
+                path_style: true,
+                rejects_checksums: true,
+                ..DEFAULT
+            },
+            Some(Provider::Minio | Provider::Ibm) => Self {
                 path_style: true,
                 ..DEFAULT
             },

@@ -239,6 +239,7 @@ impl Machine {
                 "master_key",
                 "master_key_file",
                 "master_key_seed",
+                "previous_key_files",
                 "previous_keys",
                 "vault",
             ],

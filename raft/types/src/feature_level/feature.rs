@@ -108,4 +108,6 @@ features! {
     DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had, and publishing its website again keeps its access",
     /// `PutDocument` is refused until a rebuild is accepted, like the changes of other documents.
     RulesAwaitRebuild since 8: "replication rules cannot change until a rebuild is accepted",
+    /// The settings may have the keys and values of the summary.
+    ProviderOptions since 8: "`backends[].max_object_size`, `price.free`, the providers `e2` and `ibm`, `GetParts` and `buckets[].stored_form`",
 }
