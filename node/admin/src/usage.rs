@@ -9,6 +9,7 @@ use api_admin::proto::{
     GetBackendUsageRequest, GetBackendUsageResponse, ListClientUsageRequest, ListClientUsageResponse,
     Traffic, UsagePoint,
 };
+use node_common::allowance::{Allowance, Consumption};
 use node_config::{Billing, Budget, BudgetSettings};
 use node_storage::node_report::{ACTIVITY_INTERVAL_MS, ACTIVITY_INTERVALS};
 use node_storage::replicas::StoragePolicy;
@@ -142,30 +143,98 @@ fn backends(
         }
         let is_removed = row.state == BackendState::Removed;
         if !is_removed || !usage.committed.is_zero() {
-            let settings = &BudgetSettings {
-                budgets: if is_removed {
-                    Vec::new()
-                } else {
-                    settings.budgets.clone()
-                },
-                ..settings.clone()
-            };
-            all.push(BackendUsage {
+            let mut settings = settings.clone();
+            if is_removed {
+                settings.budgets.clear();
+            }
+            all.push(BackendMonth {
                 name: row.name.to_string(),
-                ..describe(settings, month, &usage, now)
+                allowance: policy.allowances.get(&row.name).cloned().unwrap_or_default(),
+                settings,
+                month,
+                usage,
             });
         }
     }
-    Ok(all)
+    Ok(all.iter().map(|backend| describe(backend, &all, now)).collect())
 }
 
-fn describe(settings: &BudgetSettings, month: u32, usage: &UsageRecord, now: u64) -> BackendUsage {
-    let Range { start, end } = settings.billing.period(month);
+/// A backend's settings and its usage in one billing month.
+struct BackendMonth {
+    name: String,
+    settings: BudgetSettings,
+    allowance: Allowance,
+    month: u32,
+    usage: UsageRecord,
+}
+
+impl BackendMonth {
+    /// The part of the month in which the usage was counted.
+    fn counted(&self, now: u64) -> Range<u64> {
+        let Range { start, end } = self.settings.billing.period(self.month);
+        let now = now.clamp(start, end);
+        self.usage.since.0.clamp(start, now)..now
+    }
+
+    /// The milliseconds over which rates are averaged.
+    fn observed(&self, now: u64) -> f64 {
+        let counted = self.counted(now);
+        (counted.end - counted.start).max(MIN_OBSERVED_MILLIS) as f64
+    }
+
+    /// The consumption by the time `until`, at the rate so far and the current size.
+    fn consumption(&self, now: u64, until: u64) -> Consumption {
+        let Range { start, end } = self.settings.billing.period(self.month);
+        let counted = self.counted(now);
+        let until = until.clamp(counted.end, end);
+        let growth = 1.0 + (until - counted.end) as f64 / self.observed(now);
+        let stored_for = (until - counted.start) as f64 / (end - start).max(1) as f64;
+        let used = self.usage.client + self.usage.housekeeping;
+        Consumption {
+            traffic: Counts::from_fn(|resource| (used[resource] as f64 * growth) as u64),
+            byte_months: (self.usage.stored_bytes as f64 * stored_for) as u64,
+        }
+    }
+
+    /// The consumption of this backend and of those that share its allowance.
+    fn account_consumption(&self, all: &[Self], now: u64, until: u64) -> Consumption {
+        if self.allowance.account.is_none() {
+            return self.consumption(now, until);
+        }
+        let sharing = all
+            .iter()
+            .filter(|other| other.allowance.account == self.allowance.account);
+        sharing.fold(Consumption::default(), |sum, other| {
+            sum + other.consumption(now, until)
+        })
+    }
+
+    fn cost(&self, all: &[Self], now: u64, until: u64) -> Option<f64> {
+        let price = self.settings.price?;
+        let total = self.account_consumption(all, now, until);
+        Some(self.allowance.cost(&price, self.consumption(now, until), total))
+    }
+
+    /// How much more the account would have cost without the read cache.
+    fn cost_saved(&self, all: &[Self], now: u64) -> Option<f64> {
+        let price = self.settings.price?;
+        let cost = |total: Consumption| self.allowance.cost(&price, total, total);
+        let actual = self.account_consumption(all, now, now);
+        let uncached = Consumption {
+            traffic: actual.traffic + self.usage.saved?,
+            ..actual
+        };
+        Some((cost(uncached) - cost(actual)).max(0.0))
+    }
+}
+
+fn describe(backend: &BackendMonth, all: &[BackendMonth], now: u64) -> BackendUsage {
+    let BackendMonth { settings, usage, .. } = backend;
+    let Range { start, end } = settings.billing.period(backend.month);
     let used = usage.client + usage.housekeeping;
     let now = now.clamp(start, end);
-    let since = usage.since.0.clamp(start, now);
-    let observed = (now - since).max(MIN_OBSERVED_MILLIS) as f64;
-    let growth = 1.0 + (end - now) as f64 / observed;
+    let observed = backend.observed(now);
+    let forecast = backend.consumption(now, end).traffic;
     let budget = |budget: &Budget| {
         let limit = budget.limit;
         let amount = budget.limit.used(&used);
@@ -179,7 +248,7 @@ fn describe(settings: &BudgetSettings, month: u32, usage: &UsageRecord, now: u64
             used: amount,
             granted: committed.saturating_sub(amount),
             limit: Some(limit.max).filter(|max| *max > 0),
-            forecast: (amount as f64 * growth) as u64,
+            forecast: limit.used(&forecast),
             exhausted_ms: Some(exhausted).filter(|at| limit.max > 0 && *at < end),
             history: usage
                 .days
@@ -210,28 +279,19 @@ fn describe(settings: &BudgetSettings, month: u32, usage: &UsageRecord, now: u64
             None => budgets.push(limited),
         }
     }
-    let cost = |until: u64, growth: f64| {
-        let stored_for = (until - since) as f64 / (end - start).max(1) as f64;
-        settings
-            .price
-            .map(|price| price.of_traffic(&used) * growth + price.of_storage(usage.stored_bytes) * stored_for)
-    };
     BackendUsage {
-        name: String::new(),
-        month: month_name(month),
+        name: backend.name.clone(),
+        month: month_name(backend.month),
         start_ms: start,
         end_ms: end,
         client: Some(traffic(&usage.client)),
         housekeeping: Some(traffic(&usage.housekeeping)),
         budgets,
         stored_bytes: usage.stored_bytes,
-        cost: cost(now, 1.0),
-        cost_forecast: cost(end, growth),
+        cost: backend.cost(all, now, now),
+        cost_forecast: backend.cost(all, now, end),
         saved: usage.saved.as_ref().map(traffic),
-        cost_saved: settings
-            .price
-            .zip(usage.saved)
-            .map(|(price, saved)| price.of_traffic(&saved)),
+        cost_saved: backend.cost_saved(all, now),
     }
 }
 
@@ -276,31 +336,72 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn the_forecast_extends_the_rate_so_far() {
-        const DAY: u64 = 24 * 3_600_000;
-        let yaml = "backends: [{name: a, path: /a, api_request_limit: 2000, price: {class_b_million: 1000, storage_gb: 3}}]";
-        let settings = Loader::new()
+    const DAY: u64 = 24 * 3_600_000;
+    const NOVEMBER: u32 = 2026 * 12 + 10;
+
+    /// The backends after a third of the month, each with this traffic, as much saved, and 1 GiB stored.
+    fn after_ten_days(yaml: &str, client: Counts) -> Vec<BackendUsage> {
+        let cluster = Loader::new()
             .text("test.yaml", yaml)
             .load()
             .unwrap()
             .config
-            .cluster
-            .budgets;
-        let settings = settings.values().next().unwrap();
-        let november = 2026 * 12 + 10;
-        let start = settings.billing.period(november).start;
-        let client = Counts {
-            get: 995,
+            .cluster;
+        let months = cluster.budgets.iter().map(|(name, settings)| BackendMonth {
+            name: name.to_string(),
+            settings: settings.clone(),
+            allowance: cluster.allowances.get(name).cloned().unwrap_or_default(),
+            month: NOVEMBER,
+            usage: UsageRecord {
+                client,
+                committed: client,
+                saved: Some(client),
+                stored_bytes: 1 << 30,
+                ..UsageRecord::default()
+            },
+        });
+        let all: Vec<_> = months.collect();
+        let now = Billing::default().period(NOVEMBER).start + 10 * DAY;
+        all.iter().map(|backend| describe(backend, &all, now)).collect()
+    }
+
+    fn reads(get: u64, head: u64) -> Counts {
+        Counts {
+            get,
+            head,
             ..Counts::default()
-        };
-        let usage = UsageRecord {
-            client,
-            committed: client,
-            stored_bytes: 1 << 30,
-            ..UsageRecord::default()
-        };
-        let shown = describe(settings, november, &usage, start + 10 * DAY);
+        }
+    }
+
+    /// So far, forecast and saved.
+    fn costs(shown: &BackendUsage) -> [String; 3] {
+        [shown.cost, shown.cost_forecast, shown.cost_saved].map(|cost| format!("{:.2}", cost.unwrap()))
+    }
+
+    #[test]
+    fn allowances_are_subtracted_per_class_after_extrapolating() {
+        let yaml = "backends: [{name: a, path: /a, price: {class_b_million: 1000, storage_gb: 4, \
+                    free: {class_b: 2000, storage_bytes: 512MiB}}}]";
+        let shown = after_ten_days(yaml, reads(500, 500));
+        assert_eq!(costs(&shown[0]), ["0.00", "3.00", "0.00"]);
+    }
+
+    #[test]
+    fn backends_of_one_account_share_its_allowance() {
+        let yaml = "backends:
+  - {name: a, path: /a, price: {class_b_million: 1000, free: {class_b: 1000, account: x}}}
+  - {name: b, path: /b, price: {class_b_million: 1000, free: {class_b: 1000, account: x}}}
+  - {name: c, path: /c, price: {class_b_million: 1000, free: {class_b: 1000}}}";
+        let shown = after_ten_days(yaml, reads(1000, 0));
+        assert_eq!(costs(&shown[0]), ["0.50", "2.50", "1.00"]);
+        assert_eq!(costs(&shown[2]), ["0.00", "2.00", "1.00"]);
+    }
+
+    #[test]
+    fn the_forecast_extends_the_rate_so_far() {
+        let yaml = "backends: [{name: a, path: /a, api_request_limit: 2000, price: {class_b_million: 1000, storage_gb: 3}}]";
+        let shown = after_ten_days(yaml, reads(995, 0)).remove(0);
+        let start = shown.start_ms;
         let requests = &shown.budgets[0];
         assert_eq!(
             (requests.forecast, requests.exhausted_ms, requests.spent),

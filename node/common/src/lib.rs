@@ -6,6 +6,8 @@
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
 
+#[doc(hidden)]
+pub mod allowance;
 pub mod audit;
 mod automation;
 mod budget;

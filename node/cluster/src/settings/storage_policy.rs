@@ -27,6 +27,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         automation: settings.automation.clone(),
         targets: settings.targets.clone(),
         budgets: settings.budgets.clone(),
+        allowances: settings.allowances.clone(),
         buckets: settings.bucket_policies.clone(),
         classes: settings.classes.clone(),
         compression: settings.compression.clone(),

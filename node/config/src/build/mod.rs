@@ -197,6 +197,7 @@ fn cluster(
         region,
         domain,
         budgets: budgets::build(root, findings),
+        allowances: provider_options::allowances(root, findings),
         bucket_policies: maintenance::bucket_policies(root, &backends, findings),
         maintenance: maintenance::build(root),
         automation: automation::build(root, findings),

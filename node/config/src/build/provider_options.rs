@@ -1,8 +1,15 @@
 //! The keys of `Feature::ProviderOptions`.
 
+use std::collections::BTreeMap;
+
+use node_common::allowance::Allowance;
+use raft_types::BackendName;
+use raft_types::records::{Limit, Resource};
+
+use super::Diagnostics;
 use crate::schema::RootKeys;
 use crate::schema::storage::BackendKeys;
-use crate::values::provider::Provider;
+use crate::values::provider::{Profile, Provider};
 
 pub(super) fn needs_feature(root: &RootKeys) -> bool {
     root.backends.iter().any(|backend| backend_needs_feature(backend))
@@ -17,4 +24,50 @@ fn backend_needs_feature(backend: &BackendKeys) -> bool {
     let mut operations = limited.chain(backend.unmetered.as_deref()).flatten();
     operations.any(|name| name == "GetParts")
         || matches!(*backend.provider, Some(Provider::E2 | Provider::Ibm))
+        || backend.price.free.is_given()
+}
+
+fn named_backends(root: &RootKeys) -> impl Iterator<Item = (BackendName, &BackendKeys)> {
+    root.backends.iter().filter_map(|backend| {
+        let name = BackendName::new(backend.name.as_deref()?).ok()?;
+        Some((name, &**backend))
+    })
+}
+
+pub(super) fn allowances(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, Allowance> {
+    let mut all = BTreeMap::new();
+    for (name, backend) in named_backends(root) {
+        let Some(path) = backend.price.free.given_at() else {
+            continue;
+        };
+        let own = allowance(backend);
+        let contradicts = |other: &Allowance| other.account == own.account && *other != own;
+        if own.account.is_some() && all.values().any(contradicts) {
+            findings.problem(
+                path,
+                "differs from another backend of this account; give them the same amounts and provider",
+            );
+        }
+        all.insert(name, own);
+    }
+    all
+}
+
+fn allowance(backend: &BackendKeys) -> Allowance {
+    let free = &backend.price.free;
+    let [class_a, class_b, class_c] = Profile::of(*backend.provider).classes;
+    let limit = |resources: &[Resource], amount: Option<u64>| {
+        Limit::new(resources.iter().copied(), amount.unwrap_or(0))
+    };
+    Allowance {
+        account: free.account.value(),
+        byte_months: free.storage_bytes.unwrap_or(0),
+        traffic: vec![
+            limit(class_a, *free.class_a),
+            limit(class_b, *free.class_b),
+            limit(class_c, *free.class_c),
+            limit(&[Resource::Egress], *free.egress_bytes),
+            limit(&[Resource::Ingress], *free.ingress_bytes),
+        ],
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ANY_COUNT, Form, POSITIVE_TIME, key};
+use super::{ANY_COUNT, ANY_SIZE, Form, POSITIVE_TIME, key};
 
 section! {
     struct RequestLimitKeys {
@@ -29,6 +29,27 @@ section! {
         class_b_million: Option<f64> = key(Form::Decimal);
         /// Price per million class C requests.
         class_c_million: Option<f64> = key(Form::Decimal);
+        /// What the provider does not charge for in each billing month. It lowers the cost estimate, and limits nothing.
+        free: FreeKeys = key(Form::Section(FreeKeys::KEYS)).switch();
+    }
+}
+
+section! {
+    struct FreeKeys {
+        /// Bytes stored for the whole month.
+        storage_bytes: Option<u64> = key(ANY_SIZE);
+        /// Bytes read.
+        egress_bytes: Option<u64> = key(ANY_SIZE);
+        /// Bytes written.
+        ingress_bytes: Option<u64> = key(ANY_SIZE);
+        /// Class A requests.
+        class_a: Option<u64> = key(ANY_COUNT);
+        /// Class B requests.
+        class_b: Option<u64> = key(ANY_COUNT);
+        /// Class C requests.
+        class_c: Option<u64> = key(ANY_COUNT);
+        /// Any name. Backends with the same name share one allowance, and must state the same amounts.
+        account: Option<String> = key(Form::Text);
     }
 }
 

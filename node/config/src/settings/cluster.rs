@@ -63,6 +63,9 @@ pub struct ClusterSettings {
     pub uploads: UploadSettings,
     /// Budgets, billing months and prices of every backend.
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
+    /// The free allowances of the backends that have any.
+    #[doc(hidden)]
+    pub allowances: BTreeMap<BackendName, node_common::allowance::Allowance>,
     /// The buckets that differ from the defaults.
     pub bucket_policies: BTreeMap<BucketName, BucketOverrides>,
     /// Rebalancing, scrubbing and expiry of uploads.

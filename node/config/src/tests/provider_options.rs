@@ -21,6 +21,7 @@ fn values_that_earlier_releases_reject_need_the_feature() {
     for keys in [
         "provider: e2",
         "provider: ibm",
+        "price: {free: {class_a: 5}}",
         "unmetered: [GetParts]",
         "request_limits: [{name: reads, operations: [GetObject, GetParts], limit: 5}]",
     ] {
@@ -131,4 +132,11 @@ fn stored_form_reports_what_it_cannot_apply() {
 fn a_lifecycle_rule_with_tags_is_refused() {
     let yaml = "lifecycle: {rules: [{prefix: abc/tmp/, expiration_days: 1, tags: {kind: scratch}}]}";
     assert_one(&problems_beside_minimal(yaml), "lifecycle.rules[0].tags: ");
+}
+
+#[test]
+fn backends_of_one_account_must_agree_on_its_allowance() {
+    let yaml = "backends: [{name: a, path: /a, price: {free: {account: x, class_a: 1}}}, \
+                {name: b, path: /b, price: {free: {account: x, class_a: 2}}}]";
+    assert_one(&problems(yaml), "backends[1].price.free: differs");
 }

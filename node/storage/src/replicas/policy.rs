@@ -21,6 +21,7 @@ pub struct StoragePolicy {
     pub automation: AutomationSettings,
     pub targets: Vec<node_common::targets::Target>,
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
+    pub allowances: BTreeMap<BackendName, node_common::allowance::Allowance>,
     /// Only the buckets that differ from the defaults.
     pub buckets: BTreeMap<BucketName, BucketOverrides>,
     pub classes: ClassSettings,
