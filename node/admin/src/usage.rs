@@ -5,7 +5,7 @@ use std::ops::Range;
 use api_admin::port::{Error, Problem};
 use api_admin::proto::usage_server::Usage;
 use api_admin::proto::{
-    Activity, ActivityInterval, BackendUsage, BudgetUsage, ClientUsage, GetActivityRequest,
+    Activity, ActivityInterval, BackendUsage, BudgetForecast, BudgetUsage, ClientUsage, GetActivityRequest,
     GetBackendUsageRequest, GetBackendUsageResponse, ListClientUsageRequest, ListClientUsageResponse,
     Traffic, UsagePoint,
 };
@@ -122,6 +122,30 @@ pub(crate) fn problems(tables: &impl ReadTables, policy: &StoragePolicy) -> Resu
         }));
     }
     Ok(found)
+}
+
+/// The budgets that will run out this month. They are not problems, because one migration skews the month's average.
+pub(crate) fn forecasts(
+    tables: &impl ReadTables,
+    policy: &StoragePolicy,
+) -> Result<Vec<BudgetForecast>, Error> {
+    Ok(backends(tables, policy, None)?
+        .iter()
+        .flat_map(running_out)
+        .collect())
+}
+
+fn running_out(backend: &BackendUsage) -> Vec<BudgetForecast> {
+    let unspent = backend.budgets.iter().filter(|budget| !budget.spent);
+    let forecasts = unspent.filter_map(|budget| {
+        let mut forecast = BudgetForecast::default();
+        forecast.exhausted_ms = budget.exhausted_ms?;
+        forecast.backend.clone_from(&backend.name);
+        forecast.budget.clone_from(&budget.name);
+        forecast.reset_ms = backend.end_ms;
+        Some(forecast)
+    });
+    forecasts.collect()
 }
 
 fn backends(
@@ -395,6 +419,19 @@ mod tests {
         let shown = after_ten_days(yaml, reads(1000, 0));
         assert_eq!(costs(&shown[0]), ["0.50", "2.50", "1.00"]);
         assert_eq!(costs(&shown[2]), ["0.00", "2.00", "1.00"]);
+    }
+
+    #[test]
+    fn status_forecasts_only_unspent_budgets_that_run_out() {
+        let yaml = "backends:
+  - {name: ample, path: /a, api_request_limit: 9000}
+  - {name: spent, path: /b, api_request_limit: 1000}
+  - {name: tight, path: /c, api_request_limit: 2000}";
+        let shown = after_ten_days(yaml, reads(995, 0));
+        let found: Vec<_> = shown.iter().flat_map(running_out).collect();
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].backend, "tight");
+        assert_eq!(found[0].reset_ms - found[0].exhausted_ms, 10 * DAY);
     }
 
     #[test]

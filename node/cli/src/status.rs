@@ -6,6 +6,7 @@ use api_admin::AdminClient;
 use api_admin::port::{ClusterStatus, Problem};
 use api_admin::proto::cluster_client::ClusterClient;
 use api_admin::proto::{GetHealthRequest, Health, NodeLink};
+use node_common::human::{day, printable};
 use serde::Serialize;
 
 use crate::table::{bytes, table, text};
@@ -119,6 +120,16 @@ fn details(health: &Health) -> String {
             "\nnamed key {key} will be destroyed at {due}; `holdfast admin keys named cancel {key}` keeps it\n"
         );
     }
+    for forecast in &health.budget_forecasts {
+        out += &format!(
+            "\nat this month's rate, the {} budget of backend {} runs out on {}, and resets on {}; see \
+             `holdfast admin backends usage`\n",
+            printable(&forecast.budget),
+            forecast.backend,
+            day(forecast.exhausted_ms),
+            day(forecast.reset_ms)
+        );
+    }
     if !health.disks.is_empty() {
         let mut disks = table(&[
             "DISK",
@@ -177,6 +188,14 @@ fn details(health: &Health) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_budget_forecast_gives_its_date() {
+        let mut health = Health::default();
+        health.budget_forecasts.resize_with(1, Default::default);
+        health.budget_forecasts[0].exhausted_ms = 86_400_000;
+        assert!(details(&health).contains("runs out on 1970-01-02,"));
+    }
 
     #[test]
     fn disks_do_not_hide_a_pending_key_destruction() {

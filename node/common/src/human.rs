@@ -22,6 +22,11 @@ pub fn bytes(bytes: u64) -> String {
     }
 }
 
+/// The date of a point in time, in UTC.
+pub fn day(millis: u64) -> String {
+    moment(millis).chars().take("YYYY-MM-DD".len()).collect()
+}
+
 /// A point in time, to the second.
 pub fn moment(millis: u64) -> String {
     let seconds = i64::try_from(millis / 1000).ok();

@@ -112,6 +112,8 @@ pub const USAGE_REQUESTS: &str = "s3o_usage_api_requests";
 pub const USAGE_EGRESS: &str = "s3o_usage_egress_bytes";
 pub const USAGE_INGRESS: &str = "s3o_usage_ingress_bytes";
 pub const BUDGET_USED: &str = "s3o_usage_budget_ratio";
+#[doc(hidden)]
+pub const BUDGET_EXHAUSTION: &str = "holdfast_budget_exhaustion_timestamp_seconds";
 pub const USAGE_REJECTIONS: &str = "s3o_usage_limit_rejections_total";
 pub const LIFECYCLE_DELETED: &str = "s3o_lifecycle_deleted_total";
 pub const LIFECYCLE_TRANSITIONED: &str = "s3o_lifecycle_transitioned_total";
@@ -540,6 +542,11 @@ pub const CATALOGUE: &[Metric] = &[
         BUDGET_USED,
         &["backend", "budget"],
         "Fraction of a monthly budget that is used or granted.",
+    ),
+    gauge(
+        BUDGET_EXHAUSTION,
+        &["backend", "budget"],
+        "When a budget will run out at the month's average rate. Absent if it lasts the month or is spent.",
     ),
     counter(
         USAGE_REJECTIONS,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_admin::proto::BudgetForecast;
 use node_cluster::renewal::RENEW_WITHIN;
 use node_common::names;
 use node_server::peers::PeerTls;
@@ -38,9 +39,10 @@ impl Administrator {
             }
         };
         let cluster = async {
+            let mut forecasts = Vec::new();
             loop {
                 service.check_authority_key().await;
-                Box::pin(service.publish_status()).await;
+                Box::pin(service.publish_status(&mut forecasts)).await;
                 next_tick(CLUSTER_INTERVAL).await;
             }
         };
@@ -90,7 +92,8 @@ impl AdminService {
             .set_problem("CA key", check.await.unwrap_or_default());
     }
 
-    async fn publish_status(&self) {
+    /// `forecasts` are those that were published last.
+    async fn publish_status(&self, forecasts: &mut Vec<BudgetForecast>) {
         let Ok((status, health)) = self.assess_for(Caller::Monitor).await else {
             return metrics::gauge!(names::STATUS_PROBLEMS).set(1.0);
         };
@@ -103,5 +106,21 @@ impl AdminService {
         ] {
             metrics::gauge!(names::SURVIVABLE_FAILURES, "kind" => kind).set(failures.unwrap_or(0));
         }
+        publish_forecasts(forecasts, &health.budget_forecasts);
+        *forecasts = health.budget_forecasts;
+    }
+}
+
+fn publish_forecasts(earlier: &[BudgetForecast], current: &[BudgetForecast]) {
+    for series in earlier.iter().chain(current) {
+        let forecast = current
+            .iter()
+            .find(|found| found.backend == series.backend && found.budget == series.budget);
+        let seconds = forecast.map_or(node_common::ENDED_GAUGE, |found| {
+            (found.exhausted_ms / 1000) as f64
+        });
+        let backend = series.backend.clone();
+        let budget = series.budget.clone();
+        metrics::gauge!(names::BUDGET_EXHAUSTION, "backend" => backend, "budget" => budget).set(seconds);
     }
 }

@@ -3,7 +3,7 @@
 use api_admin::port::{Backend, BackendState, Drain};
 use api_admin::proto::{BackendUsage, BudgetUsage, GetBackendUsageRequest, GetRebalanceRequest, Rebalance};
 use maud::{Markup, html};
-use node_common::human::{bytes, moment, span};
+use node_common::human::{bytes, day, span};
 use raft::{Clock, SystemClock};
 
 use crate::charts::Chart;
@@ -128,7 +128,6 @@ fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
         .map_or(0.0, |first| time(first.at_ms.saturating_sub(86_400_000)));
     let now = (time(SystemClock.now().0), budget.used as f64);
     let limit = budget.limit.map(|limit| limit as f64);
-    let day = |at| moment(at).chars().take(10).collect::<String>();
     let chart = Chart {
         title: &budget.name,
         summary: format!(

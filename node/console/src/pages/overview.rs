@@ -1,10 +1,10 @@
 //! Health, stored data, nodes and current traffic.
 
 use api_admin::port::{ClusterStatus, NodeStatus, Role};
-use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, RestorableSpan};
+use api_admin::proto::{Activity, ActivityInterval, BudgetForecast, GetActivityRequest, RestorableSpan};
 use maud::{Markup, html};
 use node_admin::service::fault;
-use node_common::human::{bytes, moment, span};
+use node_common::human::{bytes, day, moment, span};
 use raft_machine::{Fault, ReadTables, history, queries};
 
 use crate::charts::Chart;
@@ -81,6 +81,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }
         @if let Some(restorable) = &redundancy.restorable { (backup_notes(restorable)) }
+        @for forecast in &redundancy.budget_forecasts { (budget_note(forecast)) }
         (traffic(&activity?))
         (card_with("Nodes", invitations::form(context, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
             @for node in &status.nodes { (row(node)) }
@@ -99,6 +100,17 @@ fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
     let length = span(restorable.until_ms.saturating_sub(restorable.since_ms));
     let range = format!("{} to {}", time(restorable.since_ms), time(restorable.until_ms));
     tile("Restorable span", length, range)
+}
+
+fn budget_note(forecast: &BudgetForecast) -> Markup {
+    let text = format!(
+        "At this month's rate, the {} budget of backend {} runs out on {}. It resets on {}.",
+        forecast.budget,
+        forecast.backend,
+        day(forecast.exhausted_ms),
+        day(forecast.reset_ms)
+    );
+    notice("warn", "A budget will run out", text)
 }
 
 fn backup_notes(restorable: &RestorableSpan) -> Markup {
