@@ -5,6 +5,7 @@ mod cache;
 mod copies;
 mod draining;
 mod erasure_coding;
+mod free_tiers;
 mod maintenance;
 mod orchestrator;
 pub(crate) mod pass_through;
