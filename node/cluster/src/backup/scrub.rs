@@ -167,7 +167,8 @@ impl Shipper {
             return Ok(!is_lost);
         };
         scrub.continuation = continuation;
-        for target in damaged.into_iter().chain(self.further_targets(holders)?) {
+        let further = self.further_targets(holders, bytes.len() as u64)?;
+        for target in damaged.into_iter().chain(further) {
             self.rewrite(target, name, bytes.clone()).await;
         }
         Ok(true)

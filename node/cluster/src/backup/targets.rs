@@ -122,6 +122,7 @@ impl Shipper {
     pub(super) fn further_targets(
         &self,
         mut holders: Vec<Arc<AttachedBackend>>,
+        bytes: u64,
     ) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
         let domains = |holders: &[Arc<AttachedBackend>]| -> BTreeSet<_> {
             holders
@@ -130,7 +131,8 @@ impl Shipper {
                 .collect()
         };
         let existing = holders.len();
-        let targets = self.targets()?;
+        let mut targets = self.targets()?;
+        targets.retain(|target| self.backends.accepts_size(target.id, bytes));
         for target in &targets {
             let covered = domains(&holders);
             if covered.len() < self.copies() && !covered.contains(&self.domain_of(target).ok_or(target.id)) {
@@ -210,6 +212,15 @@ impl Shipper {
         name: Name,
         bytes: Bytes,
     ) -> Result<BackendId, Error> {
+        if !self.backends.accepts_size(target.id, bytes.len() as u64) {
+            let message = format!(
+                "a backup file of {} bytes exceeds the max_object_size of backend {}; list others in \
+                 backup.backends",
+                bytes.len(),
+                target.backend.name()
+            );
+            return Err(message.into());
+        }
         let key = name.key(&archive::folder(&target.prefix, self.identity.cluster)?)?;
         let options = PutOptions {
             mode: PutMode::Replace,

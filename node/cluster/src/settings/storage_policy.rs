@@ -28,6 +28,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         targets: settings.targets.clone(),
         budgets: settings.budgets.clone(),
         allowances: settings.allowances.clone(),
+        size_limits: settings.size_limits.clone(),
         buckets: settings.bucket_policies.clone(),
         classes: settings.classes.clone(),
         compression: settings.compression.clone(),

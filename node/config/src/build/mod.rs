@@ -198,6 +198,7 @@ fn cluster(
         domain,
         budgets: budgets::build(root, findings),
         allowances: provider_options::allowances(root, findings),
+        size_limits: provider_options::size_limits(root, findings),
         bucket_policies: maintenance::bucket_policies(root, &backends, findings),
         maintenance: maintenance::build(root),
         automation: automation::build(root, findings),

@@ -11,6 +11,9 @@ use crate::schema::RootKeys;
 use crate::schema::storage::BackendKeys;
 use crate::values::provider::{Profile, Provider};
 
+/// Backup files are cut once they exceed 16 MiB, so they can be somewhat larger.
+const FITS_BACKUP_FILES: u64 = 32 << 20;
+
 pub(super) fn needs_feature(root: &RootKeys) -> bool {
     root.backends.iter().any(|backend| backend_needs_feature(backend))
         || root.buckets.iter().any(|bucket| bucket.stored_form.is_given())
@@ -25,6 +28,7 @@ fn backend_needs_feature(backend: &BackendKeys) -> bool {
     operations.any(|name| name == "GetParts")
         || matches!(*backend.provider, Some(Provider::E2 | Provider::Ibm))
         || backend.price.free.is_given()
+        || backend.max_object_size.is_given()
 }
 
 fn named_backends(root: &RootKeys) -> impl Iterator<Item = (BackendName, &BackendKeys)> {
@@ -32,6 +36,23 @@ fn named_backends(root: &RootKeys) -> impl Iterator<Item = (BackendName, &Backen
         let name = BackendName::new(backend.name.as_deref()?).ok()?;
         Some((name, &**backend))
     })
+}
+
+pub(super) fn size_limits(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, u64> {
+    let mut limits = BTreeMap::new();
+    for (name, backend) in named_backends(root) {
+        let Some(limit) = backend.max_object_size.value().filter(|limit| *limit > 0) else {
+            continue;
+        };
+        if limit < FITS_BACKUP_FILES {
+            findings.warning(
+                backend.max_object_size.path(),
+                "is below 32MiB, so metadata backups may not fit; list other backends in backup.backends",
+            );
+        }
+        limits.insert(name, limit);
+    }
+    limits
 }
 
 pub(super) fn allowances(root: &RootKeys, findings: &mut Diagnostics) -> BTreeMap<BackendName, Allowance> {

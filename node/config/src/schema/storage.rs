@@ -69,6 +69,9 @@ section! {
         /// Storage quota in bytes; 0 means no limit. Counts stored data, pending deletions and reservations for
         /// writes.
         quota_bytes: Option<u64> = key(ANY_SIZE);
+        /// The largest object that the backend accepts; 0 means no limit. Larger replicas, shards and backup files go to
+        /// other backends. Each part of a multipart upload is a separate object there.
+        max_object_size: Option<u64> = key(ANY_SIZE).live();
         /// The provider's profile, which supplies its request classes and the defaults of `region`,
         /// `force_path_style`, `disable_checksum`, `strip_sdk_headers` and `max_connections`.
         provider: Option<Provider> = key(Form::Choice(Provider::WORDS)).goes_with(S3_ONLY);

@@ -66,6 +66,9 @@ pub struct ClusterSettings {
     /// The free allowances of the backends that have any.
     #[doc(hidden)]
     pub allowances: BTreeMap<BackendName, node_common::allowance::Allowance>,
+    /// The `max_object_size` of the backends that have one.
+    #[doc(hidden)]
+    pub size_limits: BTreeMap<BackendName, u64>,
     /// The buckets that differ from the defaults.
     pub bucket_policies: BTreeMap<BucketName, BucketOverrides>,
     /// Rebalancing, scrubbing and expiry of uploads.

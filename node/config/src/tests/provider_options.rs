@@ -21,6 +21,7 @@ fn values_that_earlier_releases_reject_need_the_feature() {
     for keys in [
         "provider: e2",
         "provider: ibm",
+        "max_object_size: 0",
         "price: {free: {class_a: 5}}",
         "unmetered: [GetParts]",
         "request_limits: [{name: reads, operations: [GetObject, GetParts], limit: 5}]",
@@ -139,4 +140,24 @@ fn backends_of_one_account_must_agree_on_its_allowance() {
     let yaml = "backends: [{name: a, path: /a, price: {free: {account: x, class_a: 1}}}, \
                 {name: b, path: /b, price: {free: {account: x, class_a: 2}}}]";
     assert_one(&problems(yaml), "backends[1].price.free: differs");
+}
+
+#[test]
+fn a_size_limit_warns_if_backups_may_not_fit() {
+    let limits = |keys: &str| {
+        Vec::from_iter(
+            load(&backend(keys))
+                .unwrap()
+                .config
+                .cluster
+                .size_limits
+                .into_values(),
+        )
+    };
+    assert_eq!(limits("max_object_size: 52428800"), [50_u64 << 20]);
+    assert!(limits("max_object_size: 0").is_empty());
+    assert_one(
+        &warnings(&backend("max_object_size: 1MiB")),
+        "backends[0].max_object_size: is below",
+    );
 }

@@ -67,7 +67,7 @@ impl fmt::Display for Obstacle {
             Self::Pending => "the node that received the upload is still writing the replica",
             Self::NoTarget => {
                 "no backend can accept another replica: the others are down, draining, full or \
-                 rejecting writes"
+                 rejecting writes, or it exceeds their max_object_size"
             }
             Self::NoSource => "no backend with a replica is readable",
             Self::NoSoundCopy => "all replicas are missing or corrupt",

@@ -60,6 +60,7 @@ pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
 pub(crate) fn place_failed(error: PlaceError) -> Error {
     match error {
         PlaceError::Fault(fault) => state_fault(fault),
+        PlaceError::TooLarge => Error::refused(ErrorCode::EntityTooLarge, TOO_LARGE),
         PlaceError::NoCapacity { .. } => no_space(&error, BACKEND_QUOTA),
         PlaceError::DisksFull => no_space(&error, BACKENDS_FULL),
         PlaceError::MetadataFull => no_space(&error, METADATA_FULL),
@@ -77,6 +78,7 @@ fn over_budget(operation: &'static str, limit_type: &'static str, error: Error) 
     error
 }
 
+const TOO_LARGE: &str = "This write exceeds the backends' max_object_size. Use a multipart upload with smaller parts, or add a backend.";
 const BACKEND_QUOTA: &str = "The backends' quotas are too small for this write. Delete objects, raise their quota_bytes, or add a backend.";
 const BUDGET_SPENT: &str = "The backends' monthly budget does not cover this write. Raise it, add a backend, or wait for the next month.";
 const BACKENDS_FULL: &str = "The disks that store objects are full. Delete objects, or add storage.";

@@ -55,6 +55,10 @@ impl From<Fault> for RewriteError {
 
 const OVER_BUDGET: RewriteError = RewriteError::Wait("a monthly budget is spent");
 
+const TOO_LARGE: RewriteError = RewriteError::Impossible(
+    "it exceeds the max_object_size of too many backends; add a backend, or upload it in smaller parts",
+);
+
 const NO_BACKENDS: RewriteError =
     RewriteError::Wait("too few backends can take replicas: check their state, quotas and budgets");
 
@@ -223,6 +227,7 @@ impl Gateway {
             self.rewrite_class(record, object)?,
             body.length(),
         ) {
+            Ok(route) if route.is_limited_by_size => return Err(TOO_LARGE),
             Ok(route) => route.fully_replicated().ok_or(NO_BACKENDS)?,
             Err(
                 PlaceError::TooFew { .. }
@@ -231,6 +236,7 @@ impl Gateway {
                 | PlaceError::DisksFull
                 | PlaceError::MetadataFull,
             ) => return Err(NO_BACKENDS),
+            Err(PlaceError::TooLarge) => return Err(TOO_LARGE),
             Err(PlaceError::OverBudget) => return Err(OVER_BUDGET),
             Err(PlaceError::Fault(fault)) => return Err(fault.into()),
         };

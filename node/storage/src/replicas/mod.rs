@@ -40,6 +40,7 @@ mod retry_budget;
 mod route;
 mod shards;
 mod silence;
+mod size_limit;
 mod slowness;
 #[cfg(test)]
 mod tests;

@@ -22,6 +22,8 @@ pub struct StoragePolicy {
     pub targets: Vec<node_common::targets::Target>,
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     pub allowances: BTreeMap<BackendName, node_common::allowance::Allowance>,
+    /// The `max_object_size` of the backends that have one.
+    pub size_limits: BTreeMap<BackendName, u64>,
     /// Only the buckets that differ from the defaults.
     pub buckets: BTreeMap<BucketName, BucketOverrides>,
     pub classes: ClassSettings,

@@ -17,6 +17,7 @@ use super::classes::spans_domains;
 use super::demand::{ClientWrite, headroom};
 use super::destination::{BeginError, Destination};
 use super::epoch::Epochs;
+use super::size_limit::largest_replica;
 use super::writer::REPLAY;
 use crate::node_report::SpaceDemand;
 
@@ -43,6 +44,8 @@ pub(crate) enum PlaceError {
     MetadataFull,
     #[error("too few machines or zones accept writes for replication.min_machines and min_zones")]
     TooNarrow,
+    #[error("the body exceeds the max_object_size of too many backends")]
+    TooLarge,
     /// Too few backends currently accept writes.
     #[error("too few writable backends: {usable} available, {needed} required")]
     TooFew {
@@ -68,6 +71,8 @@ pub struct Route {
     replication: ReplicationSettings,
     min_spread: MinSpread,
     pub(super) has_offsite_copy: bool,
+    /// Whether `max_object_size` leaves fewer backends than the replication factor.
+    pub(crate) is_limited_by_size: bool,
     /// Whether a candidate is a slow disk or on a silent node.
     has_avoided: bool,
     bytes: u64,
@@ -145,6 +150,7 @@ impl Route {
         let mut cold = Vec::new();
         let mut candidates = Vec::new();
         let mut over_budget = 0;
+        let mut too_small = 0;
         let mut has_offsite_copy = false;
         let survey = backends.survey(tables)?;
         for view in &survey {
@@ -165,12 +171,17 @@ impl Route {
             if policy.is_local(&row.name) {
                 favour(&mut candidate);
             }
-            if backends.affords_put(candidate.backend, bytes) {
+            if !backends.accepts_size(candidate.backend, largest_replica(bytes)) {
+                too_small += usize::from(candidate.state == BackendState::Active);
+            } else if backends.affords_put(candidate.backend, bytes) {
                 candidates.push(candidate);
             } else {
                 over_budget += usize::from(candidate.state == BackendState::Active);
             }
         }
+        let active = candidates.iter().filter(|one| one.state == BackendState::Active);
+        let large_enough = active.count() + over_budget;
+        let size_prevents = |replicas: usize| large_enough < replicas && large_enough + too_small >= replicas;
         // Data without a class goes to cold backends only if it would otherwise be less safe.
         let is_warm = |candidate: &Candidate| !cold.contains(&candidate.backend);
         let warm = candidates.iter().filter(|candidate| is_warm(candidate));
@@ -192,12 +203,16 @@ impl Route {
             replication,
             min_spread: **backends.min_spread.load(),
             has_offsite_copy,
+            is_limited_by_size: size_prevents(replication.factor as usize),
             has_avoided: false,
             bytes,
             longest_put: 0,
             to_come: 0,
             claims: Vec::new(),
         };
+        if size_prevents(route.fewest()) {
+            return Err(PlaceError::TooLarge);
+        }
         if let Some(writer) = writer {
             backends
                 .demands

@@ -204,7 +204,10 @@ impl Rebalance {
             let policies = self.pool.context.policies(&self.shared.metadata.local())?;
             let mut moves = Vec::new();
             for (blob, record) in &blobs {
-                let allows = |step, stored| self.affords(step, stored, progress.requested, pass);
+                let allows = |step: Move, stored| {
+                    self.shared.backends.accepts_size(step.to, stored)
+                        && self.affords(step, stored, progress.requested, pass)
+                };
                 if Lane::of(record) == Lane::Walk
                     && self.pool.context.may_run()
                     && let Some((step, stored)) = balance.choose_for(policies.of(record), record, allows)

@@ -31,7 +31,7 @@ impl RepairTask {
             && !record.replicas.iter().any(is_drained)
     }
 
-    /// Checks the budgets of all backends before the first request. `None` lets the action go ahead.
+    /// Checks the budgets and size limits of all backends before the first request. `None` lets the action go ahead.
     pub(super) fn check_budgets(
         &mut self,
         action: &Action,
@@ -46,7 +46,9 @@ impl RepairTask {
             }
         }
         let mut writes = action.writes(record).into_iter();
-        if let Some((target, _)) = writes.find(|(target, bytes)| !backends.affords_copy(*target, *bytes)) {
+        let takes =
+            |target, bytes| backends.accepts_size(target, bytes) && backends.affords_copy(target, bytes);
+        if let Some((target, _)) = writes.find(|(target, bytes)| !takes(*target, *bytes)) {
             self.findings.note_refusal(target);
             return Some(Flow::Continue(()));
         }

@@ -7,6 +7,7 @@ mod maintenance;
 mod missing;
 mod remote;
 mod salvaging;
+mod size_limits;
 mod small;
 mod suspects;
 mod walking;
