@@ -25,7 +25,7 @@ pub struct Sighting {
 pub struct Horizon<'a> {
     /// No read of any open session needs data that became unreferenced at or before this index.
     pub index: u64,
-    /// Wall clock of this node.
+    /// The expiry clock.
     pub now: MillisUtc,
     /// Minimum retention of unreferenced data, in milliseconds.
     pub min_age: u64,
@@ -82,9 +82,8 @@ impl Horizon<'_> {
     fn judge(&self, died: u64, since: MillisUtc) -> Verdict {
         let seen = self.seen(died);
         let told = self.now.0.checked_sub(since.0);
-        // A timestamp in the future gives no age: some node's clock jumped forward and back, and cluster time stalls
-        // until it catches up.
-        if told.unwrap_or(seen) < self.min_age {
+        // Elapsed time counts too, or a clock that lags behind the timestamps would keep full disks full.
+        if told.unwrap_or(0).max(seen) < self.min_age {
             return Verdict::HeldByAge;
         }
         // Neither a forward clock jump nor a backdated row may expire data that reads still need.
@@ -206,6 +205,11 @@ mod tests {
         }],
     };
 
+    const JUST_STARTED: Horizon<'static> = Horizon {
+        sightings: &[],
+        ..HORIZON
+    };
+
     fn key(backend: BackendId, died: u64, attempt: u32) -> GarbageKey {
         GarbageKey {
             backend,
@@ -237,12 +241,15 @@ mod tests {
             put(&mut tables, &key(BACKEND, died, 0), &record(since));
         }
         let plan = plan_garbage(&tables, BACKEND, &HORIZON, None).unwrap();
-        // 48 is 99 ms old; 49 exactly 100; 51 a read may need and is 999 ms old; 52 is 1,000.
-        assert_eq!(died(&plan), [49, 50, 52]);
+        // 48 is old by elapsed time alone; 51 a read may need and is 999 ms old; 52 is 1,000.
+        assert_eq!(died(&plan), [48, 49, 50, 52]);
+        let plan = plan_garbage(&tables, BACKEND, &JUST_STARTED, None).unwrap();
+        // 48 is 99 ms old; 49 exactly 100.
+        assert_eq!(died(&plan), [49, 50]);
         assert_eq!(
             plan.held,
             Held {
-                by_reads: 1,
+                by_reads: 2,
                 by_age: 1,
                 by_backup: 0
             }
@@ -357,7 +364,7 @@ mod tests {
         for attempt in 0..CONFIRM_ROWS as u32 + 1 {
             put(&mut tables, &key(BACKEND, 1, attempt), &record(HORIZON.now.0));
         }
-        let plan = plan_garbage(&tables, BACKEND, &HORIZON, None).unwrap();
+        let plan = plan_garbage(&tables, BACKEND, &JUST_STARTED, None).unwrap();
         assert_eq!((plan.batch.len(), plan.held.by_age), (0, CONFIRM_ROWS));
         assert_eq!(plan.next, None);
     }
@@ -396,7 +403,7 @@ mod tests {
 
     #[test]
     fn a_release_waits_for_reads_and_age_like_garbage() {
-        let release = |died, since| {
+        let release = |horizon: Horizon<'static>, died, since| {
             let mut tables = MemoryTables::new();
             let row = RowId {
                 index: died,
@@ -412,12 +419,12 @@ mod tests {
                 after: 5,
             };
             put(&mut tables, &ReleaseKey { row }, &record);
-            let step = plan_release(&tables, &HORIZON, &BTreeSet::new()).unwrap();
+            let step = plan_release(&tables, &horizon, &BTreeSet::new()).unwrap();
             step.map(|step| (step.row, step.after) == (row, 5))
         };
-        assert_eq!(release(50, 9_900), Some(true));
-        assert_eq!(release(50, 9_901), None);
-        assert_eq!(release(51, 9_001), None);
-        assert_eq!(release(51, 9_000), Some(true));
+        assert_eq!(release(JUST_STARTED, 50, 9_900), Some(true));
+        assert_eq!(release(JUST_STARTED, 50, 9_901), None);
+        assert_eq!(release(HORIZON, 51, 9_001), None);
+        assert_eq!(release(HORIZON, 51, 9_000), Some(true));
     }
 }

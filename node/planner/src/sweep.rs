@@ -51,19 +51,19 @@ pub enum SweepReach {
 /// When second sweeps are due.
 #[derive(Clone, Copy, Debug)]
 pub struct SecondSweeps<'a> {
-    /// Wall clock of this node.
+    /// The expiry clock.
     pub now: MillisUtc,
     /// How long after the first, in milliseconds.
     pub after: u64,
     /// Milliseconds on the monotonic clock since this process learned of the epoch's first sweep on this backend.
-    /// Used when the first sweep's timestamp is in the future because of a wrong clock.
+    /// It also ends the wait, because `now` may lag behind the first sweep's timestamp.
     pub known: &'a BTreeMap<EpochId, u64>,
 }
 
 impl SecondSweeps<'_> {
     fn is_due(&self, epoch: EpochId, first: MillisUtc) -> bool {
         let told = self.now.0.checked_sub(first.0);
-        told.or_else(|| self.known.get(&epoch).copied())
+        told.max(self.known.get(&epoch).copied())
             .is_some_and(|age| age >= self.after)
     }
 }

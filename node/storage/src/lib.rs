@@ -8,6 +8,7 @@
 )]
 #![allow(missing_docs, reason = "items are public only for the node crate")]
 
+mod bounded_clock;
 mod bucket_lookup;
 mod disk_gauge;
 mod event_cursors;

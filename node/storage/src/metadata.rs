@@ -3,6 +3,7 @@
 //! A thin layer over [`raft`]. It registers each view as a running read, so data that the view references is not
 //! deleted during the request, and it converts failures to S3 errors.
 
+mod expiry_clock;
 mod reads;
 mod session;
 
@@ -30,6 +31,7 @@ use tokio::time::timeout;
 use crate::node_report::NodeReport;
 use crate::unavailable::unavailable;
 
+pub use expiry_clock::ClockReading;
 pub(crate) use reads::ReadGuard;
 pub use reads::Reads;
 pub(crate) use session::AnySession;
@@ -51,6 +53,10 @@ pub struct Metadata {
     applied: watch::Receiver<u64>,
     reads: Reads,
     quorum: Arc<Mutex<Quorum>>,
+    expiry_clock: Arc<Mutex<expiry_clock::ExpiryClock>>,
+    /// For tests that backdate entries: agreed time and the expiry clock show the system time, and nothing is saved.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) follows_system_clock: bool,
 }
 
 /// What the periodic read probe has found.
@@ -103,6 +109,9 @@ impl Metadata {
             applied,
             reads,
             quorum: Arc::default(),
+            expiry_clock: Arc::default(),
+            #[cfg(any(test, feature = "testing"))]
+            follows_system_clock: false,
         }
     }
 
@@ -294,11 +303,6 @@ impl Metadata {
     /// The replicated state itself.
     pub fn handle(&self) -> &MetadataHandle {
         &self.handle
-    }
-
-    /// Whether this node may find something due by its clock.
-    pub(crate) fn tells_time(&self) -> bool {
-        self.handle.clock_verdict().is_trusted()
     }
 
     /// Lets another node lead. False if this one still does.

@@ -19,6 +19,8 @@ thread_local! {
 pub struct FakeClock {
     fixed: Mutex<Option<MillisUtc>>,
     offset: AtomicI64,
+    /// The sum of all advances.
+    skipped: Mutex<Duration>,
 }
 
 impl FakeClock {
@@ -39,6 +41,22 @@ impl FakeClock {
     /// Stops the clock at `time`.
     pub fn set(&self, time: MillisUtc) {
         *self.fixed.lock() = Some(time);
+    }
+
+    /// Stops the clock, and lets `time` pass on it and on [`aging`](super::aging). Every other change is a jump.
+    #[doc(hidden)]
+    pub fn advance(&self, time: Duration) {
+        let mut fixed = self.fixed.lock();
+        *fixed = Some(
+            fixed
+                .unwrap_or_else(system_time)
+                .plus_millis(time.as_millis() as u64),
+        );
+        *self.skipped.lock() += time;
+    }
+
+    pub(super) fn skipped(&self) -> Duration {
+        *self.skipped.lock()
     }
 
     /// Sets the offset in milliseconds.

@@ -62,6 +62,16 @@ pub fn monotonic() -> Instant {
     }
 }
 
+/// The monotonic clock for the age of data. [`FakeClock::advance`] moves it too, so days can pass in a test without
+/// any timeout. Compare its instants only with each other.
+#[must_use]
+pub fn aging() -> Instant {
+    match installed() {
+        Some(Installed::Shared(clock) | Installed::Node(clock)) => monotonic() + clock.skipped(),
+        None => Instant::now(),
+    }
+}
+
 /// The node's wall clock. It may jump either way.
 #[inline]
 #[must_use]

@@ -12,7 +12,7 @@ use raft_types::commands::{AbortUpload, UploadTarget};
 use raft_types::current::{Command, Outcome};
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, millis, now};
+use super::{JobError, millis};
 
 /// The name of this job.
 pub const UPLOAD_EXPIRY: &str = "abort_stale_uploads";
@@ -36,11 +36,12 @@ impl Job for AbortStaleUploads {
         let is_resting = self
             .scanned
             .is_some_and(|at| at.age() < LONGEST_INTERVAL.min(timeout / 4));
-        if is_resting || !shared.metadata.tells_time() {
+        if is_resting {
             return Ok(());
         }
         let view = shared.metadata.local();
-        let stale = tokio::task::spawn_blocking(move || stale_uploads(&view, timeout, BATCH)).await??;
+        let now = shared.metadata.expiry_now();
+        let stale = tokio::task::spawn_blocking(move || stale_uploads(&view, timeout, now, BATCH)).await??;
         let is_last_batch = stale.len() < BATCH;
         self.scanned = Some(raft_time::monotonic());
         for target in stale.into_iter().take_while(|_| !*stopped.borrow()) {
@@ -62,8 +63,13 @@ impl Job for AbortStaleUploads {
 }
 
 /// The uploads that are older than `timeout`. Stops after the page that reaches `limit`.
-pub fn stale_uploads(view: &View, timeout: Duration, limit: usize) -> Result<Vec<UploadTarget>, Fault> {
-    let before = MillisUtc(now().0.saturating_sub(millis(timeout)));
+pub fn stale_uploads(
+    view: &View,
+    timeout: Duration,
+    now: MillisUtc,
+    limit: usize,
+) -> Result<Vec<UploadTarget>, Fault> {
+    let before = MillisUtc(now.0.saturating_sub(millis(timeout)));
     let mut stale = Vec::new();
     for (bucket, _) in queries::buckets_after(view, None, usize::MAX)? {
         let mut next = Some(UploadStart::Beginning);

@@ -24,7 +24,7 @@ pub(super) struct EntryAges {
 impl EntryAges {
     /// Notes that `applied` is applied, and says what was seen before.
     pub(super) fn sightings(&self, applied: u64) -> Vec<Sighting> {
-        let now = raft_time::monotonic();
+        let now = raft_time::aging();
         let mut seen = self.applied.lock();
         if seen.back().is_none_or(|(last, _)| *last < applied) {
             seen.push_back((applied, now));
@@ -41,7 +41,7 @@ impl EntryAges {
 
     /// Notes which epochs a backend was swept of; how long ago each was noted first. Others are forgotten.
     pub(super) fn swept(&self, backend: BackendId, epochs: Vec<EpochId>) -> BTreeMap<EpochId, u64> {
-        let now = raft_time::monotonic();
+        let now = raft_time::aging();
         let mut seen = self.sweeps.lock();
         let present: BTreeSet<_> = epochs.iter().copied().collect();
         seen.retain(|(of, epoch), _| *of != backend || present.contains(epoch));

@@ -183,16 +183,6 @@ impl Shared {
         self.local_status.job_status.begin(job, backend)
     }
 
-    /// Whether a job may rely on this node's clock. If not, the job status shows the reason.
-    pub(super) fn may_go_by_clock(&self, job: JobId, backend: Option<BackendId>) -> bool {
-        let tells_time = self.metadata.tells_time();
-        if !tells_time {
-            self.begin_pass(job, backend)
-                .hold("the leader's clock disagrees with the other clocks", 0);
-        }
-        tells_time
-    }
-
     /// The backend, if a job may send it requests. Where not, that is shown.
     pub(super) fn usable_for(&self, job: JobId, backend: BackendId) -> Option<Arc<AttachedBackend>> {
         let attached = self

@@ -25,8 +25,7 @@ impl Job for KeepLockClock {
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         let advance = shared
             .gateway
-            .lock_clock
-            .observe(queries::lock_clock(&shared.metadata.local())?, SAVE_EVERY);
+            .observe_lock_clock(queries::lock_clock(&shared.metadata.local())?, SAVE_EVERY);
         if let Some(command) = advance.filter(|_| shared.metadata.leads()) {
             shared.compare_and_set(command).await?;
         }

@@ -24,6 +24,7 @@ mod drain;
 mod fence_silent;
 mod history;
 mod keep_epochs;
+mod keep_expiry_clock;
 mod keep_keyring;
 mod keep_lock_clock;
 mod keep_session;
@@ -344,6 +345,7 @@ impl Jobs {
         if schedule == Schedule::SteppedWithPeers {
             jobs.spawn(report::SendReports::default());
         }
+        jobs.add(|_| keep_expiry_clock::KeepExpiryClock::default());
         jobs.add(|_| rotate_masters::FollowMasters::default());
         jobs.add(|_| report::SendReports::default());
         jobs.add(|_| rotate_masters::RotateMasters::default());
@@ -413,7 +415,7 @@ impl Jobs {
     }
 }
 
-/// Wall clock of this node.
+/// Wall clock of this node, for display. Schedules use [`Metadata::agreed_now`], and expiry [`Metadata::expiry_now`].
 fn now() -> MillisUtc {
     SystemClock.now()
 }

@@ -10,7 +10,7 @@ use raft_time::Age as _;
 use raft_types::named_key::{KeyName, NamedKeyState};
 
 use super::runner::{Job, Scope, Turn};
-use super::{AfterRecovery, JobError, Shared, next_tick, now};
+use super::{AfterRecovery, JobError, Shared, next_tick};
 use crate::keys::named::NamedKeyError;
 
 pub const KEY_DESTRUCTION: &str = "destroy-keys";
@@ -70,8 +70,9 @@ impl Job for DestroyKeys {
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        let now = shared.metadata.expiry_now();
         let mut due = BTreeMap::from_iter(named_keys::all(&shared.metadata.local())?);
-        due.retain(|_, key| key.state == NamedKeyState::Scheduled && key.destruction <= Some(now()));
+        due.retain(|_, key| key.state == NamedKeyState::Scheduled && key.destruction <= Some(now));
         self.locked
             .retain(|name, (at, _)| due.contains_key(name) && at.age() < RESCAN_AFTER);
         due.retain(|name, _| !self.locked.contains_key(name));

@@ -4,10 +4,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use raft_types::BlobId;
 use raft_types::records::JobRecord;
+use raft_types::{BlobId, MillisUtc};
 
-use super::{JobError, JobId, Shared, millis, now};
+use super::{JobError, JobId, Shared, millis};
+
+/// The milliseconds that a schedule has waited since a saved time. A time in the future comes from a wrong clock, and
+/// makes every schedule due.
+pub(super) fn waited_since(saved: MillisUtc, now: MillisUtc) -> u64 {
+    if saved > now.plus_millis(2 * millis(raft::TOLERANCE)) {
+        return u64::MAX;
+    }
+    now.0.saturating_sub(saved.0)
+}
 
 /// Stored in the job's cursor.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -74,9 +83,9 @@ impl Progress {
     }
 
     /// The progress of the run that is in progress, requested or scheduled, if there is one.
-    pub(super) fn due(record: &JobRecord, interval: Option<Duration>) -> Option<Self> {
+    pub(super) fn due(record: &JobRecord, interval: Option<Duration>, now: MillisUtc) -> Option<Self> {
         let mut progress = Self::of(record);
-        let since_last = now().0.saturating_sub(progress.finished_ms);
+        let since_last = waited_since(MillisUtc(progress.finished_ms), now);
         if !progress.is_active(record) && interval.is_none_or(|interval| since_last < millis(interval)) {
             return None;
         }
@@ -96,8 +105,9 @@ impl Progress {
         self.after = blob.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
     }
 
-    pub(super) fn finish(&mut self) {
-        (self.running, self.finished_ms) = (false, now().0);
+    pub(super) fn finish(&mut self, now: MillisUtc) {
+        self.running = false;
+        self.finished_ms = now.0;
     }
 
     /// Saves the progress. If another leader has saved its own meanwhile, either is a valid place to go on from.
@@ -107,5 +117,25 @@ impl Progress {
             .save_cursor(job, from, self.encode_to_vec().into())
             .await
             .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_finished_in_the_future_is_due() {
+        let mut progress = Progress::default();
+        progress.finish(MillisUtc(100_000));
+        let record = JobRecord {
+            cursor: progress.encode_to_vec().into(),
+            ..JobRecord::default()
+        };
+        let is_due = |now| Progress::due(&record, Some(Duration::from_mins(1)), MillisUtc(now)).is_some();
+        assert_eq!(
+            [0, 99_000, 159_999, 160_000].map(is_due),
+            [true, false, false, true]
+        );
     }
 }

@@ -13,7 +13,7 @@ use raft_types::current::{Command, Feature, Outcome};
 use raft_types::limits::REWRAPPED_KEYS;
 
 use super::runner::{Job, Scope, Turn};
-use super::{AfterRecovery, JobError, JobId, Progress, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Progress, Shared, millis};
 use crate::jobs::next_tick;
 use crate::keys::{BucketKeyState, count_rewrapped};
 
@@ -89,6 +89,7 @@ impl Job for Rewrap {
         let Some(mut progress) = Progress::due(
             &shared.job_record(JobId::Rewrap)?,
             has_stale.then_some(Duration::ZERO),
+            shared.metadata.agreed_now(),
         ) else {
             return Ok(());
         };
@@ -146,7 +147,7 @@ impl Job for Rewrap {
             }
             progress.set_after(blobs.last().map(|(blob, _)| *blob));
             if blobs.is_empty() {
-                progress.finish();
+                progress.finish(shared.metadata.agreed_now());
                 tracing::info!("rewrapping of data keys finished");
                 break;
             }
@@ -178,10 +179,9 @@ async fn check_buckets(shared: &Shared) -> Result<u64, JobError> {
             let Some(key) = BucketKeyState::read(&shared.metadata.local(), bucket, &record)? else {
                 continue;
             };
-            let is_due = shared
-                .times
-                .rotate_every
-                .is_some_and(|age| now().0.saturating_sub(key.created.0) >= millis(age));
+            let is_due = shared.times.rotate_every.is_some_and(|age| {
+                shared.metadata.agreed_now().0.saturating_sub(key.created.0) >= millis(age)
+            });
             stale += key.stale;
             if is_due && key.current > 0 && failure.is_none() {
                 failure = shared.keys.rotate(bucket).await.err();

@@ -11,7 +11,7 @@ use raft_types::{BackendId, BlobId};
 
 use super::repair::{file_of, verify_on_owner};
 use super::runner::{Job, Scope, Turn};
-use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared, now};
+use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
 use crate::replicas::{Depth, Verification};
 
@@ -33,10 +33,12 @@ impl Job for Scrub {
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let shared = &turn.shared;
         let settings = shared.backends.policy().maintenance.scrub;
-        let Some(mut progress) = Progress::due(&shared.job_record(JobId::Scrub)?, settings.interval) else {
+        let now = shared.metadata.agreed_now();
+        let Some(mut progress) = Progress::due(&shared.job_record(JobId::Scrub)?, settings.interval, now)
+        else {
             return Ok(());
         };
-        let began = now().0;
+        let began = now.0;
         let elapsed = Duration::from_millis(began.saturating_sub(progress.finished_ms));
         let period = shared
             .backends
@@ -69,7 +71,7 @@ impl Job for Scrub {
             }
         }
         let was_requested = progress.requested;
-        progress.finish();
+        progress.finish(shared.metadata.agreed_now());
         if let Some(end) = end {
             progress.set_after((end < ID_SPACE).then(|| BlobId(end.to_be_bytes())));
             // The time that this run took counts towards the next one's range.

@@ -8,13 +8,13 @@ use raft_machine::queries::{self, AttemptState, EpochState};
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{RecordSweep, SweepMark};
 use raft_types::current::{Command, Outcome, Rejection};
-use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation};
+use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation, MillisUtc};
 use tokio::sync::watch;
 
 use super::per_backend::PerBackend;
 use super::runner::{Job, Scope, Turn};
 use super::sweep_range::SweepRange;
-use super::{AfterRecovery, JobError, JobId, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::replicas::AttachedBackend;
 
 /// Sweeps that are carried out on one view.
@@ -81,9 +81,7 @@ impl Job for Sweep {
             }
             let sealed = Arc::clone(&sealed);
             turn.on_backend(JobId::Sweep, backend, |shared, stopped| async move {
-                if shared.may_go_by_clock(JobId::Sweep, Some(backend))
-                    && let Some(attached) = shared.usable_for(JobId::Sweep, backend)
-                {
+                if let Some(attached) = shared.usable_for(JobId::Sweep, backend) {
                     shared.sweep_on(&attached, &sealed, &stopped).await;
                 }
             });
@@ -183,11 +181,13 @@ impl Shared {
     }
 
     fn plan_sweeps(&self, backend: BackendId, sealed: &SealedEpochs) -> Vec<SweepTask> {
-        let now = now();
-        let known = self.ages.swept(backend, sealed.swept_in_the_future(backend, now));
+        let now = self.metadata.expiry_now();
+        let after = millis(self.times.second_sweep_after);
+        let waiting = sealed.swept_in_the_future(backend, MillisUtc(now.0.saturating_sub(after)));
+        let known = self.ages.swept(backend, waiting);
         let second = SecondSweeps {
             now,
-            after: millis(self.times.second_sweep_after),
+            after,
             known: &known,
         };
         sealed.plan_sweeps(backend, &second, usize::MAX)

@@ -1,11 +1,11 @@
 //! Deletes the events that no reader and no target needs, and the feeds of deleted or unwatched buckets.
 
-use raft_machine::feed;
+use raft_machine::{feed, queries};
 use raft_types::BucketId;
 use raft_types::feed::FeedChange;
 
 use super::runner::{Job, Scope, Turn};
-use super::{AfterRecovery, JobError, Shared, next_tick, now};
+use super::{AfterRecovery, JobError, Shared, next_tick};
 
 const TICKS_BETWEEN_PASSES: u32 = 60;
 
@@ -59,9 +59,10 @@ fn find_due(shared: &Shared, bucket: BucketId) -> Result<Option<Due>, JobError> 
         .map_err(JobError::NotificationRules)?;
     let delivered = record.next - targets.iter().map(|target| target.pending).max().unwrap_or(0);
     let first = record.first;
+    let now = queries::pruning_time(&view, shared.metadata.expiry_now())?;
     let is_due = match feed::event(&view, bucket, first)? {
-        Some(oldest) => first < delivered && !record.retains(&oldest, now()),
-        None => record.is_unused(now()),
+        Some(oldest) => first < delivered && !record.retains(&oldest, now),
+        None => record.is_unused(now),
     };
     Ok(is_due.then_some(Due { first, delivered }))
 }

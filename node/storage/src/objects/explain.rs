@@ -17,7 +17,7 @@ use super::decision::{Decision, Step};
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use super::{alias, past, translate};
-use crate::metadata::RequestView;
+use crate::metadata::{Metadata, RequestView};
 
 /// The page size of a listing that states none.
 const DEFAULT_PAGE: u32 = 1_000;
@@ -151,7 +151,7 @@ impl Gateway {
             }
             other => other?,
         };
-        let object = match find_object(tables, &guarded, request) {
+        let object = match find_object(&self.parts.metadata, tables, &guarded, request) {
             Err(Error::Refused(refusal)) => return Ok(Explanation::denied("not_kept", refusal.message)),
             other => other?,
         };
@@ -223,6 +223,7 @@ fn stored_key(key: &str) -> Option<raft_types::ObjectKey> {
 }
 
 fn find_object(
+    metadata: &Metadata,
     tables: &impl ReadTables,
     guarded: &Guarded,
     request: &SimulatedRequest,
@@ -231,7 +232,7 @@ fn find_object(
     let at = request
         .bucket
         .alias()
-        .map(|(_, point)| past::position(tables, id, point))
+        .map(|(_, point)| past::position(metadata, tables, id, point))
         .transpose()?;
     let Some(key) = stored_key(&request.key) else {
         return Ok(None);

@@ -1,6 +1,6 @@
 //! Advances the clock by which retentions end.
 //!
-//! The clock follows the wall clock, but never faster than time has passed on this node's monotonic clock. So it does
+//! The clock follows agreed time, but never faster than time has passed on this node's monotonic clock. So it does
 //! not follow a jump ahead, even if all nodes make it. It stands still while the whole cluster is down, and catches up
 //! slowly afterwards.
 
@@ -16,40 +16,33 @@ use raft_types::current::Command;
 use super::authorize::Guarded;
 use super::errors::state_fault;
 use super::gateway::Gateway;
+use crate::bounded_clock::BoundedClock;
 use crate::metadata::RequestView;
 
-/// The clock may gain one part in this many while it is behind the wall clock.
+/// The clock may gain one part in this many while it is behind agreed time.
 const CATCH_UP: u32 = 100;
 
-/// The last estimate, and when it was made.
 #[derive(Debug, Default)]
-pub(crate) struct LockClock(Mutex<Option<(Duration, Instant)>>);
+pub(crate) struct LockClock(Mutex<BoundedClock>);
 
 impl LockClock {
-    /// Notes the stored time. Returns the command that advances it, if it is more than `lag` behind.
-    pub(crate) fn observe(&self, stored: Option<MillisUtc>, lag: Duration) -> Option<Command> {
-        let stored = Duration::from_millis(stored?.0);
-        let estimate = self.estimate(stored, raft_time::since_epoch(), raft_time::monotonic());
-        (estimate > stored + lag).then(|| {
-            Command::AdvanceLockClock(AdvanceLockClock {
-                to: MillisUtc(estimate.as_millis() as u64),
-            })
-        })
-    }
-
-    fn estimate(&self, stored: Duration, wall: Duration, now: Instant) -> Duration {
-        let mut last = self.0.lock();
-        let measured = last.map_or(stored, |(time, at)| {
-            let elapsed = now.saturating_duration_since(at);
-            time + elapsed + elapsed / CATCH_UP
-        });
-        let estimate = measured.min(wall).max(stored);
-        *last = Some((estimate, last.map_or(now, |(_, at)| at.max(now))));
-        estimate
+    fn estimate(&self, stored: MillisUtc, agreed: MillisUtc, now: Instant) -> MillisUtc {
+        self.0
+            .lock()
+            .estimate(stored, agreed, now, |elapsed, _| elapsed / CATCH_UP)
     }
 }
 
 impl Gateway {
+    /// Notes the stored time. Returns the command that advances it, if it is more than `lag` behind.
+    pub(crate) fn observe_lock_clock(&self, stored: Option<MillisUtc>, lag: Duration) -> Option<Command> {
+        let stored = stored?;
+        let agreed = self.parts.metadata.agreed_now();
+        let to = self.lock_clock.estimate(stored, agreed, raft_time::monotonic());
+        (to > stored.plus_millis(lag.as_millis() as u64))
+            .then_some(Command::AdvanceLockClock(AdvanceLockClock { to }))
+    }
+
     /// Brings the stored clock up to date before a command that a retention could reject.
     pub(super) async fn update_lock_clock(&self, view: &RequestView, guarded: &Guarded) -> Result<(), Error> {
         if guarded.bucket.record.lock.is_none() {
@@ -60,7 +53,7 @@ impl Gateway {
                 queries::lock_clock(view.tables()).map_err(state_fault)
             })
             .await?;
-        match self.lock_clock.observe(stored, Duration::from_millis(250)) {
+        match self.observe_lock_clock(stored, Duration::from_millis(250)) {
             Some(command) => self.execute(command).await,
             None => Ok(()),
         }
@@ -75,11 +68,11 @@ mod tests {
     fn a_jump_of_the_wall_clock_is_not_followed() {
         let clock = LockClock::default();
         let start = Instant::now();
-        let secs = Duration::from_secs;
-        let at = |elapsed, wall| {
+        let at = |elapsed, wall: u64| {
+            let now = start + Duration::from_secs(elapsed);
             clock
-                .estimate(secs(1000), secs(wall), start + secs(elapsed))
-                .as_secs()
+                .estimate(MillisUtc(1_000_000), MillisUtc(wall * 1000), now)
+                .seconds()
         };
         assert_eq!(
             at(0, 9_999_999),

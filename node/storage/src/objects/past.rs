@@ -8,7 +8,6 @@ use std::sync::OnceLock;
 use api_s3::documents::Permission;
 use api_s3::port::{BucketName, Caller, Error};
 use api_s3::s3::ErrorCode;
-use raft::{Clock, SystemClock};
 use raft_machine::history::{self, PastObject};
 use raft_machine::{ReadTables, queries};
 use raft_types::history::SnapshotName;
@@ -22,7 +21,7 @@ use super::decision::is_admin;
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use crate::bucket_lookup::by_name_or_id;
-use crate::metadata::RequestView;
+use crate::metadata::{Metadata, RequestView};
 
 pub(super) const NEEDS_PERMISSION: &str = "Reading a bucket's past needs holdfast:ReadHistory. Admins and the owner's \
     unrestricted keys have it. For others, the bucket policy must name it in an Allow on the bucket's ARN.";
@@ -57,7 +56,7 @@ impl Gateway {
             Error::AccessDenied => Error::refused(ErrorCode::AccessDenied, NEEDS_PERMISSION),
             other => other,
         })?;
-        let at = position(tables, guarded.bucket.id, point)?;
+        let at = position(&self.parts.metadata, tables, guarded.bucket.id, point)?;
         Ok((guarded, Some(at)))
     }
 
@@ -108,9 +107,14 @@ fn no_such_point(message: impl Into<String>) -> Error {
 }
 
 /// The position of a snapshot or time.
-pub(super) fn position(tables: &impl ReadTables, bucket: BucketId, point: &str) -> Result<VersionId, Error> {
+pub(super) fn position(
+    metadata: &Metadata,
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    point: &str,
+) -> Result<VersionId, Error> {
     if let Some(time) = parse_time(point) {
-        return position_at(tables, bucket, time);
+        return position_at(metadata, tables, bucket, time);
     }
     let name = SnapshotName::new(point).map_err(|_| {
         no_such_point(format!(
@@ -125,7 +129,12 @@ pub(super) fn position(tables: &impl ReadTables, bucket: BucketId, point: &str) 
     })
 }
 
-fn position_at(tables: &impl ReadTables, bucket: BucketId, time: MillisUtc) -> Result<VersionId, Error> {
+fn position_at(
+    metadata: &Metadata,
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    time: MillisUtc,
+) -> Result<VersionId, Error> {
     let record = history::record(tables, bucket).map_err(state_fault)?;
     if record.window_millis == 0 {
         return Err(no_such_point(
@@ -135,14 +144,14 @@ fn position_at(tables: &impl ReadTables, bucket: BucketId, time: MillisUtc) -> R
     // The replicated time advances only with commands.
     let now = queries::clock(tables)
         .map_err(state_fault)?
-        .max(SystemClock.now());
+        .max(metadata.agreed_now());
     if time > now {
         return Err(no_such_point(format!(
             "This time is in the future. Times are in UTC, and the latest is {}.",
             format_time(now)
         )));
     }
-    let start = record.expires_before(now);
+    let start = record.expires_before(metadata.expiry_now());
     let found = history::position_at(tables, bucket, time).map_err(state_fault)?;
     found.filter(|_| time >= start).ok_or_else(|| {
         let earliest = format_time(MillisUtc(start.0.saturating_add(999)));

@@ -63,6 +63,8 @@ pub struct Options {
     pub blob_bytes: u64,
     /// How far the clock that stamps entries is behind.
     pub clock_behind: Duration,
+    /// Whether jobs use agreed time and the expiry clock, as in production, instead of the system time.
+    pub bounded_expiry: bool,
     /// The memory of bodies under way.
     pub budget: BodyBudget,
     /// Users and their rights; without it, every caller may do everything.
@@ -93,6 +95,7 @@ impl Default for Options {
             },
             blob_bytes: raft_types::limits::BLOB_SIZE,
             clock_behind: Duration::ZERO,
+            bounded_expiry: false,
             budget: BodyBudget::new(BodyMemory::unbounded()),
             access: None,
             cached: false,
@@ -250,7 +253,8 @@ impl World {
             .await
             .unwrap();
         let wire = Wire::new(session);
-        let metadata = Metadata::new(node.handle(), wire.clone(), Reads::default());
+        let mut metadata = Metadata::new(node.handle(), wire.clone(), Reads::default());
+        metadata.follows_system_clock = !options.bounded_expiry;
         let identity = queries::identity(&metadata.local()).unwrap().unwrap();
         let attached = Arc::new(Backends::default());
         attached.usage().connect(&metadata);

@@ -168,6 +168,7 @@ pub(super) fn change<T: ReadTables>(
     context.require(Feature::Targets)?;
     let bucket = command.bucket;
     let now = context.now;
+    let expiry = queries::pruning_time(&*context.tx, context.now)?;
     let mut feed = get_or_start(context, bucket)?;
     match command.change {
         FeedChange::Lease => {
@@ -176,10 +177,10 @@ pub(super) fn change<T: ReadTables>(
         }
         FeedChange::Advance(moved) => advance(&mut feed, moved, now)?,
         FeedChange::Trim(delivered) => delete_while(context, bucket, &mut feed, |feed, event| {
-            (!feed.has_rules || feed.first < delivered) && !feed.retains(event, now)
+            (!feed.has_rules || feed.first < delivered) && !feed.retains(event, expiry)
         })?,
     }
-    if feed.is_unused(now) && feed.first == feed.next {
+    if feed.is_unused(expiry) && feed.first == feed.next {
         context.delete(&FeedKey { bucket });
     } else {
         context.put(&FeedKey { bucket }, &feed);

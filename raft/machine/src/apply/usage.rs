@@ -137,8 +137,9 @@ fn existing<T: ReadTables>(context: &Context<'_, '_, T>, key: &UsageKey) -> Resu
 
 /// Deletes old usage, and the grant rows that no report can change any more. Their amounts stay in the usage rows.
 fn prune<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
+    let expiry = queries::pruning_time(&*context.tx, context.now)?;
     // Within a few days of the calendar, which the extra month below makes up for.
-    let now = 1970 * 12 + context.now.0 / AVERAGE_MONTH_MILLIS;
+    let now = 1970 * 12 + expiry.0 / AVERAGE_MONTH_MILLIS;
     let is_older = |month: u32, months: u32| u64::from(month) + u64::from(months) + 1 < now;
     for (key, _) in rows::page::<UsageKey>(&*context.tx, &KeyRange::of_table(Table::Usage), None, PRUNED)? {
         if is_older(key.month, limits::USAGE_MONTHS) {

@@ -9,7 +9,7 @@ use raft_types::{Record, limits};
 use super::context::Context;
 use super::stop::Stop;
 use crate::port::ReadTables;
-use crate::rows;
+use crate::{queries, rows};
 
 /// Expired logouts that each new one deletes.
 const PRUNED: usize = 16;
@@ -42,9 +42,10 @@ pub(super) fn log_out<T: ReadTables>(
     command: &LogOut,
 ) -> Result<Outcome, Stop> {
     context.require(Feature::Users)?;
+    let expiry = queries::pruning_time(&*context.tx, context.now)?;
     for (key, _) in rows::page::<LogoutKey>(&*context.tx, &KeyRange::of_table(Table::Logouts), None, PRUNED)?
     {
-        if key.expires < context.now {
+        if key.expires < expiry {
             context.delete(&key);
         }
     }

@@ -8,16 +8,34 @@ use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord};
 use raft_types::{BucketId, MillisUtc};
 
 use super::snapshots;
+use crate::metadata::Metadata;
 use crate::rows;
 
 /// Expiry may be late by a hundredth of the window, up to this many milliseconds, so that a command covers many versions.
 const MAX_DELAY: u64 = 10 * 60 * 1000;
 
+#[derive(Clone, Copy)]
+pub(super) struct Now {
+    /// Creates snapshots.
+    agreed: MillisUtc,
+    /// Ends snapshots and history.
+    expiry: MillisUtc,
+}
+
+impl Now {
+    pub(super) fn of(metadata: &Metadata) -> Self {
+        Self {
+            agreed: metadata.agreed_now(),
+            expiry: metadata.expiry_now(),
+        }
+    }
+}
+
 /// The buckets that may have work, and the number of rows read.
 pub(super) fn buckets(
     view: &View,
     has_new_default: bool,
-    now: MillisUtc,
+    now: Now,
 ) -> Result<(BTreeSet<BucketId>, usize), Fault> {
     let mut due = BTreeSet::new();
     if has_new_default {
@@ -32,7 +50,7 @@ pub(super) fn buckets(
     for row in rows::histories(view) {
         let (bucket, record) = row?;
         scanned += 1;
-        if due_history_changes(view, bucket, &record, now)?.is_empty() {
+        if changes(view, bucket, &record, now)?.is_empty() {
             due.remove(&bucket);
         } else {
             due.insert(bucket);
@@ -41,12 +59,30 @@ pub(super) fn buckets(
     Ok((due, scanned))
 }
 
-/// The changes that are due in a bucket. None depends on the success of another.
+/// The changes that would be due in a bucket if all clocks showed `now`.
 pub fn due_history_changes(
     view: &View,
     bucket: BucketId,
     record: &HistoryRecord,
     now: MillisUtc,
+) -> Result<Vec<HistoryChange>, Fault> {
+    changes(
+        view,
+        bucket,
+        record,
+        Now {
+            agreed: now,
+            expiry: now,
+        },
+    )
+}
+
+/// The changes that are due in a bucket. None depends on the success of another.
+pub(super) fn changes(
+    view: &View,
+    bucket: BucketId,
+    record: &HistoryRecord,
+    now: Now,
 ) -> Result<Vec<HistoryChange>, Fault> {
     if !record.has_own_window && record.window() != history::default_window(view)? {
         return Ok(vec![HistoryChange::FollowDefault]);
@@ -56,14 +92,15 @@ pub fn due_history_changes(
         changes = snapshots::due(
             record.schedule.unwrap_or_default(),
             &history::snapshots(view, bucket)?,
-            now,
+            now.agreed,
+            now.expiry,
         );
     }
     let delay = (record.window_millis / 100).min(MAX_DELAY);
-    let overdue = record.expires_before(MillisUtc(now.0.saturating_sub(delay)));
+    let overdue = record.expires_before(MillisUtc(now.expiry.0.saturating_sub(delay)));
     if history::has_expired(view, bucket, record, overdue)? {
         changes.push(HistoryChange::Expire(ExpireHistory {
-            before: record.expires_before(now),
+            before: record.expires_before(now.expiry),
             for_space: false,
         }));
     }

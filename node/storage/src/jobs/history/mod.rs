@@ -16,10 +16,11 @@ use raft_types::BucketId;
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::history::{HistoryChange, HistoryKey, MAX_SNAPSHOTS, Window};
 
+use due::Now;
 pub use due::due_history_changes;
 
 use super::runner::{Job, Scope, Turn};
-use super::{AfterRecovery, HELD_AFTER_RECOVERY, JobError, JobId, Pass, Shared, millis, next_tick, now};
+use super::{AfterRecovery, HELD_AFTER_RECOVERY, JobError, JobId, Pass, Shared, millis, next_tick};
 
 /// Turns of buckets between two checks for lack of space.
 const TURNS_PER_STEP: usize = 100;
@@ -57,9 +58,6 @@ impl Job for History {
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        if !turn.shared.may_go_by_clock(JobId::History, None) {
-            return self.stand_by(turn).await;
-        }
         let outcome = self.work(turn).await;
         if outcome.is_err() {
             *self = Self::default();
@@ -87,7 +85,7 @@ impl History {
         }
         self.scan_if_due(shared).await?;
         for _ in 0..TURNS_PER_STEP {
-            if *turn.stopped.borrow() || !shared.may_run(JobId::History) || !shared.metadata.tells_time() {
+            if *turn.stopped.borrow() || !shared.may_run(JobId::History) {
                 break;
             }
             let Some(bucket) = self.queue.pop_front() else {
@@ -116,8 +114,9 @@ impl History {
         if !has_new_default && self.next_scan.is_some_and(|at| raft_time::monotonic() < at) {
             return Ok(());
         }
+        let now = Now::of(&shared.metadata);
         let (due, rows) =
-            tokio::task::spawn_blocking(move || due::buckets(&view, has_new_default, now())).await??;
+            tokio::task::spawn_blocking(move || due::buckets(&view, has_new_default, now)).await??;
         JobId::History.count_scanned(rows);
         self.scanned_default = default;
         // A millisecond of rest for each row keeps the cost of idling independent of the number of buckets.
@@ -141,7 +140,8 @@ impl History {
         let Some(name) = history::live_or_deleted_bucket(&view, bucket)?.map(|record| record.name) else {
             return Ok(false);
         };
-        let changes = due_history_changes(&view, bucket, &history::record(&view, bucket)?, now())?;
+        let now = Now::of(&shared.metadata);
+        let changes = due::changes(&view, bucket, &history::record(&view, bucket)?, now)?;
         drop(view);
         self.failures.remove(&bucket);
         let mut has_more = false;

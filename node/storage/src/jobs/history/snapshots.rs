@@ -12,12 +12,17 @@ const DAY: u64 = 24 * 60 * 60;
 
 type Snapshot = (SnapshotName, SnapshotRecord);
 
-pub(super) fn due(schedule: Schedule, snapshots: &[Snapshot], now: MillisUtc) -> Vec<HistoryChange> {
+pub(super) fn due(
+    schedule: Schedule,
+    snapshots: &[Snapshot],
+    agreed: MillisUtc,
+    expiry: MillisUtc,
+) -> Vec<HistoryChange> {
     let expired = snapshots
         .iter()
-        .filter(|(_, record)| record.expires.is_some_and(|at| at <= now));
+        .filter(|(_, record)| record.expires.is_some_and(|at| at <= expiry));
     let mut changes: Vec<_> = expired.map(delete).collect();
-    let second = now.seconds();
+    let second = agreed.seconds();
     // 1970 began on a Thursday.
     let monday = second.saturating_sub((second / DAY + 3) % 7 * DAY);
     for (count, prefix, format, second) in [
@@ -34,10 +39,11 @@ pub(super) fn due(schedule: Schedule, snapshots: &[Snapshot], now: MillisUtc) ->
             .filter(|(other, record)| record.is_scheduled && other.as_str().starts_with(prefix))
             .collect();
         if scheduled.iter().any(|(other, _)| *other == name) {
+            // A snapshot displaces others only once the expiry clock has reached it.
+            scheduled.retain(|(_, record)| record.at.time <= expiry);
             // The current one stays even if the clock has gone back, or it would be created again.
-            scheduled.retain(|(other, _)| *other != name);
-            scheduled.sort_by_key(|(_, record)| Reverse(record.at.position));
-            changes.extend(scheduled.into_iter().skip(count as usize - 1).map(delete));
+            scheduled.sort_by_key(|(other, record)| (*other != name, Reverse(record.at.position)));
+            changes.extend(scheduled.into_iter().skip(count as usize).map(delete));
         } else {
             changes.push(HistoryChange::CreateSnapshot(CreateSnapshot {
                 name,
@@ -95,7 +101,10 @@ mod tests {
             HistoryChange::DeleteSnapshot(delete) => format!("-{}", delete.name),
             other => panic!("{other:?}"),
         };
-        due(schedule, snapshots, NOW).into_iter().map(describe).collect()
+        due(schedule, snapshots, NOW, NOW)
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 
     #[test]
@@ -115,6 +124,20 @@ mod tests {
                 "+monthly-202512"
             ]
         );
+    }
+
+    #[test]
+    fn nothing_is_deleted_ahead_of_the_expiry_clock() {
+        let one = Schedule {
+            daily: 1,
+            ..Schedule::default()
+        };
+        let earlier = MillisUtc(NOW.0 - 1);
+        let mut snapshots = [16, 17].map(daily);
+        snapshots[0].1.at.time = earlier;
+        assert_eq!(plan(one, &snapshots), ["-daily-20251216"]);
+        snapshots[0].1.expires = Some(NOW);
+        assert!(due(one, &snapshots, NOW, earlier).is_empty());
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub use scan::{Expired, ExpiredItem, ExpiryScan};
 pub use transition::DueTransition;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Pass, Progress, Shared, now};
+use super::{JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
 
 /// How often a run saves its place for the next leader.
@@ -70,12 +70,11 @@ impl Job for Lifecycle {
                 .idle_since
                 .zip(interval)
                 .is_some_and(|(since, interval)| since.age() < interval);
-        let Some(mut progress) = Progress::due(&record, interval).filter(|_| !is_resting) else {
+        let now = shared.metadata.agreed_now();
+        let Some(mut progress) = Progress::due(&record, interval, now).filter(|_| !is_resting) else {
             return Ok(());
         };
-        if !queries::has_feature(&shared.metadata.local(), Feature::BucketConfiguration)?
-            || !shared.metadata.tells_time()
-        {
+        if !queries::has_feature(&shared.metadata.local(), Feature::BucketConfiguration)? {
             return Ok(());
         }
         let view = shared.metadata.local();
@@ -102,7 +101,7 @@ impl Job for Lifecycle {
                 &shared.metadata.local(),
                 (id, &bucket),
                 after,
-                now().0,
+                shared.metadata.expiry_now().0,
             )?;
             if let Some(scan) = &mut next {
                 scan.enable_transitions(
@@ -114,10 +113,7 @@ impl Job for Lifecycle {
                 baselines.begin_scan(scan);
             }
             while let Some(mut scan) = next.take() {
-                if *stopped.borrow()
-                    || !shared.may_run(JobId::Lifecycle)
-                    || !shared.may_go_by_clock(JobId::Lifecycle, None)
-                {
+                if *stopped.borrow() || !shared.may_run(JobId::Lifecycle) {
                     return Ok(());
                 }
                 let view = shared.metadata.local();
@@ -150,7 +146,7 @@ impl Job for Lifecycle {
             return Ok(());
         }
         progress.walk = Default::default();
-        progress.finish();
+        progress.finish(shared.metadata.agreed_now());
         metrics::counter!(names::LIFECYCLE_RUNS, "status" => "success").increment(1);
         progress.save(shared, JobId::Lifecycle).await
     }

@@ -113,7 +113,9 @@ impl Job for Rebalance {
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let settings = self.settings().rebalance;
-        let Some(mut progress) = Progress::due(&self.shared.job_record(JobId::Rebalance)?, settings.interval)
+        let now = self.shared.metadata.agreed_now();
+        let Some(mut progress) =
+            Progress::due(&self.shared.job_record(JobId::Rebalance)?, settings.interval, now)
         else {
             return Ok(());
         };
@@ -134,7 +136,7 @@ impl Job for Rebalance {
         pass.set_remaining(0);
         metrics::gauge!(names::REBALANCE_PENDING).set(0.0);
         progress.set_after(None);
-        progress.finish();
+        progress.finish(self.shared.metadata.agreed_now());
         progress.save(&self.shared, JobId::Rebalance).await
     }
 

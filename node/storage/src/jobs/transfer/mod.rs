@@ -20,8 +20,9 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 
+use super::progress::waited_since;
 use super::runner::{Job, Scope, Turn};
-use super::{AfterRecovery, JobError, JobId, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::jobs::next_tick;
 pub use original_check::LOST_ORIGINAL;
 use run::Run;
@@ -157,7 +158,8 @@ fn due(
     if progress.phase != TransferPhase::Done {
         return Ok(Some(progress.phase));
     }
-    let since = |time: raft_types::MillisUtc| now().0.saturating_sub(time.0);
+    let now = shared.metadata.agreed_now();
+    let since = |time| waited_since(time, now);
     if row.spec.follow_ms > 0 && !row.is_cancelled {
         let first = if row.spec.is_export {
             TransferPhase::Copying

@@ -14,7 +14,7 @@ use raft_types::keys::TransferKey;
 use raft_types::records::{Content, ObjectRecord, Original, SkippedRecord, TransferRecord, VersionName};
 
 use super::run::{Run, object_key, source_of};
-use crate::jobs::{millis, now};
+use crate::jobs::millis;
 use crate::objects::{RewriteError, Source, superseded};
 
 /// The least quiet period of a file in a run that no operator has just started. Unlike an object, a file is visible
@@ -145,10 +145,11 @@ impl Run {
         if found.is_some() && copy.is_none() && self.is_expired(key)? {
             return self.postpone(superseded::EXPIRED);
         }
+        let now = self.shared.metadata.expiry_now();
         let is_quiet = match &found {
             // The client has discarded other content than this.
             Some(found) if copy.is_none() && found.tag != original.tag => return Ok(None),
-            Some(found) => now().0.saturating_sub(found.modified.0) >= millis(self.quiet_period().await?),
+            Some(found) => now.0.saturating_sub(found.modified.0) >= millis(self.quiet_period().await?),
             None => self.is_gone(key).await?,
         };
         if !is_quiet {

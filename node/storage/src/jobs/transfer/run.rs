@@ -9,19 +9,19 @@ use parking_lot::Mutex;
 use raft_machine::Fault;
 use raft_machine::queries::{self, KeyWriter};
 use raft_time::Age as _;
-use raft_types::ObjectKey;
 use raft_types::commands::{SaveTransfer, TransferChange};
 use raft_types::keys::TransferKey;
 use raft_types::limits::TRANSFER_KEYS;
 use raft_types::records::{
     Content, ObjectRecord, Original, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord,
 };
+use raft_types::{MillisUtc, ObjectKey};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::absence::ListedKeys;
 use super::original_check::OriginalCheck;
-use crate::jobs::{JobId, Pass, Shared, now};
+use crate::jobs::{JobId, Pass, Shared};
 use crate::objects::{RewriteError, Source, superseded};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,14 +79,19 @@ pub(super) fn source_of(shared: &Shared, key: &TransferKey, row: &TransferRecord
 }
 
 /// The progress of a run that starts from the first key.
-fn restarted(earlier: &TransferProgress, phase: TransferPhase) -> TransferProgress {
+fn restarted(earlier: &TransferProgress, phase: TransferPhase, now: MillisUtc) -> TransferProgress {
     TransferProgress {
         phase,
-        began: now(),
-        run_began: now(),
+        began: now,
+        run_began: now,
         reads_through: earlier.reads_through,
         last_listed: earlier.last_listed,
-        current_as_of: earlier.current_as_of,
+        // A time from a wrong clock would hide all lag until that date.
+        current_as_of: if earlier.current_as_of > now.plus_millis(60_000) {
+            MillisUtc(0)
+        } else {
+            earlier.current_as_of
+        },
         ..Default::default()
     }
 }
@@ -106,11 +111,11 @@ impl Run {
         // Below feature level 6 the cursor is not saved, so an interrupted listing starts again.
         let starts_listing = phase == TransferPhase::Listing && progress.cursor.is_empty();
         if starts_listing || (row.spec.is_export && progress.after.is_empty()) {
-            *progress = restarted(progress, phase);
+            *progress = restarted(progress, phase, shared.metadata.agreed_now());
         } else if is_scheduled {
             // The figures and the skipped objects of the listing still hold.
             progress.phase = phase;
-            progress.began = now();
+            progress.began = shared.metadata.agreed_now();
             progress.skipped = progress.skipped_in_listing;
         }
         progress.waits_for.clear();
@@ -266,8 +271,8 @@ impl Run {
                 progress.phase = TransferPhase::Copying;
                 progress.cursor.clear();
                 progress.reads_through = false;
-                progress.began = now();
-                progress.last_listed = now();
+                progress.began = self.shared.metadata.agreed_now();
+                progress.last_listed = progress.began;
                 progress.skipped_in_listing = progress.skipped;
             }
             (None, _) => {
@@ -286,7 +291,7 @@ impl Run {
         mut progress: TransferProgress,
         skipped: Vec<SkippedRecord>,
     ) -> Result<(), Interrupted> {
-        progress.saved = now();
+        progress.saved = self.shared.metadata.agreed_now();
         progress.copied = self.copied();
         let save = TransferChange::Save(SaveTransfer { progress, skipped });
         if !matches!(self.source.change(Some(self.revision()), save).await, Ok(true)) {

@@ -109,7 +109,7 @@ impl Gateway {
             queries::lock_clock(view.tables()).map_err(state_fault)
         });
         let ((), stored) = stored.await?;
-        match self.lock_clock.observe(stored, Duration::ZERO) {
+        match self.observe_lock_clock(stored, Duration::ZERO) {
             Some(command) => self.execute(command).await,
             None => Ok(()),
         }

@@ -1,9 +1,11 @@
 //! Managed users, people, owners and logouts.
 
-use raft_types::commands::{Edit, IfUnchanged, LogOut, PutPerson, PutUser, SetBucketOwner};
+use raft_types::commands::{
+    ControlJob, Edit, IfUnchanged, JobChange, LogOut, MoveCursor, PutPerson, PutUser, SetBucketOwner,
+};
 use raft_types::current::{Command, Rejection};
 use raft_types::records::{PersonRecord, UserRecord};
-use raft_types::{MillisUtc, PrincipalName};
+use raft_types::{FeatureLevel, MillisUtc, PrincipalName};
 
 use super::fixture::Machine;
 use crate::queries;
@@ -41,6 +43,25 @@ fn a_logout_is_kept_until_its_session_has_expired() {
     }
     let kept = sessions.map(|(expires, id)| queries::is_logged_out(&machine.tables, expires, id).unwrap());
     assert_eq!(kept, [false, true, true]);
+}
+
+#[test]
+fn logouts_are_pruned_by_the_expiry_clock_from_level_8() {
+    for (level, expected) in [(7, [false, false]), (8, [false, true])] {
+        let mut machine = Machine::ready_at(FeatureLevel(level));
+        machine.done(Command::ControlJob(ControlJob {
+            job: queries::EXPIRY_CLOCK_ROW.to_owned(),
+            change: JobChange::MoveCursor(MoveCursor {
+                from: bytes::Bytes::new(),
+                to: 5_u64.to_be_bytes().to_vec().into(),
+            }),
+        }));
+        for expires in [4, 6, 7].map(MillisUtc) {
+            machine.done(Command::LogOut(LogOut { expires, id: 1 }));
+        }
+        let is_kept = |expires| queries::is_logged_out(&machine.tables, MillisUtc(expires), 1).unwrap();
+        assert_eq!([4, 6].map(is_kept), expected);
+    }
 }
 
 #[test]

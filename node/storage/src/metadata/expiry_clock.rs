@@ -1,0 +1,221 @@
+//! The expiry clock, by which data and keys end.
+//!
+//! It advances by elapsed time, so it does not follow a jump of the wall clocks. It makes up a short lag by itself; a
+//! long one needs an admin's confirmation. Every node estimates it from the value that the leader has saved.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use raft_machine::{Fault, queries};
+use raft_types::MillisUtc;
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::Command;
+
+use super::Metadata;
+use crate::bounded_clock::BoundedClock;
+
+/// How many times as fast the clock runs while it makes up a lag.
+const CATCH_UP_SPEED: u32 = 10;
+
+/// The clocks of a node at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    pub agreed: MillisUtc,
+    pub clocks_agree: bool,
+    /// The expiry clock, which is ahead of `agreed` if the wall clocks have gone back.
+    pub expiry: MillisUtc,
+    /// The saved value that `expiry` is based on.
+    pub stored: Option<MillisUtc>,
+}
+
+impl ClockReading {
+    /// The start of 2020. A clock that shows an earlier time has not been set.
+    pub const EARLIEST: MillisUtc = MillisUtc(1_577_836_800_000);
+    /// The expiry clock makes up only a shorter lag by itself.
+    pub const MAX_LAG: Duration = Duration::from_hours(7 * 24);
+
+    /// The time by which data ends.
+    pub fn expiry_now(&self) -> MillisUtc {
+        self.expiry.min(self.agreed)
+    }
+
+    /// The command that sets the expiry clock. It is rejected if the clock was saved since this reading.
+    pub fn set_expiry(&self, to: MillisUtc) -> Command {
+        let encode = |time: MillisUtc| Bytes::copy_from_slice(&time.0.to_be_bytes());
+        Command::ControlJob(ControlJob {
+            job: queries::EXPIRY_CLOCK_ROW.to_owned(),
+            change: JobChange::MoveCursor(MoveCursor {
+                from: self.stored.map(encode).unwrap_or_default(),
+                to: encode(to),
+            }),
+        })
+    }
+}
+
+/// What an estimate starts from.
+#[derive(Clone, Copy)]
+enum Base {
+    Stored(MillisUtc),
+    /// No leader has saved the clock yet.
+    ClusterTime(MillisUtc),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ExpiryClock {
+    estimator: BoundedClock,
+    /// Stands in for the stored value until there is one.
+    start: Option<MillisUtc>,
+}
+
+impl ExpiryClock {
+    fn estimate(&mut self, base: Base, agreed: MillisUtc, clocks_agree: bool, now: Instant) -> MillisUtc {
+        let floor = match base {
+            Base::Stored(stored) => {
+                // This node may have started from a wrong time, which the cluster's clock has not followed.
+                if self.start.take().is_some() {
+                    self.estimator = BoundedClock::default();
+                }
+                stored
+            }
+            Base::ClusterTime(time) => {
+                let start = self.start.unwrap_or(time.min(agreed));
+                if start < ClockReading::EARLIEST {
+                    return start;
+                }
+                self.start = Some(start);
+                start
+            }
+        };
+        self.estimator.estimate(floor, agreed, now, |elapsed, lag| {
+            if clocks_agree && lag < ClockReading::MAX_LAG {
+                elapsed * (CATCH_UP_SPEED - 1)
+            } else {
+                Duration::ZERO
+            }
+        })
+    }
+}
+
+impl Metadata {
+    /// The time for new deadlines and for schedules.
+    pub fn agreed_now(&self) -> MillisUtc {
+        #[cfg(any(test, feature = "testing"))]
+        if self.follows_system_clock {
+            return raft::Clock::now(&raft::SystemClock);
+        }
+        self.handle.agreed_time()
+    }
+
+    /// The time for everything that ends data or keys by age. At most [`agreed_now`](Self::agreed_now).
+    pub fn expiry_now(&self) -> MillisUtc {
+        // Nothing is due at time 0. The job that saves the clock reports the fault.
+        self.read_clocks()
+            .map_or(MillisUtc(0), |clocks| clocks.expiry_now())
+    }
+
+    /// Reads agreed time, and advances this node's estimate of the expiry clock.
+    pub fn read_clocks(&self) -> Result<ClockReading, Fault> {
+        let view = self.local();
+        let stored = queries::expiry_clock(&view)?;
+        let base = match stored {
+            Some(stored) => Base::Stored(stored),
+            None => Base::ClusterTime(queries::clock(&view)?),
+        };
+        // Under the lock and in this order, or an outdated agreed time would discard elapsed time.
+        let mut clock = self.expiry_clock.lock();
+        let now = raft_time::aging();
+        let agreed = self.agreed_now();
+        let clocks_agree = self.handle.clocks_agree();
+        #[cfg(any(test, feature = "testing"))]
+        if self.follows_system_clock {
+            return Ok(ClockReading {
+                agreed,
+                clocks_agree,
+                expiry: agreed,
+                stored: Some(agreed),
+            });
+        }
+        Ok(ClockReading {
+            agreed,
+            clocks_agree,
+            expiry: clock.estimate(base, agreed, clocks_agree, now),
+            stored,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    /// All times are hours after `EARLIEST`.
+    struct Node {
+        clock: ExpiryClock,
+        now: Instant,
+        base: Base,
+        clocks_agree: bool,
+    }
+
+    fn time(hours: u64) -> MillisUtc {
+        ClockReading::EARLIEST.plus_millis(hours * HOUR)
+    }
+
+    impl Node {
+        fn new(base: Base) -> Self {
+            Self {
+                clock: ExpiryClock::default(),
+                now: Instant::now(),
+                base,
+                clocks_agree: true,
+            }
+        }
+
+        fn after(&mut self, elapsed: u64, agreed: u64) -> MillisUtc {
+            self.now += Duration::from_hours(elapsed);
+            self.clock
+                .estimate(self.base, time(agreed), self.clocks_agree, self.now)
+        }
+    }
+
+    #[test]
+    fn a_weekend_is_made_up_only_while_clocks_agree() {
+        let mut node = Node::new(Base::Stored(time(0)));
+        assert_eq!(node.after(0, 60), time(0));
+        node.clocks_agree = false;
+        assert_eq!(node.after(1, 61), time(1));
+        node.clocks_agree = true;
+        assert_eq!(node.after(1, 62), time(11));
+        assert_eq!(node.after(6, 68), time(68));
+    }
+
+    #[test]
+    fn a_long_lag_stays_until_it_is_confirmed() {
+        let mut node = Node::new(Base::Stored(time(0)));
+        assert_eq!(node.after(0, 168), time(0));
+        assert_eq!(node.after(1000, 1168), time(1000));
+        node.base = Base::Stored(time(1168));
+        assert_eq!(node.after(0, 1168), time(1168));
+    }
+
+    #[test]
+    fn a_clock_that_is_ahead_stands_still_until_it_is_lowered() {
+        let mut node = Node::new(Base::Stored(time(100)));
+        assert_eq!(node.after(0, 10), time(100));
+        assert_eq!(node.after(5, 15), time(100));
+        node.base = Base::Stored(time(15));
+        assert_eq!(node.after(1, 16), time(16));
+    }
+
+    #[test]
+    fn an_unsaved_clock_is_bounded_and_yields_to_the_first_saved_one() {
+        let mut node = Node::new(Base::ClusterTime(MillisUtc(0)));
+        assert_eq!(node.after(0, 500), MillisUtc(0));
+        node.base = Base::ClusterTime(time(9000));
+        assert_eq!(node.after(0, 500), time(500));
+        assert_eq!(node.after(1, 9000), time(501));
+        node.base = Base::Stored(time(7));
+        assert_eq!(node.after(0, 9000), time(7));
+    }
+}
