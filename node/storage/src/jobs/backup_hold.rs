@@ -19,7 +19,7 @@ use raft_types::keys::{GarbageKey, TransferKey};
 use raft_types::records::{Coding, DeathCause, GarbageRecord, Original, Tally};
 use raft_types::{BackendId, BackendName, MillisUtc};
 
-use super::{JobError, Pass, Shared, millis, now};
+use super::{JobError, Pass, Shared, millis};
 use crate::replicas::StoragePolicy;
 
 /// The row in `jobs` that holds the [`RestoreFloor`].
@@ -124,11 +124,12 @@ impl Shared {
             }
             let next = backups.next_index(&self.metadata.local())?;
             let window = urgency.map_or(millis(backups.restore_window()), |_| 0);
+            let now = self.metadata.expiry_now();
             batch.retain(|(key, row)| {
                 let reason = match row.cause {
                     DeathCause::GivenUp | DeathCause::Rejected | DeathCause::Cancelled => return true,
                     _ if key.died >= next => "waiting for the next automatic backup",
-                    DeathCause::Unreferenced if now().0.saturating_sub(row.since.0) < window => {
+                    DeathCause::Unreferenced if now.0.saturating_sub(row.since.0) < window => {
                         "kept for backup.restore_window"
                     }
                     // A restore finds a replica that has moved.
@@ -197,8 +198,9 @@ impl Shared {
         let needed = imported..self.imports.unchanged_since(view, import)?;
         let files = queries::backups(view)?;
         let mut marks = files.begun.iter().chain(&files.completed);
+        let now = self.metadata.expiry_now();
         Ok(marks.any(|mark| {
-            needed.contains(&mark.index) && now().0.saturating_sub(mark.at.0) < millis(self.times.backup_hold)
+            needed.contains(&mark.index) && now.0.saturating_sub(mark.at.0) < millis(self.times.backup_hold)
         }))
     }
 

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::deletion::delete_attempts;
 use super::runner::{Job, Scope, Turn};
 use super::stuck::{Halves, met_broken_row};
-use super::{AfterRecovery, JobError, JobId, Pass, Shared, millis, now};
+use super::{AfterRecovery, JobError, JobId, Pass, Shared, millis};
 use crate::replicas::AttachedBackend;
 
 /// Results of completed uploads that are forgotten in one step.
@@ -44,11 +44,9 @@ impl Job for Reclaim {
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
-        if shared.may_go_by_clock(JobId::Release, None) {
-            shared.reclaim_due(stopped).await;
-            shared.expire_due(stopped).await;
-            shared.relabel_queued(stopped).await;
-        }
+        shared.reclaim_due(stopped).await;
+        shared.expire_due(stopped).await;
+        shared.relabel_queued(stopped).await;
         Ok(())
     }
 }
@@ -64,9 +62,7 @@ impl Job for Collect {
         let holds_garbage = |row: &BackendRecord| row.state != BackendState::Removed && !row.is_abandoned();
         for backend in turn.shared.backends_where(JobId::Collect, holds_garbage) {
             turn.on_backend(JobId::Collect, backend, |shared, stopped| async move {
-                if shared.may_go_by_clock(JobId::Collect, Some(backend))
-                    && let Some(attached) = shared.usable_for(JobId::Collect, backend)
-                {
+                if let Some(attached) = shared.usable_for(JobId::Collect, backend) {
                     shared.collect_from(&attached, &stopped).await;
                     let stuck = shared.local_status.job_status.stuck(JobId::Collect, backend);
                     let name = attached.backend.name().to_string();
@@ -86,7 +82,7 @@ impl Shared {
     fn deletion_horizon<'a>(&self, sightings: &'a [Sighting]) -> Result<Horizon<'a>, JobError> {
         Ok(Horizon {
             index: self.metadata.cluster_horizon()?,
-            now: now(),
+            now: self.metadata.expiry_now(),
             min_age: millis(self.times.min_age),
             max_age: millis(self.times.max_age),
             backup_hold: millis(self.times.backup_hold),
@@ -373,7 +369,7 @@ impl Shared {
     }
 
     async fn expire_completions(&self) -> Result<Step, JobError> {
-        if !queries::has_due_completion(&self.metadata.local(), now())? {
+        if !queries::has_due_completion(&self.metadata.local(), self.metadata.expiry_now())? {
             return Ok(Step::Idle);
         }
         let expire = ExpireCompletions { limit: EXPIRE_STEP };

@@ -32,7 +32,10 @@ pub(super) struct Eviction {
     /// Those with any bytes.
     pub(super) histories: Vec<(BucketId, HistoryRecord)>,
     pub(super) writers: BTreeSet<BucketId>,
+    /// The expiry clock, which decides what has left its window.
     pub(super) now: MillisUtc,
+    /// The later of agreed time and cluster time. Unprotected history can go up to here.
+    pub(super) latest: MillisUtc,
     pub(super) stopped: watch::Receiver<bool>,
 }
 
@@ -65,7 +68,8 @@ impl Eviction {
     }
 
     fn push_next(&self, heads: &mut Heads, bucket: BucketId, record: HistoryRecord) -> Result<(), Fault> {
-        let Some((removal, key)) = history::pending_removals(&self.view, bucket, &record, self.now, 1)?.pop()
+        let Some((removal, key)) =
+            history::pending_removals(&self.view, bucket, &record, self.latest, 1)?.pop()
         else {
             return Ok(());
         };

@@ -14,7 +14,8 @@ use raft_types::{BackendId, BucketId, MillisUtc};
 use tokio::sync::watch;
 
 use super::eviction::{Cuts, Eviction};
-use crate::jobs::{JobError, JobId, Pass, Shared, now};
+use crate::jobs::{JobError, JobId, Pass, Shared};
+use crate::metadata::Metadata;
 use crate::node_report::{LIVE_WITHIN, SpaceDemand};
 use crate::replicas::{Capacity, headroom};
 use crate::rows;
@@ -76,7 +77,9 @@ impl Relief {
         let releases = queries::release(&view, awaited, stuck.len() + 1)?;
         let is_releasing = releases.iter().any(|(row, _)| !stuck.contains(row));
         let stop = stopped.clone();
-        let plan = tokio::task::spawn_blocking(move || plan_all(view, &demands, &spaces, stop)).await??;
+        let metadata = shared.metadata.clone();
+        let plan =
+            tokio::task::spawn_blocking(move || plan_all(&metadata, view, &demands, &spaces, stop)).await??;
         shared.backends.capacity.rcu(|capacity| {
             let mut capacity = Capacity::clone(capacity);
             for backend in &plan.backends {
@@ -137,6 +140,7 @@ fn demands(shared: &Shared) -> Vec<SpaceDemand> {
 
 /// Plans up to the first demand that costs history, because its cuts may serve the others too.
 fn plan_all(
+    metadata: &Metadata,
     view: View,
     demands: &[SpaceDemand],
     spaces: &[Space],
@@ -150,11 +154,13 @@ fn plan_all(
         .filter(|demand| !demand.is_unsent)
         .map(|demand| BucketId(demand.bucket))
         .collect();
+    let latest = metadata.agreed_now().max(queries::clock(&view)?);
     let eviction = Eviction {
         view,
         histories,
         writers,
-        now: now(),
+        now: metadata.expiry_now(),
+        latest,
         stopped,
     };
     let mut plan = Plan::default();
@@ -236,7 +242,15 @@ async fn shorten(
     let Some(row) = history::live_or_deleted_bucket(&shared.metadata.local(), bucket)? else {
         return Ok(());
     };
-    let mut for_space = before > history::record(&shared.metadata.local(), bucket)?.expires_before(now());
+    let record = history::record(&shared.metadata.local(), bucket)?;
+    let regular = record.expires_before(shared.metadata.expiry_now());
+    // The state machine protects history only by cluster time, which follows a wrong clock.
+    let before = if record.is_protected {
+        before.min(regular)
+    } else {
+        before
+    };
+    let mut for_space = before > regular;
     while !*stopped.borrow() && shared.may_run(JobId::History) {
         let command = Command::history(bucket, HistoryChange::Expire(ExpireHistory { before, for_space }));
         let step = match shared.metadata.execute(command).await? {
