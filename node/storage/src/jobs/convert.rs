@@ -139,7 +139,7 @@ impl Run<'_> {
                     progress.walk = Default::default();
                     continue;
                 }
-                progress.finish(shared.metadata.agreed_now());
+                progress.finish(self.shared.metadata.agreed_now());
                 let objects = progress.replicas;
                 let failed = progress.walk.failed;
                 tracing::info!(

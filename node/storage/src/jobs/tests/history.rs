@@ -52,6 +52,33 @@ async fn buckets_follow_the_default_window() {
 }
 
 #[tokio::test]
+async fn a_lagging_expiry_clock_keeps_only_protected_history_from_writes() {
+    let world = World::with(Options {
+        bounded_expiry: true,
+        ..Options::default()
+    })
+    .await;
+    set_window(&world, true).await;
+    step(&world).await;
+    world.clock.set_ahead(Duration::from_hours(1000));
+    for seed in 0..4 {
+        step(&world).await;
+        world.put("k", &bytes(seed, 10_000)).await.unwrap();
+    }
+    world.clock.set_ahead(Duration::from_hours(2000));
+    let name = world.attached.policy().backends[0].name.clone();
+    let used = world.attached.candidates(&world.metadata.local()).unwrap()[0].used;
+    world.attached.quotas().adopt(0, [(name, used)].into());
+    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
+    assert_eq!(step(&world).await.versions, 3);
+
+    set_window(&world, false).await;
+    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
+    assert!(step(&world).await.versions < 3);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn only_a_sent_write_that_can_fit_shortens_an_unprotected_window() {
     let world = World::new().await;
     set_window(&world, false).await;

@@ -3,6 +3,7 @@
 mod coded_sources;
 mod collecting;
 mod discarding;
+mod expiry_clock;
 mod history;
 mod lifecycle;
 mod looping;
