@@ -16,7 +16,6 @@ use node_server::lifecycle::chain;
 use node_storage::jobs::{JobId, Progress};
 use node_storage::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use node_storage::node_report::{About, LIVE_WITHIN};
-use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, history, queries};
 use raft_types::current::Feature;
 use raft_types::records::BucketRecord;
@@ -42,6 +41,7 @@ impl Keys for Administrator {
         let mut reports = service.latest_reports().await?;
         reports.retain(|_, received| received.age < LIVE_WITHIN);
         let backups = service.config.lock().node.backup.clone();
+        let expiry_ms = service.metadata.expiry_now().0;
         let list = service.query(move |tables| {
             let names = reports
                 .keys()
@@ -54,7 +54,7 @@ impl Keys for Administrator {
             let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
             let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
             Ok(KeyList {
-                master_keys: master_keys(tables, &keys, &names, &nodes, &backups)?,
+                master_keys: master_keys(tables, &keys, &names, &nodes, &backups, expiry_ms)?,
                 rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
                 buckets: page
                     .iter()
@@ -205,6 +205,7 @@ fn master_keys(
     names: &[String],
     nodes: &[About],
     backups: &BackupConfig,
+    expiry_ms: u64,
 ) -> Result<Vec<MasterKey>, Error> {
     let versions = keys.masters.versions().map_err(|error| failed(error.into()))?;
     let active = versions
@@ -216,10 +217,7 @@ fn master_keys(
         .map_or(0, |keyring| keyring.revision);
     let backup = queries::backups(tables).map_err(fault)?.completed;
     let not_backed_up = Position::read(tables).map_err(fault)?.next;
-    let window_start = SystemClock
-        .now()
-        .0
-        .saturating_sub(backups.restore_window.as_millis() as u64);
+    let window_start = expiry_ms.saturating_sub(backups.restore_window.as_millis() as u64);
     let ids: Vec<_> = versions
         .iter()
         .map(|known| keys.masters.id_of(known).unwrap_or_default())

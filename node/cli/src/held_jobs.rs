@@ -2,7 +2,7 @@
 
 use api_admin::AdminClient;
 use api_admin::proto::safety_client::SafetyClient;
-use api_admin::proto::{HeldJobs, JobNames, ListHeldJobsRequest};
+use api_admin::proto::{HeldJob, HeldJobs, JobNames, ListHeldJobsRequest};
 use clap::Args;
 
 use crate::table::{bytes, table, text};
@@ -64,8 +64,12 @@ fn show(held: &HeldJobs) -> String {
     if held.jobs.is_empty() {
         return "no job is held".to_owned();
     }
+    work_table(&held.jobs)
+}
+
+pub(crate) fn work_table(jobs: &[HeldJob]) -> String {
     let mut table = table(&["JOB", ">ITEMS", ">BYTES", "WOULD"]);
-    for job in &held.jobs {
+    for job in jobs {
         for work in &job.work {
             table.add_row([
                 &job.name,

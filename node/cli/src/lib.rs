@@ -14,6 +14,7 @@ mod backends;
 mod backup;
 mod buckets;
 mod classes;
+mod confirm_time;
 mod connect;
 mod consent;
 mod disks;

@@ -170,6 +170,7 @@ calls! {
     // safety.proto
     ListHeldJobs:          Operator, Always,          Served;
     ResumeHeldJobs:        Operator, Always,          Served;
+    ConfirmTime:           Admin,    Never,           Served;
     PreviewRedundancy:     Operator, Always,          Served;
 
     // sign_on.proto

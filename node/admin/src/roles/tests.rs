@@ -95,6 +95,7 @@ fn access_keys_cannot_destroy_history() {
         AdminCaller::from_released(Admin::with_role("ann with a key", AdminRole::Admin)),
     ];
     for (permission, refusal) in [
+        (AdminCall::ConfirmTime.permission(), Some(Refusal::Key)),
         (AdminCall::DeleteSnapshot.permission(), Some(Refusal::Key)),
         (AdminCall::DestroyNamedKey.permission(), Some(Refusal::Key)),
         (AdminCall::PurgeKey.permission(), Some(Refusal::Key)),

@@ -1,5 +1,7 @@
 //! Counts what each held job would do if it were resumed now.
 
+mod expiring;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,9 +18,10 @@ use node_storage::jobs::{
 };
 use node_storage::replicas::{Backends, StoragePolicy};
 use node_storage::rows;
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::{Fault, RecoveryHold, history, named_keys, queries};
 use raft_time::Age as _;
+use raft_types::MillisUtc;
 use raft_types::history::HistoryChange;
 use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
@@ -37,22 +40,15 @@ impl AdminService {
         let policy = self.committed_policy().await?;
         let names = self.held_jobs(&self.metadata.local())?.into_keys();
         let backends = Arc::clone(&self.backends);
+        let now = self.metadata.expiry_now();
         self.query(move |view| {
             let mut held = HeldJobs::default();
             let Some(hold) = RecoveryHold::read(view).map_err(fault)? else {
                 return Ok(held);
             };
             for name in names {
-                let count = Count {
-                    view,
-                    hold: &hold,
-                    backends: &backends,
-                    policy: &policy,
-                    began: raft_time::monotonic(),
-                    work: BTreeMap::new(),
-                    is_partial: false,
-                };
-                held.jobs.push(count.job(name).map_err(fault)?);
+                let count = Count::new(view, &backends, &policy, now);
+                held.jobs.push(count.job(name, &hold).map_err(fault)?);
             }
             Ok(held)
         })
@@ -62,7 +58,7 @@ impl AdminService {
 
 struct Count<'a> {
     view: &'a View,
-    hold: &'a RecoveryHold,
+    now: MillisUtc,
     backends: &'a Backends,
     policy: &'a StoragePolicy,
     began: Instant,
@@ -70,18 +66,30 @@ struct Count<'a> {
     is_partial: bool,
 }
 
-impl Count<'_> {
-    fn job(mut self, name: &str) -> Result<HeldJob, Fault> {
+impl<'a> Count<'a> {
+    fn new(view: &'a View, backends: &'a Backends, policy: &'a StoragePolicy, now: MillisUtc) -> Self {
+        Self {
+            view,
+            now,
+            backends,
+            policy,
+            began: raft_time::monotonic(),
+            work: BTreeMap::new(),
+            is_partial: false,
+        }
+    }
+
+    fn job(mut self, name: &str, hold: &RecoveryHold) -> Result<HeldJob, Fault> {
         match JobId::ALL.into_iter().find(|job| job.name() == name) {
-            Some(JobId::Collect) => self.garbage()?,
-            Some(JobId::Sweep) => self.sweeps()?,
-            Some(JobId::Drain) => self.drains()?,
+            Some(JobId::Collect) => self.garbage(hold)?,
+            Some(JobId::Sweep) => self.sweeps(hold)?,
+            Some(JobId::Drain) => self.drains(hold)?,
             Some(JobId::Replicate) => self.placement()?,
             Some(JobId::Rebalance) => self.rebalance()?,
             Some(JobId::Lifecycle) => self.lifecycle()?,
             Some(JobId::History) => self.history()?,
             Some(JobId::ReplicateBuckets) => self.replication()?,
-            Some(JobId::Transfer) => self.transfers()?,
+            Some(JobId::Transfer) => self.transfers(hold)?,
             Some(job @ (JobId::EncryptExisting | JobId::DecryptExisting)) => self.conversion(job)?,
             None if name == KEY_DESTRUCTION => self.destructions()?,
             None if name == UPLOAD_EXPIRY => self.uploads()?,
@@ -96,11 +104,15 @@ impl Count<'_> {
             }
             _ => self.is_partial = true,
         }
+        Ok(self.finish(name))
+    }
+
+    fn finish(self, name: &str) -> HeldJob {
         let mut job = HeldJob::default();
         job.name = name.to_owned();
         job.work = self.work.into_values().collect();
         job.partial = self.is_partial;
-        Ok(job)
+        job
     }
 
     fn add(&mut self, action: &str, items: u64, bytes: u64) {
@@ -122,11 +134,11 @@ impl Count<'_> {
         Ok(Progress::of(&record).is_active(&record))
     }
 
-    fn garbage(&mut self) -> Result<(), Fault> {
+    fn garbage(&mut self, hold: &RecoveryHold) -> Result<(), Fault> {
         for (backend, _) in queries::backends(self.view)? {
             for row in rows::garbage(self.view, backend) {
                 let (key, record) = row?;
-                if key.died > self.hold.index || self.is_out_of_time() {
+                if key.died > hold.index || self.is_out_of_time() {
                     break;
                 }
                 self.add(
@@ -139,11 +151,11 @@ impl Count<'_> {
         Ok(())
     }
 
-    fn sweeps(&mut self) -> Result<(), Fault> {
+    fn sweeps(&mut self, hold: &RecoveryHold) -> Result<(), Fault> {
         let sealed = SealedEpochs::read(self.view)?;
         for (backend, _) in queries::backends(self.view)? {
             for task in sealed.outstanding(backend) {
-                if holds_sweep(self.hold, self.view, task.incarnation)? {
+                if holds_sweep(hold, self.view, task.incarnation)? {
                     self.add(&format!("sweep epochs of incarnation {}", task.incarnation), 1, 0);
                 }
             }
@@ -151,9 +163,9 @@ impl Count<'_> {
         Ok(())
     }
 
-    fn drains(&mut self) -> Result<(), Fault> {
+    fn drains(&mut self, hold: &RecoveryHold) -> Result<(), Fault> {
         for (backend, row) in queries::backends(self.view)? {
-            if row.state == BackendState::Draining && holds_drain(self.hold, &row) {
+            if row.state == BackendState::Draining && holds_drain(hold, &row) {
                 let verb = if row.is_to_be_removed() {
                     "empty and remove"
                 } else {
@@ -215,7 +227,7 @@ impl Count<'_> {
 
     fn lifecycle(&mut self) -> Result<(), Fault> {
         for (id, bucket) in queries::buckets_after(self.view, None, usize::MAX)? {
-            let now = SystemClock.now().0;
+            let now = self.now.0;
             let Some(mut scan) = ExpiryScan::new(
                 &self.policy.automation,
                 self.view,
@@ -282,7 +294,7 @@ impl Count<'_> {
                     format!("expire the history of bucket {name} as it leaves its window and snapshots");
                 self.add(&action, record.versions, record.bytes);
             }
-            for change in due_history_changes(self.view, id, &record, SystemClock.now())? {
+            for change in due_history_changes(self.view, id, &record, self.now)? {
                 if let HistoryChange::DeleteSnapshot(_) = change {
                     self.add(&format!("delete expired snapshots of bucket {name}"), 1, 0);
                 }
@@ -308,7 +320,7 @@ impl Count<'_> {
         let Some(timeout) = self.policy.maintenance.stale_uploads else {
             return Ok(());
         };
-        let stale = stale_uploads(self.view, timeout, MAX_UPLOADS)?;
+        let stale = stale_uploads(self.view, timeout, self.now, MAX_UPLOADS)?;
         self.is_partial = stale.len() >= MAX_UPLOADS;
         for (id, bucket) in queries::buckets_after(self.view, None, usize::MAX)? {
             let open = queries::bucket_counters(self.view, id)?;
@@ -354,9 +366,9 @@ impl Count<'_> {
         Ok(())
     }
 
-    fn transfers(&mut self) -> Result<(), Fault> {
+    fn transfers(&mut self, hold: &RecoveryHold) -> Result<(), Fault> {
         for (key, row) in queries::transfers(self.view)? {
-            if !holds_transfer(self.hold, &row) || !self.may_run_again(&row)? {
+            if !holds_transfer(hold, &row) || !self.may_run_again(&row)? {
                 continue;
             }
             let Some(bucket) = queries::bucket(self.view, key.bucket)? else {

@@ -1,11 +1,15 @@
 //! The `Safety` service of `api/proto/safety.proto`.
 
+mod confirm_time;
 mod held_work;
 mod hold;
 mod redundancy;
 
 use api_admin::proto::safety_server::Safety;
-use api_admin::proto::{HeldJobs, JobNames, ListHeldJobsRequest, RedundancyChange, RedundancyEffect};
+use api_admin::proto::{
+    ConfirmTimeRequest, HeldJobs, JobNames, ListHeldJobsRequest, RedundancyChange, RedundancyEffect,
+    TimeConfirmation,
+};
 use api_admin::{authenticated_admin, authenticated_caller};
 pub(crate) use hold::check_transfer;
 use tonic::{Request, Response, Status};
@@ -32,6 +36,20 @@ impl Safety for Administrator {
                 .map(str::to_owned),
         );
         Ok(Response::new(held))
+    }
+
+    async fn confirm_time(
+        &self,
+        request: Request<ConfirmTimeRequest>,
+    ) -> Result<Response<TimeConfirmation>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let confirmed_ms = request.into_inner().confirmed_ms;
+        let confirmation = match confirmed_ms {
+            Some(confirmed_ms) => service.set_expiry_clock(&admin, confirmed_ms).await?,
+            None => service.preview_time().await?,
+        };
+        Ok(Response::new(confirmation))
     }
 
     async fn preview_redundancy(

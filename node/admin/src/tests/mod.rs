@@ -3,6 +3,7 @@
 mod accounts;
 mod buckets;
 mod classes;
+mod confirm_time;
 mod draining;
 mod explain;
 mod history;
@@ -65,7 +66,10 @@ pub(crate) fn admin_service(world: &World) -> AdminService {
 
 /// A node with one bucket and stored settings, and its admin API.
 async fn cluster() -> (World, Administrator) {
-    let world = World::new().await;
+    Box::pin(cluster_of(World::new().await)).await
+}
+
+async fn cluster_of(world: World) -> (World, Administrator) {
     let service = admin_service(&world);
     let settings = file("backends: [{name: memory-1, type: memory}]");
     Box::pin(service.agreement.reach(&settings)).await.unwrap();

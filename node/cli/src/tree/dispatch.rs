@@ -85,6 +85,7 @@ impl ClusterCommand {
             }
             Self::Upgrade(arguments) => arguments.at(&mut open().await?, form).await?,
             Self::Incidents(arguments) => arguments.at(&mut open().await?, form).await?,
+            Self::ConfirmTime(arguments) => arguments.at(&open().await?, form).await?,
             Self::LogLevel { level } => {
                 let mut client = LoggingClient::new(open().await?.channel());
                 let current = match level {

@@ -14,6 +14,7 @@ pub(crate) use self::dispatch::execute;
 use crate::backends::BackendsCommand;
 use crate::backup::BackupArgs;
 use crate::buckets::BucketsCommand;
+use crate::confirm_time::ConfirmTimeArgs;
 use crate::incidents::IncidentsArgs;
 use crate::jobs::JobsArgs;
 use crate::nodes::NodesCommand;
@@ -83,6 +84,9 @@ pub(crate) enum ClusterCommand {
     Upgrade(UpgradeArgs),
     /// List recorded invariant violations. Each one is a bug in Holdfast; please report it.
     Incidents(IncidentsArgs),
+    /// Confirm that the nodes' clocks are right, so that expiry follows them after a long downtime or a wrong clock.
+    /// Shows what would expire first.
+    ConfirmTime(ConfirmTimeArgs),
     /// Show or change the log level of the node that this command connects to. A change lasts until that node's next
     /// reload or restart.
     LogLevel {

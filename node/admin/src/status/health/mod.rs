@@ -1,5 +1,6 @@
 //! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
 
+mod clocks;
 mod coding;
 mod history;
 mod overdue;
@@ -62,6 +63,7 @@ impl<'a> Findings<'a> {
         findings.links();
         findings.locate_disks();
         findings.overdue()?;
+        findings.clocks().map_err(fault)?;
         findings.blocked_coding().map_err(fault)?;
         findings.policies().map_err(fault)?;
         findings.restorable().map_err(fault)?;

@@ -6,7 +6,6 @@ use node_crypto::Purpose;
 use node_identity::grants::key_status;
 use node_planner::repair::Obstacle;
 use node_storage::jobs::{JobId, Progress};
-use raft::TOLERANCE;
 use raft_machine::{Fault, queries};
 use raft_types::records::BackendState;
 
@@ -35,13 +34,6 @@ impl Findings<'_> {
                     old.incarnation
                 ));
             }
-        }
-        let ahead = queries::clock(self.view)
-            .map_err(fault)?
-            .0
-            .saturating_sub(self.facts.now_ms);
-        if u128::from(ahead) > 2 * TOLERANCE.as_millis() {
-            self.problems.push(format!("cluster time is {} ahead, so new objects get future timestamps; check the clock of every node", span(ahead)));
         }
         Ok(())
     }
