@@ -171,6 +171,8 @@ async fn check_release(version: &str, source: Source) {
     fixture.node.kill();
     fixture.start().await;
     let node = &fixture.node;
+    // The expiry clock in an archive lags by the age of the release.
+    admin(node, "cluster confirm-time --yes").await;
     assert_s3_responses(node, expected).await;
     assert_pages_served(fixture.website_port.address(), &expected.pages).await;
     assert_events_delivered(node, expected).await;

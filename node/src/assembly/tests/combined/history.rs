@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use super::classes::CLASSES;
+use super::clocks::CLOCKS;
 use super::coverage::Event;
 use super::named_keys::NAMED;
 use super::past::PAST;
 use super::standby::{STANDBY, check_standby};
 use super::world::World;
-use super::{ACTIONS, CLASS_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, STANDBY_ACTIONS};
+use super::{ACTIONS, CLASS_ACTIONS, CLOCK_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, STANDBY_ACTIONS};
 
 const LENGTH: usize = 50;
 const SHRINK_TIME: Duration = Duration::from_secs(20);
@@ -42,12 +43,14 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     let named = if seed & NAMED > 0 { NAMED_ACTIONS } else { &[] };
     let past = if seed & PAST > 0 { PAST_ACTIONS } else { &[] };
     let standby = if seed & STANDBY > 0 { STANDBY_ACTIONS } else { &[] };
+    let clocks = if seed & CLOCKS > 0 { CLOCK_ACTIONS } else { &[] };
     ACTIONS
         .iter()
         .chain(further)
         .chain(past)
         .chain(named)
         .chain(standby)
+        .chain(clocks)
 }
 
 impl History {

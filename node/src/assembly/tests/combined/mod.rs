@@ -13,6 +13,7 @@ mod audit;
 mod backup_checks;
 mod classes;
 mod clients;
+mod clocks;
 mod cluster;
 mod coded_recoveries;
 mod coverage;
@@ -164,6 +165,11 @@ const STANDBY_ACTIONS: &[Action] = actions! {
     6 standby::check_standby,
 };
 
+/// Further actions for seeds with the bit [`clocks::CLOCKS`].
+const CLOCK_ACTIONS: &[Action] = actions! {
+    3 clocks::wrong_clock,
+};
+
 #[test]
 fn slow_fixed_seeds() {
     for seed in [1, 2, 4] {
@@ -198,7 +204,7 @@ fn new_seeds() {
     let wanted = number("HOLDFAST_NODES");
     assert!(matches!(wanted, None | Some(1 | 3)), "NODES must be 1 or 3");
     let seeds = (first..).filter(|seed| wanted.is_none_or(|wanted| nodes(seed) == wanted));
-    let features = PAST | named_keys::NAMED;
+    let features = PAST | named_keys::NAMED | clocks::CLOCKS;
     let variants = |seed: u64| [seed, seed ^ features, seed ^ features ^ standby::STANDBY];
     for (count, seed) in (1..).zip(seeds.flat_map(variants)) {
         History::generate(seed).check();

@@ -18,7 +18,7 @@ use node_config::{Config, Loader};
 use node_server::lifecycle::Lifecycle;
 use node_storage::jobs::{Schedule, SteppedJob};
 use node_storage::objects::Gateway;
-use raft::{FakeClock, View};
+use raft::{Clock, FakeClock, View};
 use raft_types::current::{Command, Outcome};
 use sha2::{Digest, Sha256};
 use tokio::runtime::Runtime;
@@ -123,6 +123,11 @@ impl Member {
         .unwrap()
     }
 
+    fn read_clocks(&self) -> node_storage::metadata::ClockReading {
+        self.catch_up();
+        self.running.metadata.read_clocks().unwrap()
+    }
+
     /// Whether the leader counts `count` voters, and has their reports.
     fn sees_voters(&self, count: usize) -> bool {
         let overview = self.runtime.block_on(self.running.metadata.handle().overview());
@@ -159,7 +164,17 @@ impl Node {
             })
             .expect("all nodes vote");
         }
+        node.confirm_time(clock);
         node
+    }
+
+    /// Makes up the downtime, so that expiry follows the test's clock.
+    fn confirm_time(&self, clock: &FakeClock) {
+        self.commit(self.own().read_clocks().set_expiry(clock.now()));
+        for member in &self.members {
+            // No job runs by itself, so this starts the measurement.
+            member.read_clocks();
+        }
     }
 
     fn own(&self) -> &Member {

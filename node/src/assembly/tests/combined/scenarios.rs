@@ -1,6 +1,7 @@
 //! Short histories of features that must work together. A failure prints its history in this form.
 //! A scenario may also list events that it must reach.
 
+use super::clocks::CLOCKS;
 use super::coverage::Event;
 use super::history::History;
 use super::past::PAST;
@@ -56,5 +57,6 @@ scenarios! {
     with_history_versioning_is_suspended: (PAST, "toggle_versioning toggle_versioning put:1 snapshot put:1 restore_snapshot", Undeleted),
     with_history_buckets_are_deleted: (PAST + 1, "put snapshot delete_bucket delete_snapshot delete_bucket rotate_master_key restore"),
     with_history_losses_are_listed: (PAST, "put snapshot delete empty_backend empty_backend drill restore purge", Purged),
+    with_history_clocks_are_wrong: (PAST + CLOCKS + 2, "put snapshot delete wrong_clock read_earlier restore_snapshot put roll_back restore", Undeleted),
     with_history_on_three_nodes: (PAST + 19, "put snapshot delete wait_a_month remove_backend restore restore_snapshot", Packed, Undeleted),
 }

@@ -307,7 +307,7 @@ impl World {
     }
 
     pub(super) fn advance(&self, time: Duration) {
-        self.clock.set(MillisUtc(self.now() + time.as_millis() as u64));
+        self.clock.advance(time);
     }
 
     /// Runs all jobs and the backup until they change nothing more. Work that is blocked may keep retrying.
