@@ -54,6 +54,10 @@ impl ConsoleContext<'_> {
         self.console.stores.parts().metadata.local()
     }
 
+    pub(crate) fn expiry_now(&self) -> raft_types::MillisUtc {
+        self.console.stores.parts().metadata.expiry_now()
+    }
+
     /// The verified email of a person, or else the user name with the person's own name.
     pub(crate) fn label_of(&self, user: &str) -> String {
         let find = || raft_machine::queries::person(&self.tables(), &user.parse().ok()?).ok()?;

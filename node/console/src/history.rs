@@ -13,7 +13,6 @@ use http::StatusCode;
 use node_admin::service::fault;
 use node_common::human::span;
 use node_config::parse_duration;
-use raft::{Clock, SystemClock};
 use raft_machine::{history, queries};
 use raft_types::BucketId;
 use raft_types::history::HistoryRecord;
@@ -67,8 +66,13 @@ impl BucketHistory {
 }
 
 /// The first whole second of the window, unless history is off.
-pub(crate) fn earliest(record: &HistoryRecord) -> Option<u64> {
-    (record.window_millis > 0).then(|| record.expires_before(SystemClock.now()).0.next_multiple_of(1000))
+pub(crate) fn earliest(context: &ConsoleContext<'_>, record: &HistoryRecord) -> Option<u64> {
+    (record.window_millis > 0).then(|| {
+        record
+            .expires_before(context.expiry_now())
+            .0
+            .next_multiple_of(1000)
+    })
 }
 
 fn check_same_bucket(params: &Params, id: u64) -> Result<(), Problem> {

@@ -78,8 +78,8 @@ pub(super) fn point_to_undelete(tables: &View, name: &str, time: MillisUtc, erro
 }
 
 /// The first whole second of the window.
-pub(super) fn earliest(history: &HistoryRecord) -> Option<u64> {
-    (history.window_millis > 0).then(|| history.expires_before(SystemClock.now()).0.next_multiple_of(1000))
+pub(super) fn earliest(history: &HistoryRecord, now: MillisUtc) -> Option<u64> {
+    (history.window_millis > 0).then(|| history.expires_before(now).0.next_multiple_of(1000))
 }
 
 /// The start of the second of a time that is not in the future.
@@ -101,16 +101,16 @@ pub(super) fn position(tables: &View, bucket: &UsableBucket, time: MillisUtc) ->
         return Ok(position);
     }
     let name = &bucket.record.name;
-    Err(Error::Refused(
-        match earliest(&history::record(tables, bucket.id).map_err(fault)?) {
-            Some(earliest) => format!(
-                "the history of bucket {name} does not reach back to {}; the earliest usable time is {}",
-                moment(time.0),
-                moment(earliest)
-            ),
-            None => history_is_off(name),
-        },
-    ))
+    let record = history::record(tables, bucket.id).map_err(fault)?;
+    let now = queries::pruning_time(tables, SystemClock.now()).map_err(fault)?;
+    Err(Error::Refused(match earliest(&record, now) {
+        Some(earliest) => format!(
+            "the history of bucket {name} does not reach back to {}; the earliest usable time is {}",
+            moment(time.0),
+            moment(earliest)
+        ),
+        None => history_is_off(name),
+    }))
 }
 
 pub(super) fn history_is_off(name: &BucketName) -> String {

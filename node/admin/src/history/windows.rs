@@ -8,8 +8,8 @@ use node_common::audit;
 use node_storage::objects::UsableBucket;
 use raft::View;
 use raft_machine::history;
-use raft_types::BucketId;
 use raft_types::history::{HistoryChange, MAX_WINDOW, Window};
+use raft_types::{BucketId, MillisUtc};
 
 use super::shared::{execute, invalid};
 use super::{lookup, snapshots};
@@ -19,10 +19,11 @@ use crate::service::{AdminService, fault};
 const BUCKETS_PER_PAGE: usize = 50;
 
 pub(super) async fn list(service: &AdminService, request: ListHistoryRequest) -> Result<HistoryPage, Error> {
-    service.query(move |tables| page(tables, &request)).await
+    let now = service.metadata.expiry_now();
+    service.query(move |tables| page(tables, &request, now)).await
 }
 
-fn page(tables: &View, request: &ListHistoryRequest) -> Result<HistoryPage, Error> {
+fn page(tables: &View, request: &ListHistoryRequest, now: MillisUtc) -> Result<HistoryPage, Error> {
     let after = request.after.map(BucketId);
     let mut ids: Vec<BucketId> = match &request.bucket {
         Some(name) => lookup::all_named(tables, name)?
@@ -41,13 +42,14 @@ fn page(tables: &View, request: &ListHistoryRequest) -> Result<HistoryPage, Erro
     page.next = ids.get(BUCKETS_PER_PAGE - 1).map(|id| id.0);
     for id in ids.into_iter().take(BUCKETS_PER_PAGE) {
         if let Some(record) = history::live_or_deleted_bucket(tables, id).map_err(fault)? {
-            page.buckets.push(describe(tables, &UsableBucket { id, record })?);
+            page.buckets
+                .push(describe(tables, &UsableBucket { id, record }, now)?);
         }
     }
     Ok(page)
 }
 
-fn describe(tables: &View, bucket: &UsableBucket) -> Result<BucketHistory, Error> {
+fn describe(tables: &View, bucket: &UsableBucket, now: MillisUtc) -> Result<BucketHistory, Error> {
     let record = history::record(tables, bucket.id).map_err(fault)?;
     let mut shown = BucketHistory::default();
     shown.bucket = bucket.record.name.to_string();
@@ -55,7 +57,7 @@ fn describe(tables: &View, bucket: &UsableBucket) -> Result<BucketHistory, Error
     shown.window_ms = record.window_millis;
     shown.is_protected = record.is_protected;
     shown.follows_default = !record.has_own_window;
-    shown.earliest_ms = lookup::earliest(&record);
+    shown.earliest_ms = lookup::earliest(&record, now);
     shown.versions = record.versions;
     shown.bytes = record.bytes;
     shown.shortened_ms = record.shortened.map(|time| time.0);

@@ -23,7 +23,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
     let mut rows = Vec::new();
     for (id, record) in records.map_err(Problem::internal)?.map_err(fault)? {
         if let Some(deleted) = &record.deleted
-            && let Some(start) = earliest(&record).filter(|start| *start <= deleted.time.0)
+            && let Some(start) = earliest(context, &record).filter(|start| *start <= deleted.time.0)
             && deleted.record.name.as_str().contains(search)
         {
             let name = deleted.record.name.as_str();

@@ -48,7 +48,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             } @else { (tile("Window", "Off", origin)) }
             @if sees_totals { (tile("Space", bytes(record.bytes), format!("Versions kept: {}", count(record.versions)))) }
         }
-        @if let Some(start) = earliest(record) {
+        @if let Some(start) = earliest(context, record) {
             (card("Go back in time", html! {
                 p { "The history reaches back to " strong { (moment(start)) } "." }
                 form.filters action="past" {

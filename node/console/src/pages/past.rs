@@ -115,7 +115,7 @@ impl<'a> Past<'a> {
     /// Replaces the gateway's refusal of a time, which spells times as in an alias.
     fn outside_window(&self) -> Option<String> {
         let at = time::parse(self.context.params.get("time")).ok()?;
-        let start = earliest(&self.bucket.record)?;
+        let start = earliest(self.context, &self.bucket.record)?;
         let now = SystemClock.now().0;
         if at > now {
             return Some(format!("This time is in the future. It is now {}.", moment(now)));
