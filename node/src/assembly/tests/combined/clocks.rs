@@ -20,23 +20,18 @@ pub(super) fn wrong_clock(world: &mut World) -> Option<()> {
     // Garbage that pending work made under the wrong clock would keep its date, and outlast the test.
     world.settle();
     world.clock.set_ahead(JUMP);
-    run_jobs(world);
+    for job in world.node().jobs() {
+        world.node().run_job(job.name);
+    }
     world.clock.set_ahead(Duration::ZERO);
     // Covers the real time that the expiry clock has measured meanwhile.
     world.advance(Duration::from_mins(10));
     wait::blocking(Duration::from_secs(30), Duration::from_millis(200), || {
-        run_jobs(world);
         (queries::clock(&world.node().view()).unwrap().0 <= world.now()).then_some(())
     })
     .expect("cluster time returns");
     world.settle();
     Some(())
-}
-
-fn run_jobs(world: &World) {
-    for job in world.node().jobs() {
-        world.node().run_job(job.name);
-    }
 }
 
 fn asks_for_confirmation(world: &World) -> bool {
