@@ -26,6 +26,7 @@ pub mod queries;
 #[doc(hidden)]
 pub mod replication;
 
+mod clock;
 mod compat;
 #[cfg(test)]
 mod counting;

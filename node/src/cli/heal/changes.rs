@@ -138,6 +138,8 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         | Command::ClearBucketKey(_)
         | Command::ExpireObjects(_)
         | Command::AdvanceLockClock(_)
+        | Command::RewindClock(_)
+        | Command::MergeTimeMarks(_)
         | Command::AdvanceEvents(_)
         | Command::PutFormerName(_)
         | Command::SetClass(_)

@@ -75,3 +75,12 @@ pub(super) fn advance_clock<T: ReadTables>(
     }
     Ok(Outcome::Done)
 }
+
+/// A clock that started in the future would end every new retention at once.
+pub(super) fn rewind_clock<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
+    if let Some(mut clock) = context.get(&LockClockKey)? {
+        clock.now = clock.now.min(context.now);
+        context.put(&LockClockKey, &clock);
+    }
+    Ok(())
+}

@@ -13,6 +13,7 @@ mod bucket;
 mod changes;
 mod class;
 mod class_counts;
+mod clock;
 mod cluster;
 mod commit;
 mod complete;
@@ -133,7 +134,7 @@ pub fn apply_command<T: ReadTables>(
     })
 }
 
-/// Where and when the command is applied. Time never goes back, whatever a leader stamped.
+/// Where and when the command is applied. No stamp takes time back; only `RewindClock` does.
 fn moment<T: ReadTables>(transaction: &Transaction<'_, T>, at: &EntryContext) -> Result<Moment, Fault> {
     let last = queries::clock(transaction)?;
     let incarnation = rows::get(transaction, &IdentityKey)?

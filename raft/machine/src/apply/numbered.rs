@@ -212,6 +212,8 @@ fn dispatch<T: ReadTables>(
         Command::AssignHost(command) => super::website::assign_host(context, *command),
         Command::ChangeObject(command) => configuration::change_object(context, *command),
         Command::AdvanceLockClock(command) => lock::advance_clock(context, &command),
+        Command::RewindClock(command) => super::clock::rewind(context, command),
+        Command::MergeTimeMarks(command) => super::history::marks::merge(context, command.bucket),
         Command::AdvanceEvents(command) => events::advance(context, command),
         Command::ChangeFeed(command) => super::feed::change(context, *command),
         Command::CopyReference(command) => copy::copy_reference(context, *command),

@@ -1,6 +1,7 @@
 //! Queries over bucket history and snapshots. See [`raft_types::history`] for positions.
 
 mod noncurrent;
+pub(crate) mod rewind;
 mod walk;
 
 use bytes::Bytes;
@@ -13,12 +14,14 @@ use raft_types::keys::{BucketKey, KeyRange};
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
+use crate::clock::{clock, clock_rewind};
 use crate::fault::Fault;
 use crate::port::{Cursor, ReadTables};
 use crate::rows;
 
 #[doc(hidden)]
 pub use noncurrent::{live_noncurrent, removed_noncurrent};
+pub use rewind::needs_merge;
 pub use walk::{KeyAt, PastObject, Walk, object_at};
 
 /// The position after every command.
@@ -89,8 +92,18 @@ pub fn position_at(
         lower: second.encode_key(),
         ..KeyRange::under(Table::TimeMarks, &bucket)
     };
-    let mark = rows::scan::<_, TimeMarkKey>(tables, &later)?.peek()?;
-    Ok(Some(mark.map_or(PRESENT, |(_, mark)| mark.position)))
+    // Changes with stale marks count as made at the time of the rewind.
+    let rewind = clock_rewind(tables)?.filter(|rewind| rewind.to < second.time);
+    let mut marks = rows::scan::<_, TimeMarkKey>(tables, &later)?;
+    while let Some((key, mark)) = marks.take()? {
+        if rewind.is_none_or(|rewind| !rewind.is_stale(key.time, mark.position)) {
+            return Ok(Some(mark.position));
+        }
+        if key.time > clock(tables)? {
+            break;
+        }
+    }
+    Ok(Some(PRESENT))
 }
 
 /// A snapshot by its name.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::BucketId;
+use raft_types::commands::ClockRewind;
 use raft_types::current::Row;
 use raft_types::history::{
     HistoryKey, HistoryRecord, RemovalKey, RemovalRecord, RemovedVersion, RemovedVersionKey, SnapshotKey,
@@ -15,6 +16,7 @@ use raft_types::records::{Content, VersionEntry};
 use super::world::{World, list, map};
 use crate::fault::Fault;
 use crate::port::ReadTables;
+use crate::queries;
 
 pub(super) struct Rows {
     records: BTreeMap<HistoryKey, HistoryRecord>,
@@ -22,6 +24,7 @@ pub(super) struct Rows {
     removals: BTreeMap<RemovalKey, RemovalRecord>,
     marks: Vec<(TimeMarkKey, TimeMark)>,
     snapshots: Vec<(SnapshotKey, SnapshotRecord)>,
+    rewind: Option<ClockRewind>,
 }
 
 impl Rows {
@@ -32,6 +35,7 @@ impl Rows {
             removals: map(tables)?,
             marks: list(tables)?,
             snapshots: list(tables)?,
+            rewind: queries::clock_rewind(tables)?,
         })
     }
 
@@ -80,10 +84,11 @@ impl Rows {
                 ));
             }
         }
-        if !self
-            .marks
-            .is_sorted_by_key(|(key, mark)| (key.bucket, mark.position))
-        {
+        let valid = self.marks.iter().filter(|(key, mark)| {
+            self.rewind
+                .is_none_or(|rewind| !rewind.is_stale(key.time, mark.position))
+        });
+        if !valid.map(|(key, mark)| (key.bucket, mark.position)).is_sorted() {
             found.push("the positions of time marks go backwards".to_owned());
         }
         found

@@ -125,7 +125,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "I17",
-        sentence: "nothing was applied at a time later than cluster time",
+        sentence: "nothing was applied at a time later than the highest cluster time so far",
         check: names::i17_time,
     },
     Invariant {

@@ -26,6 +26,7 @@ use crate::{queries, rows};
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "each field is the table of its name")]
 pub struct World {
+    /// The highest cluster time so far.
     pub now: raft_types::MillisUtc,
     pub identity: Option<Identity>,
     pub counters: CountersRecord,
@@ -90,8 +91,9 @@ fn outcomes(tables: &impl ReadTables) -> Result<BTreeMap<OutcomeKey, Outcome>, F
 impl World {
     /// Reads all tables that hold rows of the present version.
     pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        let highest = queries::clock_rewind(tables)?.map(|rewind| rewind.highest);
         Ok(World {
-            now: queries::clock(tables)?,
+            now: queries::clock(tables)?.max(highest.unwrap_or_default()),
             identity: queries::identity(tables)?,
             counters: queries::counters(tables)?,
             buckets: map(tables)?,

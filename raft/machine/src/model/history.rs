@@ -26,7 +26,7 @@ pub(super) struct BucketHistory {
     /// Likewise, those that a deletion below level 8 may have taken.
     pub(super) possibly_dropped: BTreeSet<DocumentKind>,
     /// Every write and removal of an entry within the window.
-    changes: Vec<Point>,
+    pub(super) changes: Vec<Point>,
 }
 
 fn whole_second(time: MillisUtc) -> MillisUtc {
@@ -55,7 +55,7 @@ impl BucketHistory {
             }
         }
         self.changes.retain(|change| whole_second(change.time) >= start);
-        expired.sort_by_key(|row| (row.removed.position, row.entry.version()));
+        expired.sort_by_key(|row| (row.removed.time, row.removed.position, row.entry.version()));
         expired
     }
 
@@ -117,7 +117,7 @@ impl Model {
             || history.is_some_and(|history| history.settings.deleted.is_some())
     }
 
-    fn point(&self) -> Point {
+    pub(super) fn point(&self) -> Point {
         let position = VersionId {
             incarnation: self.incarnation_now(),
             index: self.moment.index,

@@ -23,6 +23,7 @@ mod backup;
 mod blob;
 mod bucket;
 mod class;
+mod clock;
 mod cluster;
 mod configuration;
 mod death;
@@ -162,6 +163,8 @@ pub struct Incident {
 /// The command that is applied, and what it has done so far.
 #[derive(Clone, Debug, Default)]
 struct Moment {
+    /// Cluster time before the command.
+    previous_time: MillisUtc,
     session: SessionId,
     term: u64,
     index: u64,
@@ -295,8 +298,10 @@ impl Model {
     }
 
     fn begin(&mut self, at: &EntryContext, session: SessionId) {
+        let previous_time = self.now;
         self.now = self.now.max(at.now);
         self.moment = Moment {
+            previous_time,
             session,
             term: at.term,
             index: at.index,
@@ -530,6 +535,8 @@ impl Model {
             Command::SetClass(command) => self.set_class(command),
             Command::RelabelParts(command) => self.relabel_parts(command),
             Command::AdvanceLockClock(command) => self.advance_lock_clock(command.to),
+            Command::RewindClock(command) => self.rewind_clock(*command),
+            Command::MergeTimeMarks(command) => self.merge_time_marks(command.bucket),
             Command::AdvanceEvents(command) => self.advance_events(command),
             Command::ReplaceBlobs(command) => self.replace_blobs(command),
             Command::ChangeTransfer(command) => self.change_transfer(command),

@@ -2,14 +2,14 @@
 
 use raft_types::current::{Feature, RevisionKey};
 use raft_types::keys::{
-    BackupsKey, ClockKey, CountersKey, IdentityKey, IncarnationKey, IncidentKey, KeyRange, NodeKey,
-    NodeNameKey, SettingsKey, Table, TokenKey,
+    BackupsKey, CountersKey, IdentityKey, IncarnationKey, IncidentKey, KeyRange, NodeKey, NodeNameKey,
+    SettingsKey, Table, TokenKey,
 };
 use raft_types::records::{
     BackupsRecord, CountersRecord, Identity, IncarnationRecord, IncidentRecord, NodeRecord, SettingsRecord,
     TokenRecord,
 };
-use raft_types::{IncarnationCounter, MillisUtc, NodeId, NodeName, RowId, TokenId};
+use raft_types::{IncarnationCounter, NodeId, NodeName, RowId, TokenId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -18,11 +18,6 @@ use crate::rows;
 /// Who the cluster is; `None` before its first entry.
 pub fn identity(tables: &impl ReadTables) -> Result<Option<Identity>, Fault> {
     rows::get(tables, &IdentityKey)
-}
-
-/// The replicated time: the largest that any applied entry carried.
-pub fn clock(tables: &impl ReadTables) -> Result<MillisUtc, Fault> {
-    Ok(rows::get(tables, &ClockKey)?.map_or(MillisUtc::default(), |clock| clock.now))
 }
 
 /// The ids that were given out last.

@@ -36,8 +36,8 @@ pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
 pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after, live_and_deleted_buckets};
 pub use classes::{bucket_classes, class_in_use, next_relabel};
 pub use cluster::{
-    backups, clock, counters, has_feature, identity, incarnation, incarnations, incidents, node,
-    node_by_name, nodes, revision, settings, tokens,
+    backups, counters, has_feature, identity, incarnation, incarnations, incidents, node, node_by_name,
+    nodes, revision, settings, tokens,
 };
 pub use configuration::{
     bucket_documents, document, documents_of_kind, dropped_documents, event_queue, events, lock_clock,
@@ -73,6 +73,9 @@ pub use usage::{backend_usage, grant, usage_page};
 pub use users::{former_name, is_logged_out, logouts, object_grantees, people, person, user, users};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
+pub use crate::clock::clock;
+#[doc(hidden)]
+pub use crate::clock::clock_rewind;
 pub use crate::compat::{has_feature_v2, outcome, overrides_declaration};
 
 #[cfg(test)]

@@ -210,6 +210,10 @@ extensible! {
         250 => AssignHost(Box<AssignHost>),
         /// Creates, changes or destroys a named key.
         247 => ChangeNamedKey(Box<ChangeNamedKey>),
+        /// Brings cluster time back from the future.
+        260 => RewindClock(RewindClock),
+        /// Orders a bucket's history again after a rewind.
+        261 => MergeTimeMarks(MergeTimeMarks),
     }
 }
 
@@ -308,6 +312,8 @@ impl Command {
             | Command::DeleteBypassingGovernance(_)
             | Command::ExpireObjects(_)
             | Command::AdvanceLockClock(_)
+            | Command::RewindClock(_)
+            | Command::MergeTimeMarks(_)
             | Command::AdvanceEvents(_)
             | Command::PutFormerName(_)
             | Command::SetBucketOwner(_)

@@ -9,6 +9,7 @@ mod backup;
 mod blob;
 mod bucket;
 mod class;
+mod clock;
 mod cluster;
 pub(crate) mod command;
 mod configuration;
@@ -43,6 +44,8 @@ pub use blob::{
 };
 pub use bucket::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
 pub use class::{RelabelParts, SetClass};
+#[doc(hidden)]
+pub use clock::{ClockRewind, MergeTimeMarks, RewindClock};
 pub use cluster::{
     BindCluster, BoundNode, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
     SettingsProposal,

@@ -732,3 +732,26 @@ fn the_encoding_of_bucket_configuration_is_fixed() {
         assert_eq!(Command::decode(command.encode()).unwrap(), command);
     }
 }
+
+#[test]
+fn clock_rewind_encoding_is_stable() {
+    let from = crate::MillisUtc(3);
+    let to = crate::MillisUtc(2);
+    let merge = MergeTimeMarks { bucket: BucketId(1) };
+    for (command, encoded) in [
+        (Command::RewindClock(RewindClock { from, to }), "a2100408031002"),
+        (Command::MergeTimeMarks(merge), "aa10020801"),
+    ] {
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+    let row = ClockRewind {
+        to,
+        position: version(),
+        highest: from,
+    };
+    assert_eq!(
+        hex::encode(row.encode()),
+        "080212100000000100000000000003e8000000021803"
+    );
+}

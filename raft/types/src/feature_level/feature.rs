@@ -104,6 +104,8 @@ features! {
     Websites since 7: "static websites",
     /// Objects can be encrypted under named keys.
     NamedKeys since 7: "SSE-KMS",
+    /// Cluster time can be lowered.
+    ClockRewind since 8: "cluster time returns after a wrong clock",
     /// Deletions of restorable buckets and recoveries record the kinds of documents that they drop.
     DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had, and publishing its website again keeps its access",
     /// Feeds, usage and logouts are pruned by the stored expiry clock.

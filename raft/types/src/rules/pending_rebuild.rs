@@ -98,6 +98,8 @@ impl PendingRebuild {
             | Command::PutUser(_)
             | Command::LogOut(_)
             | Command::AdvanceLockClock(_)
+            | Command::RewindClock(_)
+            | Command::MergeTimeMarks(_)
             | Command::AdvanceEvents(_)
             | Command::PutFormerName(_)
             | Command::SetBucketOwner(_)

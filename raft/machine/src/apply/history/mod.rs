@@ -1,6 +1,7 @@
 //! Bucket history: windows, snapshots, expiry and undelete.
 
 mod expire;
+pub(super) mod marks;
 pub(super) mod removed;
 mod restore;
 mod snapshot;

@@ -1,11 +1,10 @@
 //! The rows of removed versions, and the totals and time marks that are derived from changes to a bucket.
 
 use raft_types::BucketId;
-use raft_types::history::{
-    HistoryKey, RemovalKey, RemovalRecord, RemovedVersion, RemovedVersionKey, TimeMark, TimeMarkKey,
-};
+use raft_types::history::{HistoryKey, RemovalKey, RemovalRecord, RemovedVersion, RemovedVersionKey};
 use raft_types::records::{Content, VersionEntry};
 
+use super::marks;
 use crate::apply::class;
 use crate::apply::context::Context;
 use crate::apply::counters::{BucketDelta, add, signed};
@@ -114,15 +113,11 @@ pub(in crate::apply) fn settle<T: ReadTables>(
     let Some(mut history) = context.get(&key)? else {
         return Ok(());
     };
-    let second = TimeMarkKey::containing(bucket, context.now);
-    let needs_mark =
-        delta.changes_entries && history.window_millis > 0 && history.newest_mark < Some(second.time);
-    if needs_mark {
-        let position = context.point()?.position;
-        context.put(&second, &TimeMark { position });
-        history.newest_mark = Some(second.time);
+    let mut is_changed = marks::follow_rewind(context, bucket, &mut history)?;
+    if delta.changes_entries && history.window_millis > 0 {
+        is_changed |= marks::note_change(context, bucket, &mut history)?;
     }
-    if needs_mark || delta.removed_versions != 0 || delta.removed_bytes != 0 {
+    if is_changed || delta.removed_versions != 0 || delta.removed_bytes != 0 {
         add(
             &mut history.versions,
             delta.removed_versions,

@@ -1,10 +1,10 @@
 //! Creates and deletes snapshots.
 
-use raft_types::BucketId;
 use raft_types::current::Rejection;
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, MAX_SNAPSHOTS, RemovalKey, SnapshotKey, SnapshotRecord, TimeMarkKey,
 };
+use raft_types::{BucketId, MillisUtc};
 
 use super::{configure, removed};
 use crate::apply::bucket;
@@ -73,9 +73,14 @@ pub(super) fn delete<T: ReadTables>(
     context.delete(&key);
     let others = history::snapshots(&*context.tx, bucket)?;
     removed::limit_backdating(context, bucket)?;
+    let held_since = match queries::clock_rewind(&*context.tx)? {
+        // Later removals can have earlier dates than the snapshot.
+        Some(rewind) if at.position < rewind.position => MillisUtc(0),
+        _ => at.time,
+    };
     configure(context, bucket, |record| {
         record.newest_snapshot = others.iter().map(|(_, other)| other.at.position).max();
         // Expiry examines again what the snapshot may have held.
-        record.cursor = RemovalKey::bound(bucket, at.time).min(record.cursor.clone());
+        record.cursor = RemovalKey::bound(bucket, held_since).min(record.cursor.clone());
     })
 }

@@ -13,7 +13,7 @@ use crate::apply::changes::{Change, ChangeKind};
 use crate::apply::context::Context;
 use crate::apply::stop::Stop;
 use crate::port::ReadTables;
-use crate::{replication, rows};
+use crate::{queries, replication, rows};
 
 /// Records a command's changes to one bucket, or rejects the command if it writes to a standby.
 pub(in crate::apply) fn record<T: ReadTables>(
@@ -43,7 +43,12 @@ pub(in crate::apply) fn record<T: ReadTables>(
             _ if site.is_standby() => return Err(Rejection::Standby.into()),
             ChangeKind::Created if site.has_rule || site.role.is_some() => {
                 let time = context.now.max(site.earliest_origin);
-                Some(replication::written_here(&*context.tx, version, time)?)
+                let mut tracked = replication::written_here(&*context.tx, version, time)?;
+                if queries::clock_rewind(&*context.tx)?.is_some() {
+                    // Raising `earliest_origin` instead would make the receiver refuse every key as ahead of its clock.
+                    outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
+                }
+                Some(tracked)
             }
             ChangeKind::Tags | ChangeKind::Retention | ChangeKind::LegalHold => revise(context, change)?,
             _ => None,
@@ -98,10 +103,21 @@ fn track<T: ReadTables>(
     }
     let mut tracked = replication::written_here(tables, version, entry.modified())?;
     // The dates of imported and rebuilt versions can be out of order.
+    outrank_previous(tables, bucket, key, &mut tracked)?;
+    Ok(Some(tracked))
+}
+
+/// Moves the origin of a local version after that of the key's previous version.
+fn outrank_previous(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    tracked: &mut TrackedRecord,
+) -> Result<(), Stop> {
     let own = VersionKey {
         bucket,
         key: key.clone(),
-        version,
+        version: tracked.origin.version,
     };
     if let Some((_, older)) = rows::page(tables, &VersionKey::of_object(bucket, key), Some(&own), 1)?.pop() {
         let older = replication::tracked(tables, bucket, older.version(), older.modified())?.origin;
@@ -110,7 +126,7 @@ fn track<T: ReadTables>(
             tracked.origin.time = older.time.plus_millis(1);
         }
     }
-    Ok(Some(tracked))
+    Ok(())
 }
 
 fn forget<T: ReadTables>(

@@ -25,6 +25,7 @@ mod objects;
 mod rebuilds;
 mod replication;
 mod reservations;
+mod rewinds;
 mod roles;
 mod shards;
 mod take_overs;

@@ -559,3 +559,16 @@ fn only_a_standby_keeps_its_rule_under_another_owner() {
     source.done(rule(&source, "rule"));
     assert!(keeps_rule(&mut source), "the owner is the same");
 }
+
+#[test]
+fn after_a_rewind_a_write_outranks_only_its_own_key() {
+    let mut machine = cluster(1);
+    let right = machine.now;
+    machine.now.0 += 2 * MAX_AHEAD;
+    let during = put(&mut machine);
+    super::rewinds::rewind(&mut machine, right);
+    assert!(put(&mut machine).replica.origin > during.replica.origin);
+    let other = machine.put("other").1.version;
+    let tracked = replication::tracked(&machine.tables, machine.bucket, other, MillisUtc(0)).unwrap();
+    assert_eq!(tracked.origin.time, right);
+}

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
-use raft_types::commands::TransferChange;
+use raft_types::commands::{MergeTimeMarks, RewindClock, TransferChange};
 use raft_types::current::{Command, Envelope, Outcome, Proposal, Table};
 use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord, SnapshotName, Window};
 use raft_types::keys::KeyRange;
@@ -101,6 +101,12 @@ impl Oracle {
                 }
                 _ => {}
             },
+            Command::RewindClock(command) => {
+                let second = command.to.seconds();
+                let later = self.seconds.split_off(&second);
+                self.seconds
+                    .extend(later.into_values().next().map(|first| (second, first)));
+            }
             Command::ChangeTransfer(command) if matches!(command.change, TransferChange::Remove(_)) => {
                 for ((bucket, key), entries) in before {
                     let left = self.model.entries(*bucket, key);
@@ -227,6 +233,21 @@ impl History {
         history
     }
 
+    fn rewind_by(&mut self, millis: u64) {
+        // The history may have cancelled the next sequence numbers of its own sessions.
+        self.reboot();
+        let from = self.model.now;
+        let to = MillisUtc(from.0 - millis);
+        self.at.now = to;
+        assert_eq!(
+            self.send_first(Command::RewindClock(RewindClock { from, to })),
+            Outcome::Done
+        );
+        for bucket in (1..=self.model.given.bucket.0).map(BucketId) {
+            self.send_first(Command::MergeTimeMarks(MergeTimeMarks { bucket }));
+        }
+    }
+
     fn expire_everything(&mut self) {
         let expire = HistoryChange::Expire(ExpireHistory {
             before: MillisUtc(u64::MAX),
@@ -257,6 +278,24 @@ proptest! {
         run.expire_everything();
         run.end();
         assert!(history::records_after(&run.tables, None, 1).unwrap().is_empty());
+        run.replay(&mut Dice::new(words));
+    }
+}
+
+proptest! {
+    #![proptest_config(config(4))]
+
+    #[test]
+    fn the_past_survives_rewinds(
+        rounds in proptest::collection::vec((1..40_000_u64, history_steps(30)), 3),
+        words in any::<[u64; WORDS]>(),
+    ) {
+        let mut run = History::with_window();
+        for (millis, steps) in rounds {
+            run.run_features(steps);
+            run.rewind_by(millis);
+        }
+        Oracle::check(&run.log, words);
         run.replay(&mut Dice::new(words));
     }
 }
