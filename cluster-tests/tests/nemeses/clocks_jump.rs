@@ -16,8 +16,8 @@ const JUMP: Duration = Duration::from_secs(10 * 60);
 const TRUSTED: &str = "holdfast_raft_clock_trusted";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_hands_over_and_the_time_of_objects_stays_right() {
-    let test = "a_leader_whose_clock_jumps_hands_over_and_the_time_of_objects_stays_right";
+async fn the_time_of_objects_stays_right_when_clocks_jump() {
+    let test = "the_time_of_objects_stays_right_when_clocks_jump";
     let Some(library) = faketime(test) else { return };
     let mut cluster = Cluster::prepare(3, "").await;
     let hands: Vec<PathBuf> = (0..3)
@@ -47,15 +47,6 @@ async fn a_leader_whose_clock_jumps_hands_over_and_the_time_of_objects_stays_rig
         let all: Vec<usize> = (0..trial.cluster.size()).collect();
         let after = trial.until_writable(&all).await;
         assert_time_is_right(&trial).await;
-        wait::until("another leader", PATIENCE, || async {
-            let leader = trial.cluster.leader().await;
-            if leader == wrong {
-                Err(format!("n{} leads", leader + 1))
-            } else {
-                Ok(())
-            }
-        })
-        .await;
         trial.until_busy().await;
         assert_time_is_right(&trial).await;
         trial.faults.fired(JUMPED);
@@ -63,7 +54,7 @@ async fn a_leader_whose_clock_jumps_hands_over_and_the_time_of_objects_stays_rig
         set(&hands[wrong], 0);
         until_trusted(&trial, wrong, 1.0).await;
     }
-    // Now no two agree: nobody can take over, time stands still, and writes go on.
+    // Now no two agree: time runs on from the last agreement, and writes go on.
     for (number, hands) in (1_i64..).zip(&hands) {
         set(hands, number * 100);
     }
@@ -74,7 +65,7 @@ async fn a_leader_whose_clock_jumps_hands_over_and_the_time_of_objects_stays_rig
     trial.until_busy().await;
     // Real time passes, as much as can be seen in a header.
     tokio::time::sleep(Duration::from_millis(1_100)).await;
-    assert_eq!(modified(&trial, "second").await, first, "the time goes on");
+    assert!(modified(&trial, "second").await > first, "time has stopped");
     assert_time_is_right(&trial).await;
     for hands in &hands {
         set(hands, 0);
@@ -114,7 +105,6 @@ async fn until_trusted(trial: &Trial, node: usize, trusted: f64) {
 async fn modified(trial: &Trial, name: &str) -> u64 {
     let s3 = trial.cluster.client(0);
     let path = format!("/times/{name}");
-    // Leadership may be moving.
     for path in ["/times", &path] {
         wait::until("a write", PATIENCE, || async {
             let answer = s3.put(path, "").await;

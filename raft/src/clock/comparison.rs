@@ -1,4 +1,4 @@
-//! Compares the local clock with the clocks of peers and backends.
+//! Compares the local clock with the clocks of peers and backends, and derives agreed time from them.
 //!
 //! Each peer's reported time is stored with the local monotonic time of the report, so the peer's current time can be
 //! extrapolated. A jump of the local clock is therefore detected before the next entry is timestamped, and an
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raft_types::{MillisUtc, NodeName};
 
-use super::{ClockComparison, ClockVerdict, TOLERANCE};
+use super::{ClockVerdict, TOLERANCE};
 
 /// An answer that took longer than this says too little: the clock may have shown what it says at any
 /// moment of that time.
@@ -30,6 +30,47 @@ struct PeerReading {
     backends: Vec<Reading>,
     /// Every peer was asked once: who has said nothing by then is not there.
     asked_all: bool,
+    /// Whether this node was the only voter when it last asked every peer.
+    is_only_voter: bool,
+    /// The last time on which several clocks agreed. It runs on while they disagree.
+    holdover: Option<Reading>,
+    /// The stored expiry clock, and when this node first saw that value.
+    floor: Option<Reading>,
+    /// Whether the last comparison confirmed this node's clock.
+    is_confirmed: bool,
+}
+
+/// The time by which a node stamps entries and sets deadlines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Agreement {
+    pub(crate) time: MillisUtc,
+    /// Otherwise `time` is an estimate.
+    pub(crate) clocks_agree: bool,
+}
+
+impl PeerReading {
+    /// By how many milliseconds every clock that counts, the own one too, is ahead of the own one now; sorted.
+    fn all_ahead(&mut self, own: MillisUtc, now: Instant) -> Vec<i64> {
+        self.clocks.retain(|_, reading| reading.counts(now));
+        let mut all = vec![0];
+        all.extend(self.clocks.values().map(|reading| reading.ahead(own, now)));
+        let backends = self.backends.iter().filter(|reading| reading.counts(now));
+        all.extend(backends.map(|reading| reading.ahead(own, now)));
+        if all.len() < ENOUGH {
+            // One provider alone must not put a node's clock in doubt.
+            all.truncate(1 + self.clocks.len());
+        }
+        all.sort_unstable();
+        all
+    }
+
+    /// How far the best estimate is ahead of the own clock, while the clocks in `all` have no majority.
+    fn estimate(&self, all: &[i64], own: MillisUtc, now: Instant) -> i64 {
+        let holdover = self.holdover.map(|reading| reading.ahead(own, now));
+        let floor = self.floor.map(|reading| reading.ahead(own, now));
+        let heard = lower_median(all).filter(|_| all.len() > 1);
+        holdover.or(heard).max(floor).unwrap_or(0)
+    }
 }
 
 /// What a clock has shown at a moment.
@@ -58,7 +99,7 @@ impl PeerClocks {
     /// For a cluster of one, which has nobody to wait for.
     pub(crate) fn without_peers() -> Self {
         let clocks = Self::default();
-        clocks.asked_all();
+        clocks.asked_all(true);
         clocks
     }
 
@@ -82,8 +123,42 @@ impl PeerClocks {
     }
 
     /// From now on a clock that was not heard is one that cannot be heard.
-    pub(crate) fn asked_all(&self) {
-        self.0.lock().asked_all = true;
+    pub(crate) fn asked_all(&self, is_only_voter: bool) {
+        let mut heard = self.0.lock();
+        heard.asked_all = true;
+        heard.is_only_voter = is_only_voter;
+    }
+
+    /// Takes a time that has certainly passed. It advances with elapsed time until another is set.
+    pub(crate) fn set_floor(&self, shown: MillisUtc, at: Instant) {
+        let mut heard = self.0.lock();
+        if heard.floor.is_none_or(|floor| floor.shown != shown) {
+            heard.floor = Some(Reading { shown, at });
+        }
+    }
+
+    /// Whether the last comparison confirmed this node's clock.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.0.lock().is_confirmed
+    }
+
+    /// Agreed time, when this node's clock shows `own`. Called for every entry, so it must not wait.
+    pub(crate) fn agree(&self, own: MillisUtc, at: Instant) -> Agreement {
+        let mut heard = self.0.lock();
+        let all = heard.all_ahead(own, at);
+        let of_majority = majority_ahead(&all);
+        let is_alone = heard.is_only_voter && heard.clocks.is_empty();
+        let agreed = of_majority.or(is_alone.then_some(0));
+        let ahead = agreed.unwrap_or_else(|| heard.estimate(&all, own, at));
+        let time = MillisUtc(own.0.saturating_add_signed(ahead));
+        if of_majority.is_some() {
+            heard.holdover = Some(Reading { shown: time, at });
+        }
+        heard.is_confirmed = agreed == Some(0);
+        Agreement {
+            time,
+            clocks_agree: agreed.is_some(),
+        }
     }
 
     /// Milliseconds by which the median of all clocks is ahead of the own one; `None` with too few of them.
@@ -92,19 +167,7 @@ impl PeerClocks {
         (all.len() >= ENOUGH).then(|| median(&all))
     }
 
-    /// Peers whose clocks are near the median.
-    pub(crate) fn agreeing(&self, own: MillisUtc, at: Instant) -> Vec<NodeName> {
-        let Some(median) = self.median_ahead(own, at) else {
-            return Vec::new();
-        };
-        let ahead = self.ahead(own, at).into_iter();
-        ahead
-            .filter(|(_, ahead)| is_near(*ahead, median))
-            .map(|(peer, _)| peer)
-            .collect()
-    }
-
-    fn judge(&self, own: MillisUtc, at: Instant) -> ClockVerdict {
+    pub(super) fn judge(&self, own: MillisUtc, at: Instant) -> ClockVerdict {
         let all = self.all_ahead(own, at);
         if all.len() < ENOUGH {
             let asked_all = self.0.lock().asked_all;
@@ -114,43 +177,34 @@ impl PeerClocks {
                 ClockVerdict::NotYet
             };
         }
-        let median = median(&all);
-        let near = all.iter().filter(|ahead| is_near(**ahead, median)).count();
-        if near * 2 <= all.len() {
-            return ClockVerdict::NoMajority;
-        }
-        if is_near(0, median) {
-            ClockVerdict::Agrees
-        } else {
-            ClockVerdict::Off
+        match majority_ahead(&all) {
+            None => ClockVerdict::NoMajority,
+            Some(0) => ClockVerdict::Agrees,
+            Some(_) => ClockVerdict::Off,
         }
     }
 
-    /// By how many milliseconds every clock, the own one too, is ahead of the own one now; sorted.
     fn all_ahead(&self, own: MillisUtc, now: Instant) -> Vec<i64> {
-        let mut all: Vec<i64> = self.ahead(own, now).into_values().chain([0]).collect();
-        let heard = self.0.lock();
-        let backends = heard.backends.iter().filter(|reading| reading.counts(now));
-        all.extend(backends.map(|reading| reading.ahead(own, now)));
-        all.sort_unstable();
-        all
-    }
-
-    /// By how many milliseconds each peer's clock is ahead of the own one now.
-    fn ahead(&self, own: MillisUtc, now: Instant) -> BTreeMap<NodeName, i64> {
-        let mut heard = self.0.lock();
-        heard.clocks.retain(|_, reading| reading.counts(now));
-        let readings = heard.clocks.iter();
-        readings
-            .map(|(peer, reading)| (peer.clone(), reading.ahead(own, now)))
-            .collect()
+        self.0.lock().all_ahead(own, now)
     }
 }
 
-impl ClockComparison for PeerClocks {
-    fn verdict(&self, own: MillisUtc) -> ClockVerdict {
-        self.judge(own, raft_time::monotonic())
+/// How far a majority of at least two clocks is ahead of the own one: 0 if that belongs to it.
+fn majority_ahead(sorted: &[i64]) -> Option<i64> {
+    let middle = if sorted.len() < ENOUGH { 0 } else { median(sorted) };
+    let near: Vec<i64> = sorted
+        .iter()
+        .copied()
+        .filter(|ahead| is_near(*ahead, middle))
+        .collect();
+    if near.len() < 2 || near.len() * 2 <= sorted.len() {
+        return None;
     }
+    Some(if is_near(0, middle) { 0 } else { median(&near) })
+}
+
+fn lower_median(sorted: &[i64]) -> Option<i64> {
+    sorted.get(sorted.len().checked_sub(1)? / 2).copied()
 }
 
 /// The middle one; of an even number the middle between the two.
@@ -182,7 +236,7 @@ mod tests {
             let shown = MillisUtc(NOON.checked_add_signed(*ahead).unwrap());
             clocks.heard(&name, shown, at, at);
         }
-        clocks.asked_all();
+        clocks.asked_all(false);
         clocks
     }
 
@@ -229,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backend_decides_between_two_nodes_while_it_is_heard_and_is_no_heir() {
+    fn a_backend_decides_between_two_nodes_while_it_is_heard() {
         let at = Instant::now();
         let own = MillisUtc(NOON);
         let clocks = clocks(&[60_000], at);
@@ -237,7 +291,7 @@ mod tests {
         assert_eq!(clocks.judge(own, at), ClockVerdict::Agrees);
         clocks.set_backends(&[(MillisUtc(NOON + 60_000), at)]);
         assert_eq!(clocks.judge(own, at), ClockVerdict::Off);
-        assert_eq!(clocks.agreeing(own, at).len(), 1);
+        assert_eq!(clocks.agree(own, at), agreement(60_000, true));
         assert_eq!(clocks.all_ahead(own, at + KEPT), [0]);
     }
 
@@ -257,18 +311,74 @@ mod tests {
         let slow = at + LONGEST_EXCHANGE + Duration::from_millis(1);
         clocks.heard(&name, MillisUtc(NOON), at, slow);
         clocks.heard(&name, MillisUtc(0), at, at);
-        assert!(clocks.ahead(MillisUtc(NOON), at).is_empty());
+        assert_eq!(clocks.all_ahead(MillisUtc(NOON), at), [0]);
         assert_eq!(clocks.judge(MillisUtc(NOON), at), ClockVerdict::NotYet);
-        clocks.asked_all();
+        clocks.asked_all(false);
         assert_eq!(clocks.judge(MillisUtc(NOON), at), ClockVerdict::TooFew);
     }
 
+    fn agreement(ahead: i64, clocks_agree: bool) -> Agreement {
+        let time = MillisUtc(NOON.checked_add_signed(ahead).unwrap());
+        Agreement { time, clocks_agree }
+    }
+
     #[test]
-    fn leadership_goes_to_a_peer_whose_clock_is_near_the_median() {
+    fn a_starting_node_takes_the_majority_or_else_a_cautious_time() {
         let at = Instant::now();
-        let clocks = clocks(&[60_000, 60_500, -9_000, 60_000], at);
-        let agreeing = clocks.agreeing(MillisUtc(NOON), at);
-        let names: Vec<&str> = agreeing.iter().map(NodeName::as_str).collect();
-        assert_eq!(names, ["n0", "n1", "n3"]);
+        let cases: &[(&[i64], i64, bool)] = &[
+            (&[], -50_000, false),
+            (&[1_500], 0, true),
+            (&[9_000], 0, false),
+            (&[-9_000], -9_000, false),
+            (&[-90_000], -50_000, false),
+            (&[0, 9_000], 0, true),
+            (&[9_000, 10_000], 9_500, true),
+            (&[-90_000, -90_000], -90_000, true),
+            (&[-9_000, -20_000], -9_000, false),
+            (&[0, -9_000, -9_000], -9_000, false),
+        ];
+        for &(peers, ahead, agree) in cases {
+            let clocks = clocks(peers, at);
+            clocks.set_floor(MillisUtc(NOON - 50_000), at);
+            assert_eq!(
+                clocks.agree(MillisUtc(NOON), at),
+                agreement(ahead, agree),
+                "{peers:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn time_neither_jumps_nor_stops_when_agreement_ends() {
+        let at = Instant::now();
+        let clocks = clocks(&[0], at);
+        assert_eq!(clocks.agree(MillisUtc(NOON), at), agreement(0, true));
+        for own in [1, 2 * NOON] {
+            let found = clocks.agree(MillisUtc(own), at + Duration::from_secs(7));
+            assert_eq!(found, agreement(7_000, false));
+        }
+    }
+
+    #[test]
+    fn the_floor_advances_and_can_be_lowered() {
+        let at = Instant::now();
+        let later = at + Duration::from_secs(7);
+        let clocks = clocks(&[], at);
+        clocks.set_floor(MillisUtc(NOON), at);
+        clocks.set_floor(MillisUtc(NOON), later);
+        assert_eq!(clocks.agree(MillisUtc(1), later), agreement(7_000, false));
+        clocks.set_floor(MillisUtc(NOON - 5), later);
+        assert_eq!(clocks.agree(MillisUtc(1), later), agreement(-5, false));
+    }
+
+    #[test]
+    fn an_only_voter_trusts_itself_until_two_providers_outvote_it() {
+        let at = Instant::now();
+        let clocks = PeerClocks::without_peers();
+        let provider = (MillisUtc(NOON - 9_000), at);
+        clocks.set_backends(&[provider]);
+        assert_eq!(clocks.agree(MillisUtc(NOON), at), agreement(0, true));
+        clocks.set_backends(&[provider, provider]);
+        assert_eq!(clocks.agree(MillisUtc(NOON), at), agreement(-9_000, true));
     }
 }

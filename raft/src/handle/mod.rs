@@ -40,7 +40,7 @@ pub(crate) use reads::RoutedReads;
 pub(crate) use reports::Reports;
 pub(crate) use sole_leader::SoleLeader;
 
-use crate::clock::{ClockVerdict, ComparedClock, PeerClocks};
+use crate::clock::{ClockVerdict, ComparedClock};
 use crate::directory::Identity;
 use crate::error::Error;
 use crate::network::{PeerResolver, wire, within};
@@ -103,7 +103,6 @@ pub(crate) struct Shared {
     /// See [`MetadataHandle::restrict_to_gateways`].
     pub(crate) gateway_token: Mutex<Option<(TokenId, String)>>,
     pub(crate) clock: ComparedClock,
-    pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) barrier: Barrier,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) boots: Mutex<Boots>,
@@ -265,13 +264,27 @@ impl MetadataHandle {
 
     /// Records each backend's clock reading and when it was taken. A backend's clock has the same weight as a peer's.
     pub fn set_backend_clocks(&self, readings: &[(MillisUtc, Instant)]) {
-        self.shared.clocks.set_backends(readings);
+        self.shared.clock.others.set_backends(readings);
     }
 
     /// The result of comparing this node's clock with those of its peers and backends.
     #[must_use]
     pub fn clock_verdict(&self) -> ClockVerdict {
         self.shared.clock.verdict()
+    }
+
+    /// The time of the majority of clocks, or an estimate while there is none. Neither waits nor reads the store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agreed_time(&self) -> MillisUtc {
+        self.shared.clock.agreement().time
+    }
+
+    /// Whether agreed time is more than an estimate. Also true on a node that is outvoted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clocks_agree(&self) -> bool {
+        self.shared.clock.agreement().clocks_agree
     }
 
     /// How long a read waits on this node while there is no leader.

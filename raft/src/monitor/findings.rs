@@ -208,7 +208,8 @@ impl MetadataHandle {
     pub fn clock_skew(&self) -> Duration {
         let shared = self.shared();
         let offset = shared
-            .clocks
+            .clock
+            .others
             .median_ahead(shared.clock.clock.now(), raft_time::monotonic());
         let offset = offset.filter(|_| shared.clock.verdict() == ClockVerdict::Off);
         Duration::from_millis(offset.map_or(0, i64::unsigned_abs))

@@ -312,7 +312,7 @@ impl Launch {
         };
         let clock = ComparedClock {
             clock: options.clock,
-            others: Arc::<PeerClocks>::clone(&clocks),
+            others: clocks,
         };
         if let Some(network) = &network {
             let is_founder = store.membership().is_some_and(|known| !known.founders.is_empty());
@@ -363,6 +363,7 @@ impl Launch {
         };
         let compactor = tokio::spawn(compactor.run());
         let others = others(&store);
+        clock_guard::update_floor(&clock, &store.state.view());
         let stamper = Stamper::new(clock.clone());
         let shared = Shared {
             health: Arc::clone(&health),
@@ -375,7 +376,6 @@ impl Launch {
             serving: Mutex::default(),
             gateway_token: Mutex::default(),
             clock: clock.clone(),
-            clocks: Arc::clone(&clocks),
             barrier: Barrier::start(
                 RoutedReads {
                     limit: store.timing.call(),
@@ -427,7 +427,6 @@ impl Launch {
         let guard = ClockGuard {
             handle: handle.clone(),
             clock,
-            clocks,
         };
         tokio::spawn(guard.run(stopping.subscribe()));
         Ok(Parts {

@@ -30,6 +30,10 @@ use crate::store::Store;
 const ANNOUNCE_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 /// How often peers are asked what their clocks show. A jump of this node's own is seen without that.
 const CLOCK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+/// The same while no majority confirms this node's clock.
+const UNCONFIRMED_CLOCK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
+/// How often a starting node looks for the members to ask.
+const MEMBERSHIP_POLL: std::time::Duration = std::time::Duration::from_millis(20);
 /// How long a peer may take to introduce itself.
 const HELLO_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);
 /// How long a node may take to let another one in: that is a command.
@@ -289,16 +293,34 @@ impl PeerNetwork {
     pub(crate) fn compare_clocks(self: Arc<Self>, raft: RaftCore, mut stopping: watch::Receiver<bool>) {
         tokio::spawn(async move {
             loop {
-                let members = self.other_members(&raft);
-                // An unreachable peer provides no clock sample.
-                join_all(members.iter().map(|name| self.ask(name))).await;
-                self.clocks.asked_all();
+                let mut interval = MEMBERSHIP_POLL;
+                if let Some(is_only_voter) = self.is_only_voter(&raft) {
+                    let members = self.other_members(&raft);
+                    // An unreachable peer provides no clock sample.
+                    join_all(members.iter().map(|name| self.ask(name))).await;
+                    self.clocks.asked_all(is_only_voter);
+                    interval = if self.clocks.is_confirmed() {
+                        CLOCK_INTERVAL
+                    } else {
+                        UNCONFIRMED_CLOCK_INTERVAL
+                    };
+                }
                 let stopped = stopping.wait_for(|&stopping| stopping);
-                if tokio::time::timeout(CLOCK_INTERVAL, stopped).await.is_ok() {
+                if tokio::time::timeout(interval, stopped).await.is_ok() {
                     return;
                 }
             }
         });
+    }
+
+    /// `None` until the core has published a membership.
+    fn is_only_voter(&self, raft: &RaftCore) -> Option<bool> {
+        let server = raft.server_metrics();
+        let server = server.borrow_watched();
+        let voters: Vec<u64> = server.membership_config.voter_ids().collect();
+        let mut members = server.membership_config.nodes();
+        let has_others = members.any(|(id, peer)| voters.contains(id) && self.own.as_str() != peer.name);
+        (!voters.is_empty()).then_some(!has_others)
     }
 
     fn other_members(&self, raft: &RaftCore) -> Vec<NodeName> {

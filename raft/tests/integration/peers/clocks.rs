@@ -1,19 +1,17 @@
 //! Clock skew: cluster time follows the majority, and writes continue regardless of the clocks.
 
-use std::time::Duration;
-
 use cluster_tests_kit::wait;
 use raft::{ClockVerdict, MetadataHandle};
 use raft_machine::queries;
 
-use crate::peers::cluster::{Cluster, LIMIT, create, soon, system_time};
+use crate::peers::cluster::{Cluster, LIMIT, create, system_time};
 
 const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1000;
 /// A replicated time this near to the machine's is right; debug builds on a busy machine are slow.
 const NEAR_MS: u64 = 60_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_stamps_nothing_with_it_and_lets_another_lead() {
+async fn a_leader_whose_clock_jumps_stamps_the_time_of_the_majority() {
     let cluster = Cluster::found().await;
     until_clocks(&cluster, ClockVerdict::Agrees).await;
     let leader = cluster.leader(0).await;
@@ -23,16 +21,13 @@ async fn a_leader_whose_clock_jumps_stamps_nothing_with_it_and_lets_another_lead
     for (round, jump) in [YEAR_MS, -YEAR_MS].into_iter().enumerate() {
         let wrong = cluster.leader(0).await;
         cluster.shift_clock(wrong, jump);
-        // Also what is written before leadership has moved.
         create(&session, &format!("at-once-{round}")).await;
         assert_near(&cluster.handle(other));
-        soon("another leader", async {
-            while cluster.leader(0).await == wrong {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        })
-        .await;
+        assert!(cluster.handle(wrong).clocks_agree());
+        let before = replicated(&cluster.handle(other));
+        until_later(&cluster, before).await;
         create(&session, &format!("later-{round}")).await;
+        until_stored_after(&cluster.handle(other), before).await;
         assert_near(&cluster.handle(other));
         cluster.shift_clock(wrong, 0);
     }
@@ -40,22 +35,23 @@ async fn a_leader_whose_clock_jumps_stamps_nothing_with_it_and_lets_another_lead
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_where_no_majority_of_clocks_agrees_writes_go_on_and_the_replicated_time_stands_still() {
+async fn slow_where_no_majority_of_clocks_agrees_time_neither_jumps_nor_stops() {
     let cluster = Cluster::found().await;
     until_clocks(&cluster, ClockVerdict::Agrees).await;
     let session = cluster.session(0).await;
     create(&session, "before").await;
     for number in 0..3 {
+        assert!(cluster.handle(number).clocks_agree());
+    }
+    for number in 0..3 {
         cluster.shift_clock(number, (i64::try_from(number).unwrap() + 1) * YEAR_MS);
     }
     until_clocks(&cluster, ClockVerdict::NoMajority).await;
-    // Written by then, it may still bear the time of before.
     create(&session, "at-first").await;
-    let stands = replicated(&cluster.handle(0));
-    for number in 0..20 {
-        create(&session, &format!("written-{number}")).await;
-    }
-    assert_eq!(replicated(&cluster.handle(0)), stands);
+    let before = replicated(&cluster.handle(0));
+    until_later(&cluster, before).await;
+    create(&session, "later").await;
+    until_stored_after(&cluster.handle(0), before).await;
     assert_near(&cluster.handle(0));
     cluster.assert_equal_states().await;
 }
@@ -64,6 +60,16 @@ async fn slow_where_no_majority_of_clocks_agrees_writes_go_on_and_the_replicated
 async fn until_clocks(cluster: &Cluster, verdict: ClockVerdict) {
     let agreed = || (0..3).all(|number| cluster.handle(number).clock_verdict() == verdict);
     wait::until_true("the expected clock verdict", LIMIT, agreed).await;
+}
+
+/// Waits until every node's agreed time has passed `time`.
+async fn until_later(cluster: &Cluster, time: u64) {
+    let is_later = || (0..3).all(|number| cluster.handle(number).agreed_time().0 > time + 200);
+    wait::until_true("agreed time to advance", LIMIT, is_later).await;
+}
+
+async fn until_stored_after(handle: &MetadataHandle, time: u64) {
+    wait::until_true("cluster time to advance", LIMIT, || replicated(handle) > time).await;
 }
 
 fn replicated(handle: &MetadataHandle) -> u64 {
