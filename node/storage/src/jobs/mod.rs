@@ -42,6 +42,7 @@ mod repair;
 mod replicate_buckets;
 mod report;
 mod report_usage;
+mod rewind_clock;
 mod rewrap;
 mod rotate_masters;
 mod runner;
@@ -329,6 +330,7 @@ impl Jobs {
             batch: Vec::new(),
         });
         jobs.spawn(fence_silent::FenceSilent::default());
+        jobs.spawn(rewind_clock::RewindClusterTime::default());
         jobs.spawn(keep_lock_clock::KeepLockClock);
         jobs.spawn(keep_session::KeepSession(lost));
         jobs.spawn(notify::Notify::default());

@@ -10,6 +10,7 @@ mod looping;
 mod notify;
 mod repairing;
 mod replicating;
+mod rewinding;
 mod rewrapping;
 mod running_job;
 mod scanned_rows;
