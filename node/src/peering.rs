@@ -52,7 +52,10 @@ impl Peers {
         );
         let (of_raft, incoming) = mpsc::channel(WAITING_STREAMS);
         let mut tasks = JoinSet::new();
+        let node = administrator.clone();
+        let agreed_time = move || node.service().ok().map(|service| service.metadata.agreed_now());
         let renewal = Renewal {
+            agreed_time: Arc::new(agreed_time),
             access: access.clone(),
             cluster: cluster.clone(),
         };

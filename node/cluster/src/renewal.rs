@@ -4,13 +4,14 @@
 //! if that name is a member of the cluster, and closes the stream.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use node_config::ClusterConfig;
 use node_config::tls::RENEWAL_PROTOCOL;
 use node_server::lifecycle::{AssembleError, chain};
 use node_server::peers::{PeerCall, PeerTls};
 use node_server::pki::{Authority, Existing, write_file};
+use raft_types::MillisUtc;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -31,9 +32,15 @@ const LONGEST_CERTIFICATE: u64 = 16 << 10;
 pub struct Renewal {
     pub access: BackendAccess,
     pub cluster: ClusterConfig,
+    /// Agreed time; `None` while the node is starting.
+    pub agreed_time: Arc<dyn Fn() -> Option<MillisUtc> + Send + Sync>,
 }
 
 impl Renewal {
+    fn since_epoch(&self) -> Duration {
+        (self.agreed_time)().map_or_else(raft_time::since_epoch, |time| Duration::from_millis(time.0))
+    }
+
     pub async fn serve(
         self,
         PeerCall {
@@ -48,7 +55,13 @@ impl Renewal {
             .as_ref()
             .filter(|key| key.exists() && self.access.members().contains(&stream.name));
         let renewed = key.map(|key| {
-            Authority::read(&self.cluster.tls.ca_file, key)?.renew(stream.name.clone(), &certificate, DAYS)
+            let authority = Authority::read(&self.cluster.tls.ca_file, key)?;
+            authority.renew_at(
+                stream.name.clone(),
+                &certificate,
+                DAYS,
+                UNIX_EPOCH + self.since_epoch(),
+            )
         });
         let renewed = renewed.transpose().inspect_err(
             |error| tracing::warn!(node = %stream.name, error = chain(error), "cannot renew a certificate"),
@@ -69,7 +82,7 @@ impl Renewal {
         loop {
             sleep(delay).await;
             delay = (2 * delay).min(LONGEST_DELAY);
-            if tls.expiry().own > raft_time::since_epoch().as_secs() + RENEW_WITHIN.as_secs() {
+            if tls.expiry().own > self.since_epoch().as_secs() + RENEW_WITHIN.as_secs() {
                 continue;
             }
             match self.renew(&tls).await {
@@ -84,6 +97,9 @@ impl Renewal {
 
     async fn renew(&self, tls: &PeerTls) -> Result<(), AssembleError> {
         let file = &self.cluster.tls.cert_file;
+        let current = CertificateDer::from_pem_file(file).ok();
+        let mut failure =
+            "no reachable node has the CA key; put it at `cluster.tls.ca_key_file` on one of them";
         for node in self.access.members() {
             let mut pem = String::new();
             let asked = async {
@@ -95,9 +111,16 @@ impl Renewal {
                     .read_to_string(&mut pem)
                     .await
             };
-            if !matches!(timeout(TIMEOUT, asked).await, Ok(Ok(_)))
-                || CertificateDer::from_pem_slice(pem.as_bytes()).is_err()
+            if !matches!(timeout(TIMEOUT, asked).await, Ok(Ok(_))) {
+                continue;
+            }
+            let Ok(renewed) = CertificateDer::from_pem_slice(pem.as_bytes()) else {
+                continue;
+            };
+            if let Some(current) = &current
+                && !Authority::supersedes(&renewed, current)?
             {
+                failure = "a new certificate would not last longer; check the nodes' clocks and the CA's expiry date";
                 continue;
             }
             // An unusable file would keep the node from starting, so the certificate is checked under another name.
@@ -110,6 +133,6 @@ impl Renewal {
             std::fs::rename(trial, file)?;
             return Ok(tls.reload()?);
         }
-        Err("no reachable node has the CA key; put it at `cluster.tls.ca_key_file` on one of them".into())
+        Err(failure.into())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::SystemTime;
 
 use node_config::tls::PEER_HOST;
 use node_config::tls::{TlsError, TlsFile, read_chain, read_key};
@@ -125,11 +126,24 @@ impl Authority {
         Ok((Zeroizing::new(key.serialize_pem()), key.subject_public_key_info()))
     }
 
-    /// A new certificate for the key of a node's certificate (DER), valid for `days` or as long as the authority.
+    /// A new certificate for the key of a node's certificate (DER), valid for `days` or as long as the authority. It
+    /// keeps the start date, so that it stays usable if the clock is ahead now.
     ///
     /// # Errors
     /// As for [`certify`](Self::certify).
     pub fn renew(&self, name: NodeName, certificate: &[u8], days: u32) -> Result<String, PkiError> {
+        self.renew_at(name, certificate, days, raft_time::wall())
+    }
+
+    /// Like [`renew`](Self::renew), as of `now`.
+    #[doc(hidden)]
+    pub fn renew_at(
+        &self,
+        name: NodeName,
+        certificate: &[u8],
+        days: u32,
+        now: SystemTime,
+    ) -> Result<String, PkiError> {
         let parsed = parse(certificate)?;
         let mut hosts = Vec::new();
         let mut addresses = Vec::new();
@@ -155,7 +169,7 @@ impl Authority {
                 addresses,
             },
             parsed.public_key().raw,
-            self.validity_for(days)?,
+            self.extended_validity(&parsed, days, now)?,
         )
     }
 
@@ -164,11 +178,29 @@ impl Authority {
     /// # Errors
     /// As for [`certify`](Self::certify).
     pub fn renew_admin(&self, name: AdminName, certificate: &[u8], days: u32) -> Result<String, PkiError> {
-        self.certify(
-            &Subject::Admin(name),
-            parse(certificate)?.public_key().raw,
-            self.validity_for(days)?,
-        )
+        let parsed = parse(certificate)?;
+        let validity = self.extended_validity(&parsed, days, raft_time::wall())?;
+        self.certify(&Subject::Admin(name), parsed.public_key().raw, validity)
+    }
+
+    /// Whether a renewed certificate ends later than the current one, or has another issuer. Both are in DER.
+    #[doc(hidden)]
+    pub fn supersedes(renewed: &[u8], current: &[u8]) -> Result<bool, PkiError> {
+        let renewed = parse(renewed)?;
+        let current = parse(current)?;
+        let ends_later = validity_of(&renewed)?.until > validity_of(&current)?.until;
+        Ok(ends_later || renewed.issuer().as_raw() != current.issuer().as_raw())
+    }
+
+    fn extended_validity(
+        &self,
+        old: &X509Certificate<'_>,
+        days: u32,
+        now: SystemTime,
+    ) -> Result<Validity, PkiError> {
+        let mut validity = self.validity_at(days, now)?;
+        validity.from = validity.from.min(validity_of(old)?.from);
+        Ok(validity)
     }
 
     /// From now for `days`, or for as long as the authority is valid.
@@ -176,7 +208,11 @@ impl Authority {
     /// # Errors
     /// The authority has expired.
     pub fn validity_for(&self, days: u32) -> Result<Validity, PkiError> {
-        let now = OffsetDateTime::from(raft_time::wall());
+        self.validity_at(days, raft_time::wall())
+    }
+
+    fn validity_at(&self, days: u32, now: SystemTime) -> Result<Validity, PkiError> {
+        let now = OffsetDateTime::from(now);
         self.is_valid_at(now)?;
         let mut validity = Validity::days(now, days)?;
         validity.until = validity.until.min(self.validity.until);

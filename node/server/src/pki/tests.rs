@@ -309,3 +309,29 @@ fn a_file_that_came_meanwhile_is_kept_and_what_a_crash_left_hinders_nobody() {
     assert_eq!(contents(folder.path()), BTreeSet::from([replaced]));
     assert_eq!(mode(&path), 0o640);
 }
+
+#[test]
+fn a_renewal_keeps_the_start_date_and_must_gain_something() {
+    let authority = || {
+        Authority::create("test", Validity::days(now(), 3650).unwrap())
+            .unwrap()
+            .0
+    };
+    let own = authority();
+    let validity = Validity::days(now(), 365).unwrap();
+    let issued = own.issue(&node("one"), validity).unwrap();
+    let current = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
+    let ahead = std::time::SystemTime::from(now() + time::Duration::days(300));
+    for (issuer, days, supersedes) in [(&own, 365, true), (&own, 1, false), (&authority(), 1, true)] {
+        let pem = issuer
+            .renew_at(NodeName::new("one").unwrap(), &current, days, ahead)
+            .unwrap();
+        let renewed = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let (_, parsed) = X509Certificate::from_der(&renewed).unwrap();
+        assert_eq!(
+            parsed.validity().not_before.timestamp(),
+            validity.from.unix_timestamp()
+        );
+        assert_eq!(Authority::supersedes(&renewed, &current).unwrap(), supersedes);
+    }
+}
