@@ -8,8 +8,9 @@ use api_admin::proto::{
 use node_common::audit;
 use node_storage::objects::UsableBucket;
 use node_storage::objects::alias::snapshot_alias;
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::history;
+use raft_types::MillisUtc;
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, HistoryChange, MAX_SNAPSHOTS, Schedule, SnapshotName, SnapshotRecord,
 };
@@ -58,7 +59,10 @@ pub(super) async fn create(
     admin: &Admin,
     request: CreateSnapshotRequest,
 ) -> Result<BucketSnapshot, Error> {
-    let (bucket, command) = service.query(move |tables| check_new(tables, &request)).await?;
+    let now = service.metadata.agreed_now();
+    let (bucket, command) = service
+        .query(move |tables| check_new(tables, &request, now))
+        .await?;
     let name = command.name.clone();
     execute(service, bucket.id, HistoryChange::CreateSnapshot(command)).await?;
     audit!(INFO, "admin.snapshot.create", %admin, bucket = %bucket.record.name, snapshot = %name, "admin created a snapshot");
@@ -72,6 +76,7 @@ pub(super) async fn create(
 fn check_new(
     tables: &View,
     request: &CreateSnapshotRequest,
+    now: MillisUtc,
 ) -> Result<(UsableBucket, CreateSnapshot), Error> {
     let name: SnapshotName = parse(&request.name)?;
     let stamp = PERIODS
@@ -110,9 +115,7 @@ fn check_new(
             "a bucket has at most {MAX_SNAPSHOTS} snapshots; delete one first"
         )));
     }
-    let expires = request
-        .lifetime_ms
-        .map(|millis| SystemClock.now().plus_millis(millis));
+    let expires = request.lifetime_ms.map(|millis| now.plus_millis(millis));
     Ok((
         bucket,
         CreateSnapshot {

@@ -7,7 +7,7 @@ use api_s3::documents::notification::NotificationRules;
 use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::{Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::{feed, queries};
 use raft_types::current::Feature;
 use raft_types::feed::{FeedChange, RETENTION};
@@ -52,7 +52,8 @@ impl Gateway {
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let bucket = gateway.listable(view.tables(), caller, request)?.bucket.id;
-                    Ok(needs_lease(view.tables(), bucket)?.then_some(bucket))
+                    let now = gateway.parts.metadata.agreed_now();
+                    Ok(needs_lease(view.tables(), bucket, now)?.then_some(bucket))
                 },
             )
             .await?;
@@ -173,7 +174,7 @@ impl Gateway {
 
 /// Whether the bucket's feed lease is missing or ends within `RETENTION`. Changes are recorded for readers only under
 /// a lease, so it must outlast a cursor issued now.
-fn needs_lease(tables: &View, bucket: BucketId) -> Result<bool, Error> {
+fn needs_lease(tables: &View, bucket: BucketId, now: MillisUtc) -> Result<bool, Error> {
     if !queries::has_feature(tables, Feature::Targets).map_err(state_fault)? {
         let level = Feature::Targets.since();
         let message =
@@ -181,5 +182,5 @@ fn needs_lease(tables: &View, bucket: BucketId) -> Result<bool, Error> {
         return Err(Error::refused(ErrorCode::NotImplemented, message));
     }
     let record = feed::record(tables, bucket).map_err(state_fault)?;
-    Ok(record.is_none_or(|record| record.leased_until < SystemClock.now().plus_millis(RETENTION)))
+    Ok(record.is_none_or(|record| record.leased_until < now.plus_millis(RETENTION)))
 }

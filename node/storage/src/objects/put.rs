@@ -7,7 +7,7 @@ use api_s3::port::{
     StoredObject, UnixMillis, VerifiedBody, WriteConditions,
 };
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
 use raft_types::current::{Command, Outcome};
@@ -319,7 +319,7 @@ impl Gateway {
         OrderStamp {
             incarnation: self.parts.incarnation,
             read_index,
-            time: SystemClock.now(),
+            time: self.parts.metadata.agreed_now(),
         }
     }
 }

@@ -187,6 +187,12 @@ impl Account {
         }
     }
 
+    /// The time that selects the billing month: agreed time, once the node has metadata.
+    fn now_ms(&self) -> u64 {
+        let agreed = self.metadata.get().map(Metadata::agreed_now);
+        agreed.unwrap_or_else(|| SystemClock.now()).0
+    }
+
     pub fn name(&self) -> &BackendName {
         &self.name
     }
@@ -216,7 +222,7 @@ impl Account {
             return true;
         }
         let settings = Arc::clone(&state.settings);
-        let months = state.months_at(SystemClock.now().0);
+        let months = state.months_at(self.now_ms());
         let uncovered: Vec<_> = months.filter(|month| !state.covers(*month, cost)).collect();
         drop(state);
         uncovered.into_iter().all(|month| match self.seen(month) {
@@ -244,7 +250,7 @@ impl Account {
         if settings.budgets.is_empty() {
             return BudgetLeft::UNLIMITED;
         }
-        let now = SystemClock.now().0;
+        let now = self.now_ms();
         let usage = self.cached_usage(&settings, now);
         let limits = settings.budgets.iter().map(|budget| budget.limit).filter(applies);
         BudgetLeft::of(limits, &(usage.committed + cost), &usage.period, now)
@@ -273,7 +279,7 @@ impl Account {
     /// Counts a request that the read cache has made unnecessary.
     pub(crate) fn note_saved(&self, cost: Counts) {
         let mut state = self.state.lock();
-        let month = *state.months_at(SystemClock.now().0).end();
+        let month = *state.months_at(self.now_ms()).end();
         let month = state.months.entry(month).or_default();
         month.saved = month.saved + cost;
     }
@@ -303,7 +309,7 @@ impl Account {
 
     /// The usage of the current month; see [`seen`](Self::seen).
     pub fn this_month(&self) -> Result<Option<UsageRecord>, Fault> {
-        let month = self.settings().billing.month_at(SystemClock.now().0);
+        let month = self.settings().billing.month_at(self.now_ms());
         Ok(self.seen(month)?.map(|(_, usage)| usage))
     }
 
@@ -356,7 +362,7 @@ impl Account {
             }
             state.flushed_at = Some(raft_time::monotonic());
             // A long download may still correct last month's totals.
-            let oldest = state.months_at(SystemClock.now().0).start().saturating_sub(1);
+            let oldest = state.months_at(self.now_ms()).start().saturating_sub(1);
             state
                 .months
                 .retain(|month, own| *month >= oldest || !own.is_settled());
@@ -503,7 +509,7 @@ fn spent<'a>(
 impl Meter for Account {
     fn charge(&self, cost: Counts, purpose: Purpose) -> BoxFuture<'_, Result<Months, Refusal>> {
         Box::pin(async move {
-            let months = self.state.lock().months_at(SystemClock.now().0);
+            let months = self.state.lock().months_at(self.now_ms());
             for month in months.clone() {
                 if !self.state.lock().try_spend(month, purpose, cost)
                     && let Err(refusal) = Box::pin(self.spend_slowly(month, purpose, cost)).await

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_s3::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
-use raft::{Clock, ExecuteError, SystemClock};
+use raft::ExecuteError;
 use raft_types::commands::{AddUsage, UsageEntry};
 use raft_types::current::{Command, Outcome};
 use raft_types::limits::USAGE_ENTRIES;
@@ -116,7 +116,7 @@ impl ClientUsage {
                 });
             }
         }
-        let month = Billing::default().month_at(SystemClock.now().0);
+        let month = Billing::default().month_at(metadata.agreed_now().0);
         while !entries.is_empty() {
             let batch = entries.split_off(entries.len().saturating_sub(USAGE_ENTRIES));
             let error = match metadata
