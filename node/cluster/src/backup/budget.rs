@@ -7,7 +7,7 @@ use node_backend::meter::cost;
 use raft_machine::Fault;
 
 use super::position::Position;
-use super::shipper::{Shipper, now_ms};
+use super::shipper::Shipper;
 
 const DAY_MS: u64 = 86_400_000;
 /// Unused allowance is saved for this long, so that occasional changes do not wait.
@@ -19,7 +19,7 @@ impl Shipper {
     /// The mean time between files that the tightest budget allows, in milliseconds.
     pub(super) fn spacing(&self) -> Result<u64, Fault> {
         let share = self.backends.policy().maintenance.housekeeping_share;
-        let now = now_ms();
+        let now = self.now_ms();
         let mut longest = 0;
         for target in self.targets()?.iter().take(self.copies()) {
             let account = self.backends.usage().account(target.backend.name());

@@ -70,6 +70,10 @@ pub struct Position {
     /// Whether there are snapshots from before `since_ms`, which damaged or missing files cut off.
     #[prost(bool, tag = "18")]
     pub has_gap: bool,
+    /// The log index of the last rewind of cluster time that the snapshot includes. A later one needs a new snapshot,
+    /// because a replay up to a time stops at the first entry from the future.
+    #[prost(uint64, tag = "40")]
+    pub(crate) rewind_index: u64,
 }
 
 impl Position {

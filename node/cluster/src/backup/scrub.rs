@@ -18,7 +18,7 @@ use raft_time::Age as _;
 use super::archive::{self, CopyFault, FileCopy, Kind, Name};
 use super::open::Continuation;
 use super::position::Position;
-use super::shipper::{Shipper, now_ms};
+use super::shipper::Shipper;
 
 /// The time between passes over all backends.
 pub(super) const INTERVAL_MS: u64 = 86_400_000;
@@ -111,7 +111,7 @@ impl Shipper {
             }
         }
         if scrub.is_finished() && scrub.extent == Extent::All {
-            position.scrubbed_ms = now_ms();
+            position.scrubbed_ms = self.now_ms();
             let problem = (scrub.unread > 0).then(|| {
                 format!(
                     "{} files of the newest metadata backup could not be read back; check the backends and \

@@ -17,7 +17,7 @@ use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::{Backups, LocalNodeStatus, next_tick};
 use node_storage::replicas::Backends;
 use prost::Message;
-use raft::{Clock, LogSegment, SystemClock, View};
+use raft::{LogSegment, View};
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
 use raft_types::BackendId;
@@ -100,11 +100,21 @@ impl Shipper {
         }
     }
 
+    pub(super) fn now_ms(&self) -> u64 {
+        self.backup.metadata.agreed_now().0
+    }
+
+    /// The log index of the latest rewind of cluster time, or 0.
+    fn rewind_index(&self) -> Result<u64, Fault> {
+        let rewind = queries::clock_rewind(&self.backup.metadata.local())?;
+        Ok(rewind.map_or(0, |rewind| rewind.position.index))
+    }
+
     fn report(&self, changed: Option<Instant>) -> Result<(), Fault> {
         let position = Position::read(&self.backup.metadata.local())?;
         metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
-        let wait = Duration::from_millis(position.affordable_ms.saturating_sub(now_ms()));
-        let is_far_behind = !wait.is_zero()
+        let wait = Duration::from_millis(position.affordable_ms.saturating_sub(self.now_ms()));
+        let is_far_behind = !position.is_affordable(self.now_ms())
             && changed.is_some_and(|changed| {
                 changed.age() + wait > self.config.log_interval.max(15 * LONGEST_DELAY)
             });
@@ -150,8 +160,9 @@ impl Shipper {
         let has_waited = tail
             .changed
             .is_some_and(|changed| changed.age() >= self.config.log_interval);
-        let is_due =
-            (has_waited && position.is_affordable(now_ms())) || tail.is_full() || tail.is_long(&self.log);
+        let is_due = (has_waited && position.is_affordable(self.now_ms()))
+            || tail.is_full()
+            || tail.is_long(&self.log);
         if !is_continuous {
             tail.changed.get_or_insert_with(raft_time::monotonic);
         } else if is_due {
@@ -163,7 +174,8 @@ impl Shipper {
             position.save(metadata).await?;
         }
 
-        let age = Duration::from_millis(now_ms().saturating_sub(position.snapshot_ms));
+        // A date in the future comes from a wrong clock, and must not postpone the next snapshot.
+        let age = Duration::from_millis(self.now_ms().abs_diff(position.snapshot_ms));
         let is_outgrown =
             age >= self.config.interval || position.log_bytes > position.snapshot_bytes.max(LONG_LOG);
         if !progress.has_retried {
@@ -177,9 +189,10 @@ impl Shipper {
         if is_requested {
             position.scrubbed_ms = 0;
         } else if position.next == 0 {
-            position.scrubbed_ms = now_ms();
+            position.scrubbed_ms = self.now_ms();
         }
         if !is_continuous
+            || position.rewind_index != self.rewind_index()?
             || can_improve
             || progress.needs_snapshot
             || is_requested
@@ -274,7 +287,7 @@ impl Shipper {
         position.log_bytes += sealed.len() as u64;
         self.put(name, sealed.into(), position).await?;
         position.next = segment.end();
-        position.charge(self.spacing()?, now_ms());
+        position.charge(self.spacing()?, self.now_ms());
         Ok(())
     }
 
@@ -320,6 +333,7 @@ impl Shipper {
         if self.targets()?.is_empty() {
             return Err(NO_TARGET.into());
         }
+        let rewind_index = self.rewind_index()?;
         let mut stream = self.backup.unregistered().await?;
         // Read after the copy, so that nothing in the snapshot is later than its name says.
         let about = stream.about().clone();
@@ -334,8 +348,9 @@ impl Shipper {
         let mut position = Position {
             incarnation: name.incarnation,
             next: about.index + 1,
-            snapshot_ms: now_ms(),
+            snapshot_ms: self.now_ms(),
             snapshot_bytes: about.bytes,
+            rewind_index,
             ..Default::default()
         };
         let mut file = BytesMut::new();
@@ -389,8 +404,4 @@ impl Backups for Shipper {
         // The next step meets the same failure, and reports it.
         flush.map(drop).boxed()
     }
-}
-
-pub(super) fn now_ms() -> u64 {
-    SystemClock.now().0
 }

@@ -17,7 +17,7 @@ use raft_types::records::BackendState;
 use super::archive::{self, CopyFault, FileCopy, Name};
 use super::position::{JOB, Position};
 use super::scrub::{self, Copies, Extent, Scrub};
-use super::shipper::{Progress, Shipper, now_ms};
+use super::shipper::{Progress, Shipper};
 
 /// Files are moved for this long at a time, because the log waits meanwhile.
 const MOVE_SLICE: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ impl Shipper {
         let is_first = !std::mem::replace(&mut progress.has_surveyed, true);
         // A copy on a backend that is still being attached would look missing.
         let is_all_reachable = reachable.len() == self.active()?.len();
-        let unscrubbed_for = now_ms().abs_diff(position.scrubbed_ms);
+        let unscrubbed_for = self.now_ms().abs_diff(position.scrubbed_ms);
         let patience = if is_all_reachable { 0 } else { INTERVAL_MS };
         let extent = if progress.scrub.is_some() {
             None
@@ -74,7 +74,7 @@ impl Shipper {
         if RestoreFloor::read(&metadata.local())?.time_ms == 0 {
             // Nothing is known of earlier deletions.
             let floor = RestoreFloor {
-                time_ms: now_ms(),
+                time_ms: self.now_ms(),
                 reason: String::new(),
             };
             metadata.execute(floor.command(&metadata.local())?).await?;
@@ -141,7 +141,7 @@ impl Shipper {
         progress.rescued.clear();
         self.write_head(&position, true).await;
         position.surveyed = reachable;
-        position.surveyed_ms = now_ms();
+        position.surveyed_ms = self.now_ms();
         position.save(metadata).await
     }
 

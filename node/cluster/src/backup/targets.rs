@@ -17,7 +17,7 @@ use raft_types::{BackendId, BackendName};
 
 use super::archive::{self, Kind, Name};
 use super::position::Position;
-use super::shipper::{Shipper, now_ms};
+use super::shipper::Shipper;
 
 pub(super) const NO_TARGET: &str = "no backend is active and reachable";
 
@@ -175,7 +175,7 @@ impl Shipper {
     pub(super) async fn put(&self, name: Name, bytes: Bytes, position: &mut Position) -> Result<(), Error> {
         let holders = self.put_copies(name, bytes).await?;
         position.is_short |= holders.len() < self.wanted()?;
-        position.written_ms = now_ms();
+        position.written_ms = self.now_ms();
         for BackendId(holder) in holders {
             if !position.holders.contains(&holder) {
                 // The log is of no use there without its snapshot.
