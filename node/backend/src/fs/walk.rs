@@ -92,6 +92,9 @@ impl Walk<'_> {
         self.entries.extend(packed);
         self.entries[first..].sort_by(|left, right| left.key.cmp(&right.key));
         self.entries.truncate(self.enough);
+        if !self.is_done() {
+            self.lister.forget(prefix);
+        }
         Ok(())
     }
 

@@ -24,7 +24,15 @@ const SYNC_FAILED: Mode = Mode::SVTX;
 pub(super) struct Pack {
     pub(super) file: OwnedFd,
     pub(super) size: u64,
+    pub(super) stamp: Stamp,
     mode: Mode,
+}
+
+/// A pack's state when it was opened. It can miss a delete within one tick of the file system's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Stamp {
+    size: u64,
+    modified_nanos: i128,
 }
 
 #[derive(Clone, Copy)]
@@ -59,8 +67,15 @@ impl Pack {
         let stat = rustix::fs::fstat(&file).map_err(Failure::changing("stat a pack"))?;
         let size = stat.st_size.unsigned_abs();
         let mode = Mode::from_raw_mode(stat.st_mode);
+        let modified_nanos = i128::from(stat.st_mtime) * 1_000_000_000 + i128::from(stat.st_mtime_nsec);
+        let stamp = Stamp { size, modified_nanos };
         // The previous holder of the lock may have removed the pack.
-        Ok((stat.st_nlink > 0).then_some(Self { file, size, mode }))
+        Ok((stat.st_nlink > 0).then_some(Self {
+            file,
+            size,
+            stamp,
+            mode,
+        }))
     }
 
     pub(super) fn write(&self, mut offset: u64, mut bytes: &[u8]) -> Result<(), Failure> {

@@ -356,3 +356,23 @@ async fn a_1_kib_replica_takes_under_1_2_kib() {
     let each = disk.allocated() as usize / 500;
     assert!((KIB..KIB * 12 / 10).contains(&each), "{each} bytes");
 }
+
+#[tokio::test]
+async fn later_pages_reread_only_changed_packs() {
+    let disk = Disk::new().await;
+    disk.fill(0..6).await;
+    let mut request = ListRequest::first(Listing::Objects, KeyPrefix::root());
+    request.limit = 2;
+    let first = disk.backend.list(&request).await.unwrap();
+    let request = request.after(first.next.unwrap());
+
+    // Only a read of the pack can notice this.
+    let pack = disk.open_pack();
+    let before = pack.metadata().unwrap();
+    pack.write_all_at(&vec![0; before.len() as usize], 0).unwrap();
+    pack.set_modified(before.modified().unwrap()).unwrap();
+    assert_eq!(disk.backend.list(&request).await.unwrap().entries.len(), 2);
+
+    pack.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(disk.backend.list(&request).await.unwrap().entries.is_empty());
+}
