@@ -56,7 +56,7 @@ impl Job for Scrub {
         });
         let pass = shared.begin_pass(JobId::Scrub, None);
         loop {
-            let mut blobs = shared.blobs_after(progress.after(), settings.batch_size).await?;
+            let mut blobs = next_batch(shared, &progress, settings.batch_size).await?;
             blobs.retain(|(blob, _)| end.is_none_or(|end| position(*blob) <= end));
             for (blob, record) in &blobs {
                 if *turn.stopped.borrow() || !shared.may_run(JobId::Scrub) {
@@ -85,6 +85,23 @@ impl Job for Scrub {
         }
         progress.save(shared, JobId::Scrub).await
     }
+}
+
+/// A requested run fills its batch from the start of the table, up to the blob after which it began.
+async fn next_batch(
+    shared: &Shared,
+    progress: &Progress,
+    size: usize,
+) -> Result<Vec<(BlobId, BlobRecord)>, JobError> {
+    let mut blobs = shared.blobs_after(progress.after(), size).await?;
+    if let Some(start) = progress.after()
+        && progress.requested
+        && blobs.len() < size
+    {
+        let wrapped = shared.blobs_after(None, size - blobs.len()).await?;
+        blobs.extend(wrapped.into_iter().filter(|(blob, _)| *blob <= start));
+    }
+    Ok(blobs)
 }
 
 fn position(blob: BlobId) -> u128 {

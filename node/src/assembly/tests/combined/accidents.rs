@@ -155,7 +155,7 @@ fn scrub_all(world: &mut World) {
     world.settle();
 }
 
-/// The first run may begin in the middle of the table.
+/// Checks two batches.
 pub(super) fn run_scrub(world: &mut World) {
     for _ in 0..2 {
         world.admin("jobs run scrub");

@@ -159,3 +159,24 @@ async fn scrubbing_reports_the_suspects_that_it_skips() {
     world.jobs.repair().await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_requested_scrub_wraps_around_once() {
+    let world = world(1, 1).await;
+    put_many(&world, 5).await;
+    let job = RunningJob::start(&world, Scrub);
+    for (batch_size, total) in [(3, 3), (3, 6), (100, 11)] {
+        world.change_policy(|policy| {
+            policy.maintenance.scrub.interval = None;
+            policy.maintenance.scrub.batch_size = batch_size;
+        });
+        maintenance::run(&world, JobId::Scrub).await;
+        until("the report", || async {
+            let items = world.jobs.shown(JobId::Scrub).items;
+            (items == total).then_some(()).ok_or(items.to_string())
+        })
+        .await;
+    }
+    job.stop().await;
+    world.finish().await;
+}
