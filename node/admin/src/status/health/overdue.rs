@@ -101,9 +101,9 @@ impl Findings<'_> {
                 && row.is_some_and(|(_, row)| row.state == BackendState::Removed || row.is_to_be_removed())
             {
                 self.problems.push(format!(
-                    "the removal of disk {name} is unfinished; run `holdfast admin cluster nodes retire {owner}` to its end or, \
-                     to keep the machine, delete the disk from the settings once it is removed"
-));
+                    "the removal of disk {name} of {owner} is unfinished; run `holdfast admin backends disks remove \
+                     {name}` to its end, or repeat the command that began the removal"
+                ));
             } else if let Some(owner) = backend.node()
                 && row.is_none_or(|(_, row)| row.state != BackendState::Removed)
                 && self.facts.nodes.iter().all(|(_, node)| node.name != *owner)
