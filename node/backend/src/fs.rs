@@ -51,6 +51,8 @@ use crate::port::{Backend, Evidence, GetOptions, Head, PutMode, PutOptions, Repl
 use crate::space::Reserve;
 use failure::Failure;
 use headroom::Headroom;
+#[doc(hidden)]
+pub use pack::pack_of;
 use pack::{Address, Appender, Lister};
 use place::Place;
 use read::{Content, Found};

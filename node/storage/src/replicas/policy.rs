@@ -65,7 +65,15 @@ impl StoragePolicy {
             .any(|listed| listed.domain.as_deref() == Some(ListedBackend::OFFSITE) && listed.name == *name)
     }
 
-    pub(super) fn is_local(&self, name: &BackendName) -> bool {
+    /// Whether the backend is a disk that one node owns.
+    #[doc(hidden)]
+    pub fn is_node_disk(&self, name: &BackendName) -> bool {
+        self.backends
+            .iter()
+            .any(|listed| listed.node.is_some() && listed.name == *name)
+    }
+
+    pub(crate) fn is_local(&self, name: &BackendName) -> bool {
         self.backends
             .iter()
             .any(|listed| listed.is_local && listed.name == *name)

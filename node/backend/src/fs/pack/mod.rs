@@ -17,6 +17,7 @@ mod tests;
 
 pub(super) use append::Appender;
 pub(super) use erase::{delete, remove_if_empty};
+pub use format::pack_of;
 pub(super) use format::{Address, MAX_BODY, pack_number};
 pub(super) use list::Lister;
 pub(super) use lookup::{read, read_cached, read_indexed};

@@ -19,6 +19,7 @@ mod safety_stop;
 mod scan;
 mod slots;
 mod stripes;
+mod suspect_files;
 mod task;
 mod tiers;
 mod transfer;

@@ -1,14 +1,15 @@
-//! Repair safety stop ("mass suspicion" in the pause reason and the metric): too many suspect replicas pause
+//! Repair safety stop ("mass suspicion" in the pause reason and the metric): too many suspect files pause
 //! `repair` and `replicate` until an operator resumes `repair`.
 
 use bytes::Bytes;
 use node_common::names;
-use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
+use node_planner::repair::SUSPICION_WINDOW_MILLIS;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::{BlobId, MillisUtc};
 
-use crate::jobs::{JobError, JobId, Pass, Shared, now};
+use super::suspect_files::{CLOCK_SLACK_MILLIS, SuspectFiles, files_of};
+use crate::jobs::{JobError, JobId, Pass, Shared};
 
 pub(super) const ADVICE: &str = "mass suspicion: too many copies were reported missing or damaged within an hour; check the \
                       nodes and backends, then run `holdfast admin jobs resume repair`";
@@ -20,7 +21,7 @@ const RAISED: &[u8] = b"alarm";
 /// Counts the suspects that this leader sees.
 #[derive(Debug, Default)]
 pub(super) struct SafetyStop {
-    suspicions: Suspicions,
+    files: SuspectFiles,
     is_raised: bool,
 }
 
@@ -38,29 +39,39 @@ impl SafetyStop {
         Ok(())
     }
 
-    /// Counts work rows of suspects before they are mended, and pauses the job if there are too many.
+    /// Counts the files of suspects before they are mended, and pauses the job if there are too many.
     pub(super) async fn observe(
         &mut self,
         shared: &Shared,
         rows: &[(MillisUtc, BlobId)],
         pass: &Pass,
     ) -> Result<(), JobError> {
+        let files = if rows.is_empty() {
+            Vec::new()
+        } else {
+            let shared = shared.clone();
+            let rows = rows.to_vec();
+            tokio::task::spawn_blocking(move || files_of(&shared, &rows)).await??
+        };
+        let now = shared.metadata.agreed_now();
         let record = shared.job_record(JobId::Repair)?;
         let mut cursor = record.cursor;
         if cursor == RAISED && !record.paused {
             // The problem that the operator has acknowledged keeps producing suspects for a while; they must not
             // raise a second alarm.
-            cursor = Bytes::copy_from_slice(&(now().0 + SUSPICION_WINDOW_MILLIS).to_be_bytes());
+            cursor = Bytes::copy_from_slice(&(now.0 + SUSPICION_WINDOW_MILLIS).to_be_bytes());
             shared
                 .save_cursor(JobId::Repair, RAISED.into(), cursor.clone())
                 .await?;
         }
-        let accepted = cursor.as_ref().try_into().map_or(0, u64::from_be_bytes);
-        let since = now().0.saturating_sub(SUSPICION_WINDOW_MILLIS).max(accepted);
-        self.suspicions.observe(rows, MillisUtc(since));
-        let suspects = self.suspicions.count();
+        let since = now
+            .0
+            .saturating_sub(SUSPICION_WINDOW_MILLIS)
+            .max(accepted_until(&cursor, now));
+        let suspicions = self.files.observe(files, MillisUtc(since), now);
+        let suspects = suspicions.count();
         let replicas = replicas(shared)?;
-        let was_raised = std::mem::replace(&mut self.is_raised, self.suspicions.are_mass(replicas));
+        let was_raised = std::mem::replace(&mut self.is_raised, suspicions.are_mass(replicas));
         if !self.is_raised {
             return Ok(());
         }
@@ -81,11 +92,23 @@ impl SafetyStop {
 /// Keeps the suspects of the next minute from raising the alarm, because their cause is known.
 pub(in crate::jobs) async fn expect_suspects(shared: &Shared) -> Result<(), JobError> {
     let cursor = shared.job_record(JobId::Repair)?.cursor;
-    let until = Bytes::copy_from_slice(&(now().0 + 60_000).to_be_bytes());
-    if cursor != RAISED && cursor < until {
+    let now = shared.metadata.agreed_now();
+    let until = now.0 + 60_000;
+    if cursor != RAISED && accepted_until(&cursor, now) < until {
+        let until = Bytes::copy_from_slice(&until.to_be_bytes());
         shared.save_cursor(JobId::Repair, cursor, until).await?;
     }
     Ok(())
+}
+
+/// The time in a cursor, or 0. A time more than one window ahead came from a wrong clock.
+fn accepted_until(cursor: &[u8], now: MillisUtc) -> u64 {
+    let until = cursor.try_into().map_or(0, u64::from_be_bytes);
+    if until > now.0 + SUSPICION_WINDOW_MILLIS + CLOCK_SLACK_MILLIS {
+        0
+    } else {
+        until
+    }
 }
 
 /// Whether `repair` is paused by the alarm, as opposed to an operator.

@@ -114,6 +114,16 @@ fn on_reads(world: &World, blob: BlobId, backend: usize, fault: Fault) -> RuleId
     })
 }
 
+/// Makes every backend a disk of this node.
+fn own_disks(world: &World) {
+    world.change_policy(|policy| {
+        for listed in &mut policy.backends {
+            listed.node = Some("own".parse().unwrap());
+            listed.is_local = true;
+        }
+    });
+}
+
 fn set_factor(world: &World, factor: u32) {
     world.change_policy(|policy| {
         policy.replication.factor = factor;

@@ -180,3 +180,34 @@ async fn a_requested_scrub_wraps_around_once() {
     job.stop().await;
     world.finish().await;
 }
+
+#[tokio::test]
+async fn the_suspects_of_one_pack_do_not_pause_repair() {
+    let world = world(2, 2).await;
+    own_disks(&world);
+    for blob in put_many(&world, 33).await {
+        suspect(&world, blob, 0).await;
+    }
+    world.jobs.repair().await;
+    assert!(!job_record(&world, JobId::Repair).paused);
+    assert!(world.rows().work.is_empty());
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_acceptance_from_a_wrong_clock_is_ignored() {
+    let world = world(2, 2).await;
+    let future = Bytes::copy_from_slice(&u64::MAX.to_be_bytes());
+    let saved = world
+        .jobs
+        .shared
+        .save_cursor(JobId::Repair, Bytes::new(), future)
+        .await;
+    assert!(saved.unwrap());
+    for blob in put_many(&world, 33).await {
+        suspect(&world, blob, 0).await;
+    }
+    world.jobs.repair().await;
+    assert!(job_record(&world, JobId::Repair).paused);
+    world.shutdown().await;
+}
