@@ -57,6 +57,8 @@ impl Job for ProbeBackends {
 pub(super) struct FollowHints {
     overview: Option<Overview>,
     silence: SilenceDetector,
+    /// The backends that each session could use at the last step. A node that returns adds its disks.
+    usable: BTreeSet<(SessionId, BackendId)>,
 }
 
 impl Job for FollowHints {
@@ -74,6 +76,12 @@ impl Job for FollowHints {
             let silent = self.silence.observe(&overview.members, raft_time::monotonic());
             mark_silent(shared, &silent)?;
             let reports = overview.reports;
+            let usable = usable_backends(&reports);
+            let returned: BTreeSet<BackendId> = usable.difference(&self.usable).map(|(_, id)| *id).collect();
+            self.usable = usable;
+            for id in returned {
+                shared.backends.probe_returned(id);
+            }
             let recent = reports.iter().filter(|report| report.age < HINT_KEPT);
             let nodes: Vec<_> = recent
                 .map(|report| NodeReport::decode(report.content.clone()).about)
@@ -120,6 +128,16 @@ fn mark_silent(shared: &Shared, nodes: &[NodeId]) -> Result<(), JobError> {
     }
     shared.backends.set_silent_nodes(&names, raft_time::monotonic());
     Ok(())
+}
+
+fn usable_backends(reports: &[Report]) -> BTreeSet<(SessionId, BackendId)> {
+    let mut usable = BTreeSet::new();
+    for report in reports.iter().filter(|report| report.age < SILENT_AFTER) {
+        let content = NodeReport::decode(report.content.clone());
+        let backends = content.identified.iter().filter(|id| content.can_use(**id));
+        usable.extend(backends.map(|id| (report.session, *id)));
+    }
+    usable
 }
 
 fn failing_elsewhere(reports: Vec<Report>, own: SessionId) -> BTreeSet<BackendId> {

@@ -19,6 +19,7 @@ use raft_types::{BackendName, MillisUtc};
 use super::capacity::Capacity;
 use super::connections::ConnectionShares;
 use super::demand::Demands;
+use super::doubts::Probe;
 use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
 use super::quotas::Quotas;
@@ -48,6 +49,7 @@ pub struct AttachedBackend {
     pub(super) was_denied: AtomicBool,
     /// Whether a spent budget prevented the identity check at attachment. The guard checks before the first request.
     pub(super) is_check_deferred: bool,
+    pub(super) latest_probe: Mutex<Option<Probe>>,
     pub(super) retries: RetryBudget,
     pub(super) response_times: ResponseTimes,
     pub(crate) condition: DiskCondition,
@@ -73,6 +75,7 @@ impl AttachedBackend {
             is_cut_off: AtomicBool::new(false),
             was_denied: AtomicBool::new(false),
             is_check_deferred: false,
+            latest_probe: Mutex::default(),
             retries: RetryBudget::default(),
             response_times: ResponseTimes::default(),
             condition: DiskCondition::default(),

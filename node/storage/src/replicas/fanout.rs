@@ -247,6 +247,7 @@ impl<'a> FanOut<'a> {
         if !self.can_replay() || self.holders.len() > self.route.factor() {
             return;
         }
+        self.route.widen(&self.holders).await;
         let mut verified = self.holders.clone();
         verified.retain(|id| self.is_verified(*id));
         let Some(spare) = self.route.spare_for_avoided(&self.holders, &verified) else {
@@ -288,7 +289,7 @@ impl<'a> FanOut<'a> {
                     && self.route.is_disk(backend)
                 {
                     replay.fall_back_to(put);
-                    if !self.route.accepts(&self.holders) {
+                    if !self.route.accepts(&self.holders) || self.route.can_widen(&self.holders) {
                         Box::pin(self.replenish()).await?;
                         self.start_puts();
                     }
@@ -335,6 +336,7 @@ impl<'a> FanOut<'a> {
     /// attempts to acknowledge the write.
     async fn replenish(&mut self) -> Result<(), WriteError> {
         let mut refusal = None;
+        self.route.widen(&self.holders).await;
         while self.holders.len() < self.route.factor() && self.can_replay() {
             let Some(backend) = self.route.next_or_retry(&self.holders).await else {
                 break;
@@ -352,6 +354,7 @@ impl<'a> FanOut<'a> {
                 Err(error) if error.is_of_the_backend() => {
                     self.route.exclude(id);
                     refusal = Some(error);
+                    self.route.widen(&self.holders).await;
                 }
                 Err(error) => return Err(error.into()),
             }

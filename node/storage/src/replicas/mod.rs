@@ -21,6 +21,7 @@ mod condition;
 mod connections;
 mod demand;
 mod destination;
+mod doubts;
 mod epoch;
 mod fanout;
 mod hedge;

@@ -1,5 +1,8 @@
 //! Selects the backends for one body's replicas and decides when enough replicas are written.
 
+mod widen;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use node_backend::backoff;
@@ -75,6 +78,8 @@ pub struct Route {
     pub(crate) is_limited_by_size: bool,
     /// Whether a candidate is a slow disk or on a silent node.
     has_avoided: bool,
+    /// The doubted disks that this write has probed, and whether each passed.
+    probed: BTreeMap<BackendId, bool>,
     bytes: u64,
     /// Stored size of the largest blob so far, so that a small final blob is placed on the same backends as the others.
     longest_put: u64,
@@ -205,6 +210,7 @@ impl Route {
             has_offsite_copy,
             is_limited_by_size: size_prevents(replication.factor as usize),
             has_avoided: false,
+            probed: BTreeMap::new(),
             bytes,
             longest_put: 0,
             to_come: 0,
@@ -314,8 +320,9 @@ impl Route {
 
     /// Updates the snapshot with the disks that are avoided now.
     fn doubt_avoided(&mut self) {
-        for candidate in &mut self.candidates {
-            if self.backends.is_avoided(candidate.backend) {
+        for index in 0..self.candidates.len() {
+            if self.is_avoided(self.candidates[index].backend) {
+                let candidate = &mut self.candidates[index];
                 self.has_avoided = true;
                 candidate.availability = candidate.availability.max(Availability::Doubted);
             }
@@ -394,7 +401,7 @@ impl Route {
 
     /// Whether a backend is a slow disk, or the disk of a silent node.
     pub(super) fn is_avoided(&self, id: BackendId) -> bool {
-        self.backends.is_avoided(id)
+        self.backends.is_avoided(id) && !self.is_cleared(id)
     }
 
     /// A spare backend that would complete a quorum which now depends on an avoided disk.

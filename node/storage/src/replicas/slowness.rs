@@ -57,6 +57,11 @@ impl DiskCondition {
         *self.fault.lock() = fault.map(|fault| (fault, Instant::now()));
     }
 
+    /// Whether requests wait for the disk instead of failing.
+    pub(super) fn is_stalling(&self) -> bool {
+        matches!(*self.fault.lock(), Some((DiskFault::Slow | DiskFault::Hung, _)))
+    }
+
     pub(super) fn was_unreachable_after(&self, time: Instant) -> bool {
         matches!(*self.fault.lock(), Some((DiskFault::Unreachable, found)) if found > time)
     }

@@ -1,5 +1,6 @@
 //! Writes to several backends: replica placement, when a write is acknowledged, and backend failures.
 
+mod doubted;
 mod failing;
 mod placing;
 mod running_on;

@@ -29,7 +29,10 @@ async fn silent_disk_is_avoided_until_its_node_responds() {
 async fn silent_disk_is_used_if_needed() {
     let world = world(2, 2, 2).await;
     silence(&world, Instant::now());
+    // It also fails its probe.
+    world.backends[0].script.on(Operation::Get, When::Always, REFUSED);
     assert_eq!(store(&world, "k", SMALL).await, [1, 0]);
+    world.backends[0].script.end_all();
     world.finish().await;
 }
 
