@@ -1,23 +1,37 @@
-//! After a rollback or a repair of the metadata, finds the replicas that this node's disks have lost.
+//! Finds the replicas that this node's disks have lost: on request, and after a rollback or a repair of the metadata.
+//! Each disk has its own task, so an unusable one does not block the others.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use node_backend::Class;
-use raft_machine::queries;
-use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
-use raft_types::{BackendId, BlobId};
+use node_backend::identity::Verdict;
+use parking_lot::Mutex;
+use raft_machine::{Fault, queries};
+use raft_types::records::{BackendRecord, BackendState, BlobRecord, Replica, ReplicaState};
+use raft_types::{BackendId, BackendName, BlobId};
+use tokio::time::{Instant, sleep};
 
+use super::per_backend::PerBackend;
+use super::recheck_requests::Requests;
 use super::repair::{expect_suspects, file_of};
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared, next_tick};
 use crate::replicas::Suspicion;
 
 const PAGE: usize = 256;
+const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Starts over after a restart.
+/// How often a requested scan saves its position.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+
 #[derive(Default)]
 pub(super) struct RecheckDisks {
-    after: Option<BlobId>,
+    tasks: PerBackend,
+    /// The disks that were checked since the rollback. That check starts over after a restart.
+    checked: Arc<Mutex<BTreeSet<BackendId>>>,
 }
 
 impl Job for RecheckDisks {
@@ -25,66 +39,186 @@ impl Job for RecheckDisks {
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, _: &Shared) {
-        next_tick(Duration::from_secs(1)).await;
+        next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
-        let handle = shared.metadata.handle();
-        while handle.must_recheck_disks() && !*stopped.borrow() {
-            let disks = own_disks(shared).await?;
-            let blobs = shared.blobs_after(self.after, PAGE).await?;
-            let mut lost = Vec::new();
-            for (blob, record) in &blobs {
-                for replica in record
-                    .replicas
-                    .iter()
-                    .filter(|replica| disks.contains(&replica.backend))
-                {
-                    if is_lost(shared, *blob, record, replica).await? {
-                        lost.push(Suspicion {
-                            blob: *blob,
-                            address: replica.address(),
-                        });
-                    }
-                }
-            }
-            if !lost.is_empty() {
-                expect_suspects(shared).await?;
-                futures_util::future::try_join_all(
-                    lost.into_iter().map(|suspicion| shared.report(suspicion)),
-                )
-                .await?;
-            }
-            self.after = blobs.last().filter(|_| !disks.is_empty()).map(|(blob, _)| *blob);
-            if self.after.is_none() {
-                handle.note_disks_rechecked();
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        if shared.metadata.handle().must_recheck_disks() {
+            self.end_rollback_check(shared).await?;
+        }
+        for (disk, row) in own_disks(shared)? {
+            let check = DiskCheck {
+                shared: shared.clone(),
+                disk,
+                name: row.name,
+                checked: Arc::clone(&self.checked),
+                after_rollback: None,
+            };
+            if check.due()?.is_some() {
+                self.tasks.start(disk, check.run());
             }
         }
         Ok(())
     }
 }
 
-/// Fails while one of them cannot be checked, because it may return with fewer replicas.
-async fn own_disks(shared: &Shared) -> Result<Vec<BackendId>, JobError> {
-    let view = shared.metadata.handle().read().await?;
-    let mut disks = Vec::new();
-    for listed in shared
-        .backends
-        .policy()
-        .backends
-        .iter()
-        .filter(|listed| listed.is_local)
-    {
-        if let Some((id, row)) = queries::backend_by_name(&view, &listed.name)?
-            && row.state == BackendState::Active
+impl RecheckDisks {
+    /// Waits for unusable disks too, because they may return with fewer replicas.
+    async fn end_rollback_check(&mut self, shared: &Shared) -> Result<(), JobError> {
+        let handle = shared.metadata.handle();
+        handle.read().await?;
+        let disks = own_disks(shared)?;
+        let mut checked = self.checked.lock();
+        if disks
+            .iter()
+            .all(|(disk, row)| row.state != BackendState::Active || checked.contains(disk))
         {
-            if !shared.backends.takes_writes(&listed.name) {
-                return Err(JobError::NotAttached(id));
+            handle.note_disks_rechecked();
+            checked.clear();
+        }
+        Ok(())
+    }
+}
+
+fn own_disks(shared: &Shared) -> Result<Vec<(BackendId, BackendRecord)>, Fault> {
+    let policy = shared.backends.policy();
+    let mut disks = queries::backends(&shared.metadata.local())?;
+    disks.retain(|(_, row)| row.state.takes_replicas() && policy.is_local(&row.name));
+    Ok(disks)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Rollback,
+    Request,
+}
+
+struct DiskCheck {
+    shared: Shared,
+    disk: BackendId,
+    name: BackendName,
+    checked: Arc<Mutex<BTreeSet<BackendId>>>,
+    /// The position of the scan after a rollback.
+    after_rollback: Option<BlobId>,
+}
+
+impl DiskCheck {
+    /// `None` also while the disk is unusable, which status reports by itself.
+    fn due(&self) -> Result<Option<Cause>, Fault> {
+        let Shared {
+            backends, metadata, ..
+        } = &self.shared;
+        if !backends.is_usable(self.disk) || !backends.policy().is_local(&self.name) {
+            return Ok(None);
+        }
+        let view = metadata.local();
+        let is_checked = self.checked.lock().contains(&self.disk);
+        if !is_checked
+            && metadata.handle().must_recheck_disks()
+            && queries::backend(&view, self.disk)?.is_some_and(|row| row.state == BackendState::Active)
+        {
+            return Ok(Some(Cause::Rollback));
+        }
+        Ok(Requests::read(&view, self.disk)?
+            .are_open()
+            .then_some(Cause::Request))
+    }
+
+    /// Scans while a scan is due, and rests for as long as each one took.
+    async fn run(mut self) {
+        let subject = format!("recheck {}", self.name);
+        // The job's step reports a fault of the store.
+        while let Ok(Some(cause)) = self.due() {
+            let began = Instant::now();
+            let outcome = match cause {
+                Cause::Rollback => Box::pin(self.scan_after_rollback()).await,
+                Cause::Request => Box::pin(self.scan_on_request()).await,
+            };
+            let rest = if outcome.is_ok() {
+                began.elapsed()
+            } else {
+                INTERVAL
+            };
+            let problem = outcome.err().map(|error| {
+                error.report("recheck");
+                format!(
+                    "job recheck keeps failing on backend {}: {}",
+                    self.name,
+                    node_common::chain(&error)
+                )
+            });
+            self.shared.local_status.set_lasting_problem(&subject, problem);
+            sleep(rest).await;
+        }
+        self.shared.local_status.set_lasting_problem(&subject, None);
+    }
+
+    async fn scan_after_rollback(&mut self) -> Result<(), JobError> {
+        self.shared.metadata.handle().read().await?;
+        loop {
+            self.after_rollback = self.check_page(self.after_rollback, Cause::Rollback).await?;
+            if self.after_rollback.is_none() {
+                self.checked.lock().insert(self.disk);
+                return Ok(());
             }
-            disks.push(id);
         }
     }
-    Ok(disks)
+
+    async fn scan_on_request(&self) -> Result<(), JobError> {
+        let shared = &self.shared;
+        shared.metadata.handle().read().await?;
+        let mut requests = Requests::read(&shared.metadata.local(), self.disk)?;
+        if !requests.are_open() {
+            return Ok(());
+        }
+        let mut after = requests.begin(shared).await?;
+        let mut saved = Instant::now();
+        let worker = shared.backends.pace().worker();
+        while let Some(last) = self.check_page(after, Cause::Request).await? {
+            after = Some(last);
+            if saved.elapsed() >= SAVE_INTERVAL {
+                requests.advance(shared, last).await?;
+                saved = Instant::now();
+            }
+            worker.admit(0).await;
+        }
+        requests.finish(shared).await?;
+        tracing::info!(backend = %self.name, "finished checking a disk for lost replicas");
+        Ok(())
+    }
+
+    /// Returns the page's last blob, or `None` at the end of the table.
+    async fn check_page(&self, after: Option<BlobId>, cause: Cause) -> Result<Option<BlobId>, JobError> {
+        let shared = &self.shared;
+        let blobs = shared.blobs_after(after, PAGE).await?;
+        let mut lost = Vec::new();
+        for (blob, record) in &blobs {
+            for replica in &record.replicas {
+                if replica.backend == self.disk && is_lost(shared, *blob, record, replica).await? {
+                    lost.push(Suspicion {
+                        blob: *blob,
+                        address: replica.address(),
+                    });
+                }
+            }
+        }
+        if !lost.is_empty() {
+            // A disk that was unmounted meanwhile has lost nothing, but this page must be checked again.
+            let attached = shared
+                .backends
+                .get(self.disk)
+                .ok_or(JobError::NotAttached(self.disk))?;
+            if attached.check_identity().await? != Verdict::Ours {
+                return Err(JobError::NotAttached(self.disk));
+            }
+            // This suspends the safety stop for all backends, so the cause of the loss must be known.
+            if cause == Cause::Rollback {
+                expect_suspects(shared).await?;
+            }
+            try_join_all(lost.into_iter().map(|suspicion| shared.mark_suspect(suspicion))).await?;
+        }
+        Ok(blobs.last().map(|(blob, _)| *blob))
+    }
 }
 
 async fn is_lost(

@@ -1,10 +1,13 @@
-//! Marks replicas that could not be read as suspect.
+//! Marks replicas that could not be read as suspect, and requests a check of a disk that has lost one.
 
 use node_backend::identity::Verdict;
+use raft_machine::queries;
 use raft_types::commands::MarkSuspect;
 use raft_types::current::{Command, Outcome};
+use raft_types::records::ReplicaState;
 use tokio::sync::mpsc;
 
+use super::recheck_requests::{Requests, request_recheck};
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
 use crate::replicas::Suspicion;
@@ -52,6 +55,38 @@ impl Shared {
             );
             return Ok(());
         }
+        // The request comes first: a replica that is already suspect causes none.
+        let name = attached.backend.name();
+        let is_node_disk = self.backends.policy().is_node_disk(name);
+        if is_node_disk && self.calls_for_recheck(&suspicion).await? {
+            Box::pin(request_recheck(&self.metadata, name)).await;
+        }
+        self.mark_suspect(suspicion).await
+    }
+
+    /// Whether the replica is newly missing, and no scan of its disk is waiting to begin.
+    async fn calls_for_recheck(&self, suspicion: &Suspicion) -> Result<bool, JobError> {
+        let Suspicion { blob, address } = *suspicion;
+        let record = queries::blob(&self.metadata.local(), blob)?;
+        let is_present = record.is_some_and(|record| {
+            record.is_live()
+                && record
+                    .replica(&address)
+                    .is_some_and(|replica| replica.state == ReplicaState::Present)
+        });
+        if !is_present || Requests::read(&self.metadata.local(), address.backend)?.await_scan() {
+            return Ok(false);
+        }
+        let Ok((disk, key)) = self.reader.locate(blob, &address) else {
+            return Ok(false);
+        };
+        let head = disk.backend.head(&key).await;
+        Ok(head.is_err_and(|error| error.is_not_found()))
+    }
+
+    /// The caller must have verified the backend's identity.
+    pub(super) async fn mark_suspect(&self, suspicion: Suspicion) -> Result<(), JobError> {
+        let Suspicion { blob, address } = suspicion;
         match self
             .metadata
             .execute(Command::MarkSuspect(MarkSuspect { blob, address }))

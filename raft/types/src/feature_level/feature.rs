@@ -114,4 +114,6 @@ features! {
     RulesAwaitRebuild since 8: "replication rules cannot change until a rebuild is accepted",
     /// The settings may have the keys and values of the summary.
     ProviderOptions since 8: "`backends[].max_object_size`, `price.free`, the providers `e2` and `ibm`, `GetParts` and `buckets[].stored_form`",
+    /// Every node serves the requests to check its disks, so status can wait for the result.
+    DiskRechecks since 8: "status does not count on a disk while it is checked for lost replicas",
 }

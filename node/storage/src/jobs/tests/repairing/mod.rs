@@ -5,6 +5,7 @@ mod coding;
 mod idling;
 mod maintenance;
 mod missing;
+mod rechecking;
 mod remote;
 mod salvaging;
 mod size_limits;

@@ -1,0 +1,128 @@
+//! Requests to check a node disk for lost replicas. The `jobs` row `recheck/<backend id>` counts them, and its cursor
+//! holds the owner's progress.
+
+use bytes::Bytes;
+use prost::Message;
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::{Command, Feature, Outcome};
+use raft_types::{BackendId, BackendName, BlobId};
+
+use super::{JobError, Shared};
+use crate::metadata::Metadata;
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Cursor {
+    /// The number of requests that finished scans have served.
+    #[prost(uint64, tag = "1")]
+    served: u64,
+    /// The number of requests when the latest scan began.
+    #[prost(uint64, tag = "2")]
+    begun: u64,
+    /// The last blob that the running scan has checked.
+    #[prost(bytes = "bytes", tag = "3")]
+    after: Bytes,
+}
+
+/// One disk's row.
+pub(super) struct Requests {
+    disk: BackendId,
+    count: u64,
+    cursor: Cursor,
+    stored: Bytes,
+}
+
+impl Requests {
+    pub(super) fn read(tables: &impl ReadTables, disk: BackendId) -> Result<Self, Fault> {
+        let record = queries::job(tables, &row_name(disk))?;
+        Ok(Self {
+            disk,
+            count: record.runs_requested,
+            cursor: Cursor::decode(record.cursor.clone()).unwrap_or_default(),
+            stored: record.cursor,
+        })
+    }
+
+    pub(super) fn are_open(&self) -> bool {
+        self.count > self.cursor.served
+    }
+
+    /// Whether a scan is yet to begin, which makes another request unnecessary.
+    pub(super) fn await_scan(&self) -> bool {
+        self.count > self.cursor.begun
+    }
+
+    /// Resumes the interrupted scan, or begins one that serves all requests so far. Returns its position.
+    pub(super) async fn begin(&mut self, shared: &Shared) -> Result<Option<BlobId>, JobError> {
+        let after = self.cursor.after.as_ref().try_into().ok().map(BlobId);
+        if after.is_none() && self.await_scan() {
+            self.cursor.begun = self.count;
+            self.save(shared).await?;
+        }
+        Ok(after)
+    }
+
+    pub(super) async fn advance(&mut self, shared: &Shared, after: BlobId) -> Result<(), JobError> {
+        self.cursor.after = Bytes::copy_from_slice(&after.0);
+        self.save(shared).await
+    }
+
+    pub(super) async fn finish(&mut self, shared: &Shared) -> Result<(), JobError> {
+        self.cursor.served = self.cursor.begun;
+        self.cursor.after = Bytes::new();
+        self.save(shared).await
+    }
+
+    async fn save(&mut self, shared: &Shared) -> Result<(), JobError> {
+        let to = Bytes::from(self.cursor.encode_to_vec());
+        let from = std::mem::replace(&mut self.stored, to.clone());
+        change_row(
+            &shared.metadata,
+            self.disk,
+            JobChange::MoveCursor(MoveCursor { from, to }),
+        )
+        .await
+    }
+}
+
+/// Has the owner of a node disk check all its replicas. Returns `false` if the request must be retried.
+#[doc(hidden)]
+pub async fn request_recheck(metadata: &Metadata, disk: &BackendName) -> bool {
+    let requested = request(metadata, disk).await;
+    requested.inspect_err(|error| error.report("recheck")).is_ok()
+}
+
+/// Whether a requested check is unfinished. Always `false` while the owner may run a release that ignores requests.
+#[doc(hidden)]
+pub fn is_rechecking(tables: &impl ReadTables, disk: BackendId) -> Result<bool, Fault> {
+    Ok(Requests::read(tables, disk)?.are_open()
+        && queries::has_feature(tables, Feature::DiskRechecks)?
+        && queries::backend(tables, disk)?.is_some_and(|row| row.state.takes_replicas()))
+}
+
+async fn request(metadata: &Metadata, disk: &BackendName) -> Result<(), JobError> {
+    let has_rows = queries::has_feature(&metadata.local(), Feature::JobControl)?;
+    let found = queries::backend_by_name(&metadata.local(), disk)?;
+    match found {
+        Some((id, _)) if has_rows => change_row(metadata, id, JobChange::Run).await,
+        _ => Ok(()),
+    }
+}
+
+async fn change_row(metadata: &Metadata, disk: BackendId, change: JobChange) -> Result<(), JobError> {
+    let job = row_name(disk);
+    match metadata
+        .execute(Command::ControlJob(ControlJob { job, change }))
+        .await?
+    {
+        Outcome::Done => Ok(()),
+        outcome => Err(JobError::Unexpected {
+            command: "ControlJob",
+            outcome,
+        }),
+    }
+}
+
+fn row_name(disk: BackendId) -> String {
+    format!("recheck/{}", disk.0)
+}

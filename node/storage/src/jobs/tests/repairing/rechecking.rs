@@ -1,0 +1,95 @@
+//! Tests of the check of a disk that has lost a replica.
+
+use super::*;
+use crate::jobs::is_rechecking;
+use crate::jobs::recheck_disks::RecheckDisks;
+use crate::jobs::recheck_requests::Requests;
+use crate::jobs::tests::running_job::RunningJob;
+use crate::replicas::Suspicion;
+
+async fn report(world: &World, blob: BlobId, backend: usize) {
+    let replicas = world.blob(blob).replicas;
+    let replica = replicas
+        .iter()
+        .find(|replica| replica.backend == world.backends[backend].id);
+    let address = replica.unwrap().address();
+    world
+        .jobs
+        .shared
+        .report(Suspicion { blob, address })
+        .await
+        .unwrap();
+}
+
+fn is_open(world: &World, backend: usize) -> bool {
+    is_rechecking(&world.metadata.local(), world.backends[backend].id).unwrap()
+}
+
+/// Runs a job without memory, as after a restart, until the disk is checked.
+async fn check(world: &World, backend: usize) {
+    let job = RunningJob::start(world, RecheckDisks::default());
+    until("the check", || async {
+        (!is_open(world, backend)).then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    job.stop().await;
+}
+
+#[tokio::test]
+async fn a_missing_replica_starts_a_check_of_its_disk() {
+    let world = world(2, 2).await;
+    own_disks(&world);
+    let blobs = put_many(&world, 4).await;
+    flip(&world, blobs[0], 0);
+    report(&world, blobs[0], 0).await;
+    assert!(!is_open(&world, 0), "damage starts no check");
+
+    lose(&world, blobs[1], 0);
+    lose(&world, blobs[2], 0);
+    report(&world, blobs[1], 0).await;
+    assert!(is_open(&world, 0) && !is_open(&world, 1));
+    check(&world, 0).await;
+    assert_eq!(present(&world, blobs[2]), [1]);
+    assert_eq!(present(&world, blobs[3]), [0, 1]);
+    assert!(
+        job_record(&world, JobId::Repair).cursor.is_empty(),
+        "the safety stop stays on"
+    );
+
+    world.jobs.repair().await;
+    assert!(!is_open(&world, 0), "known suspects start no check");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_unusable_disk_does_not_block_the_others() {
+    let world = world(3, 3).await;
+    own_disks(&world);
+    let blob = put(&world, "k", SMALL).await;
+    for backend in [0, 1] {
+        lose(&world, blob, backend);
+        report(&world, blob, backend).await;
+    }
+    world.take_down(0).await;
+    check(&world, 1).await;
+    assert!(is_open(&world, 0));
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_request_during_a_scan_causes_another_scan() {
+    let world = world(2, 2).await;
+    own_disks(&world);
+    let blobs = put_many(&world, 3).await;
+    for blob in &blobs {
+        lose(&world, *blob, 0);
+    }
+    report(&world, blobs[0], 0).await;
+    let mut requests = Requests::read(&world.metadata.local(), world.backends[0].id).unwrap();
+    requests.begin(&world.jobs.shared).await.unwrap();
+    requests.advance(&world.jobs.shared, blobs[2]).await.unwrap();
+    report(&world, blobs[1], 0).await;
+    check(&world, 0).await;
+    assert_eq!(present(&world, blobs[2]), [1]);
+    world.shutdown().await;
+}
