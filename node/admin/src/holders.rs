@@ -12,6 +12,7 @@ use crate::service::{AdminService, ReceivedReport, is_recent};
 /// The reachable backends.
 pub(crate) struct Holders(BTreeMap<BackendId, Holder>);
 
+#[derive(Clone)]
 struct Holder {
     /// Set for a node disk.
     node: Option<NodeName>,
@@ -67,6 +68,12 @@ impl Holders {
             reachable.extend(is_reachable.then_some((*id, holder)));
         }
         Self(reachable)
+    }
+
+    pub(crate) fn without(&self, backends: &[BackendId]) -> Self {
+        let mut others = self.0.clone();
+        others.retain(|id, _| !backends.contains(id));
+        Self(others)
     }
 
     pub(crate) fn is_reachable(&self, backend: BackendId) -> bool {

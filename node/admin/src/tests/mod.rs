@@ -10,6 +10,7 @@ mod history;
 mod incidents;
 mod jobs;
 mod questions;
+mod rechecks;
 mod replication;
 mod sample;
 mod settings;

@@ -5,6 +5,7 @@ mod coding;
 mod history;
 mod overdue;
 mod policies;
+mod rechecks;
 mod restorable;
 mod topology;
 
@@ -85,6 +86,7 @@ impl<'a> Findings<'a> {
             ..
         } = self.facts;
         let holders = Holders::of(self.service, backends, nodes, received);
+        let trusted = self.rechecks(&holders)?;
         let policy = self.service.backends.policy();
         let goals = goals(&self.service.backends, self.view, &policy)?;
 
@@ -100,12 +102,12 @@ impl<'a> Findings<'a> {
             if spread.backends == 0 {
                 self.health.unreadable_blobs += blobs;
             }
-            spreads.push(spread);
+            spreads.push(trusted.spread(&placement.layout));
         }
         spreads.extend(
             census::awaiting_repair(self.view)?
                 .keys()
-                .map(|placement| holders.spread(&placement.layout)),
+                .map(|placement| trusted.spread(&placement.layout)),
         );
         for (id, _) in backends {
             // An imported object has only its original until it is copied.

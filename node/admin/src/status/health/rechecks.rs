@@ -1,0 +1,26 @@
+//! Disks that are being checked for lost replicas.
+
+use node_storage::jobs::is_rechecking;
+use raft_machine::Fault;
+
+use super::Findings;
+use crate::holders::Holders;
+
+impl Findings<'_> {
+    /// Reports these disks, and returns the other holders.
+    pub(super) fn rechecks(&mut self, holders: &Holders) -> Result<Holders, Fault> {
+        let policy = self.service.backends.policy();
+        let mut unchecked = Vec::new();
+        for (id, row) in &self.facts.backends {
+            if holders.is_reachable(*id) && policy.is_node_disk(&row.name) && is_rechecking(self.view, *id)? {
+                unchecked.push(*id);
+                self.problems.push(format!(
+                    "disk {} may have lost replicas, and does not count towards redundancy while its node checks it; \
+                     keep the other machines running until then",
+                    row.name
+                ));
+            }
+        }
+        Ok(holders.without(&unchecked))
+    }
+}
