@@ -10,6 +10,8 @@ use node_cluster::backup::position::Position;
 use node_common::audit;
 use node_planner::fits_coding;
 use node_server::lifecycle::chain;
+use node_storage::jobs::request_recheck;
+use node_storage::replicas::AttachedBackend;
 use raft_machine::queries;
 use raft_types::BackendId;
 use raft_types::commands::{DrainBackend, SetBackendState};
@@ -18,7 +20,6 @@ use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoa
 use tokio::time::timeout;
 
 use crate::drain_capacity::{Shortfall, shortfall};
-use crate::sample::Sample;
 use crate::service::{AdminService, backend_named, fault, is_recent, name_of, no_outcome, require};
 
 /// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.
@@ -128,19 +129,41 @@ impl AdminService {
             backend.refuse("is unreachable from this node or has a foreign identity; see the node's log")
         })?;
         let failed = |error: node_backend::Error| Error::Refused(chain(&error));
-        let is_missing = attached.check_identity().await.map_err(failed)? == Verdict::Missing;
-        if is_missing && backend.holds.replicas > 0 && !attached.holds_attempts().await.map_err(failed)? {
+        let verdict = attached.check_identity().await.map_err(failed)?;
+        if verdict.is_lost() {
+            self.mend_identity(backend, &attached, verdict).await?;
+        } else {
+            attached.confirm_identity().await.map_err(failed)?;
+        }
+        self.keys
+            .restore_keyring()
+            .await
+            .map_err(|error| Error::Unavailable(chain(&error)))
+    }
+
+    /// Rewrites a missing or damaged identity, if the replicas there show that the storage is this backend's.
+    async fn mend_identity(
+        &self,
+        backend: &Named,
+        attached: &AttachedBackend,
+        verdict: Verdict,
+    ) -> Result<(), Error> {
+        let failed = |error: node_backend::Error| Error::Refused(chain(&error));
+        let holds_attempts = attached.holds_attempts().await.map_err(failed)?;
+        if backend.holds.replicas > 0 && !holds_attempts {
             return Err(backend.refuse(
                 "should hold replicas but is empty: mount its disk or correct its settings; if the data is gone, \
                  run `backends remove --accept-loss` and attach it again",
             ));
         }
+        if attached.holds_later_incarnation().await.map_err(failed)? {
+            return Err(backend.refuse(
+                "holds data of a later incarnation: the cluster was restored without this node; empty the node's data \
+                 directory and join it again",
+            ));
+        }
         // Writes continue until the missing identity is noticed, so a wiped backend need not be empty.
-        let sample = if is_missing {
-            self.sample(&attached).await?
-        } else {
-            Sample::default()
-        };
+        let sample = self.sample(attached).await?;
         if sample.lacks_many() {
             return Err(backend.refuse(&format!(
                 "is missing {} of {} sampled replicas: restore them, or save the rest with `backends drain`, then \
@@ -149,16 +172,28 @@ impl AdminService {
                 sample.size
             )));
         }
+        // Under a damaged identity, unknown replicas may be those of another backend, which the sweep would delete.
+        let needs_evidence = backend.holds.replicas > 0 || (holds_attempts && verdict != Verdict::Missing);
+        if needs_evidence && sample.missing.len() == sample.size {
+            return Err(backend.refuse(
+                "holds no replica that identifies it: mount its disk or correct its settings, or else run \
+                 `backends remove --accept-loss`, empty it and attach it again",
+            ));
+        }
         attached.restore_identity().await.map_err(failed)?;
         for missing in sample.missing {
             // A rejection means that the replica was deleted meanwhile, which is fine.
             let marked = self.metadata.execute(Command::MarkSuspect(missing)).await;
             marked.map_err(|error| no_outcome(&error))?;
         }
-        self.keys
-            .restore_keyring()
-            .await
-            .map_err(|error| Error::Unavailable(chain(&error)))
+        if !request_recheck(&self.metadata, &backend.row.name).await {
+            return Err(Error::Unavailable(
+                "the identity is mended, but no check of the replicas could be requested; run \
+                 `holdfast admin jobs run scrub`"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     async fn drain(&self, backend: &Named, goal: DrainGoal) -> Result<(), Error> {

@@ -29,7 +29,7 @@ const AT_ONCE: usize = 16;
 const LONGEST_LOOK: Duration = Duration::from_secs(30);
 
 /// The result of checking a sample of the replicas recorded as present.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sample {
     pub(crate) size: usize,
     pub(crate) missing: Vec<MarkSuspect>,

@@ -22,8 +22,8 @@ use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 /// |---|---|---|---|
 /// | none yet | reads first | reads first | reads first |
 /// | [`Ours`](Verdict::Ours) | pass | pass | reads first |
-/// | [`Missing`](Verdict::Missing) | pass | refused | reads first |
-/// | [`EarlierIncarnation`](Verdict::EarlierIncarnation), [`Foreign`](Verdict::Foreign) | refused | refused | reads first |
+/// | [`Missing`](Verdict::Missing), or malformed | pass | refused | reads first |
+/// | [`EarlierIncarnation`](Verdict::EarlierIncarnation), any other [`Foreign`](Verdict::Foreign) | refused | refused | reads first |
 ///
 /// A refused request fails with [`NotOurs`](ErrorKind::NotOurs). The identity object cannot be written or deleted
 /// through a guard; [`crate::identity`] does that on the inner backend.
@@ -103,7 +103,7 @@ impl<B: Backend> Guard<B> {
 
     async fn may_read(&self, operation: Operation) -> Result<()> {
         match self.known().await? {
-            Verdict::Ours | Verdict::Missing => Ok(()),
+            verdict if verdict == Verdict::Ours || verdict.is_lost() => Ok(()),
             verdict => Err(verdict.refusal(operation, self.inner.name())),
         }
     }

@@ -1,7 +1,7 @@
 //! The backend identity object, `<prefix>/.holdfast/identity`, which records the backend's owner.
 //!
 //! It is written when the backend is attached and rewritten when a later incarnation of the same cluster takes the
-//! backend over. All other code only reads it. It detects these misconfigurations before any write or delete: two
+//! backend over or an admin mends it. All other code only reads it. It detects these misconfigurations before any write or delete: two
 //! clusters sharing a bucket, one bucket configured twice, a name that now points to different storage, and local
 //! directories on several machines configured as one backend.
 //!
@@ -19,6 +19,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_types::{BackendId, BackendName, BackendNonce, ClusterId, Incarnation};
 
 use crate::body::Body;
@@ -93,17 +94,50 @@ pub enum Foreign {
 /// # Errors
 /// The request failed. A missing or malformed identity is not an error.
 pub async fn read_identity(backend: &dyn Backend, prefix: &KeyPrefix) -> Result<Found> {
+    Ok(match read_object(backend, prefix).await? {
+        Some(bytes) => Identity::parse(&bytes).map_or(Found::Unreadable, Found::Identity),
+        None => Found::Missing,
+    })
+}
+
+/// The bytes of the identity object. One that is too long counts as empty.
+async fn read_object(backend: &dyn Backend, prefix: &KeyPrefix) -> Result<Option<Bytes>> {
     let key = identity_key(backend, prefix, Operation::Get)?;
     let download = match backend.get(&key, GetOptions::default()).await {
         Ok(download) => download,
-        Err(error) if error.is_not_found() => return Ok(Found::Missing),
+        Err(error) if error.is_not_found() => return Ok(None),
         Err(error) => return Err(error),
     };
     if download.head.size > MAX_LENGTH {
-        return Ok(Found::Unreadable);
+        return Ok(Some(Bytes::new()));
     }
-    let bytes = download.body.collect().await?;
-    Ok(Identity::parse(&bytes).map_or(Found::Unreadable, Found::Identity))
+    download.body.collect().await.map(Some)
+}
+
+/// Like [`write_identity`], but also replaces a damaged identity. The caller must have evidence that the backend is its own.
+#[doc(hidden)]
+pub async fn mend_identity(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identity) -> Result<()> {
+    let object = read_object(backend, prefix).await?;
+    let Some(malformed) = object.filter(|bytes| Identity::parse(bytes).is_none()) else {
+        return write_identity(backend, prefix, identity).await;
+    };
+    let text = String::from_utf8_lossy(&malformed);
+    let (title, fields) = text.split_once('\n').unwrap_or_default();
+    // The check covers the title, so it tells a damaged version number from a real one.
+    if let Some(found) = Identity::parse(format!("{TITLE}\n{fields}").as_bytes()) {
+        if let verdict @ Verdict::Foreign(_) = identity.judge(Found::Identity(found)) {
+            return Err(not_ours(backend, Operation::Put, verdict));
+        }
+    } else if is_later_format(title) {
+        let kind = ErrorKind::not_ours("a later release wrote the identity; upgrade this node");
+        return Err(Error::new(kind, Operation::Put, backend.name()));
+    }
+    put_and_read_back(backend, prefix, identity, PutMode::Replace).await
+}
+
+fn is_later_format(title: &str) -> bool {
+    let version = title.strip_prefix(TITLE.trim_end_matches(char::is_numeric));
+    title != TITLE && version.is_some_and(|version| version.parse::<u32>().is_ok())
 }
 
 /// Writes the identity of a backend that has none, and reads it back. Idempotent, so that attaching can be retried.
@@ -288,6 +322,12 @@ impl Identity {
 }
 
 impl Verdict {
+    /// Whether the identity is missing or damaged. It names no other owner then, so reads go on.
+    #[doc(hidden)]
+    pub fn is_lost(&self) -> bool {
+        matches!(self, Self::Missing | Self::Foreign(Foreign::Unreadable))
+    }
+
     /// The error for an operation that this verdict forbids.
     pub fn refusal(&self, operation: Operation, backend: &Arc<BackendName>) -> Error {
         Error::new(ErrorKind::not_ours(self.to_string()), operation, backend)

@@ -19,8 +19,8 @@ use crate::{AdminError, OutputFormat, consent, follow, placement, probe, show};
 pub(crate) enum BackendsCommand {
     /// List backends with their usage and the nodes that can use them.
     List,
-    /// Reattach a configured backend after its removal, or rewrite its missing identity object. New backends are
-    /// attached automatically.
+    /// Reattach a configured backend after its removal, or rewrite its missing or damaged identity object. New
+    /// backends are attached automatically.
     Attach {
         /// Backend name.
         name: String,

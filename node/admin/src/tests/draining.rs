@@ -393,6 +393,46 @@ async fn attach_bears_a_single_missing_copy_and_suspects_it() {
     world.shutdown().await;
 }
 
+#[tokio::test]
+async fn attach_mends_a_damaged_identity_unless_a_later_incarnation_wrote_there() {
+    let world = world().await;
+    let memory = &world.backends[0].memory;
+    let ours = memory.bytes(IDENTITY);
+    let blob = world.blobs_of("a")[0];
+    let key = world.key_of_replica(blob, &world.blob(blob).replicas[0]);
+    let mut later: raft_types::PhysicalKey = key.parse().unwrap();
+    later.incarnation.counter.0 += 1;
+    memory.plant(&later.to_string(), bytes(1, 10));
+    memory.plant(IDENTITY, bytes(2, 200));
+    assert_refused(&world, BackendAction::Attach, "later incarnation").await;
+
+    assert!(memory.lose(&later.to_string()));
+    change(&world, BackendAction::Attach).await.unwrap();
+    assert_eq!(memory.bytes(IDENTITY), ours);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn attach_does_not_claim_the_damaged_disk_of_another_backend() {
+    let world = world().await;
+    let blob = world.blobs_of("a")[0];
+    let key = world.key_of_replica(blob, &world.blob(blob).replicas[0]);
+    world.backends[1].memory.plant(&key, bytes(1, 10));
+    world.backends[1].memory.plant(IDENTITY, bytes(2, 200));
+    let request = ChangeBackend {
+        backend: "memory-2".to_owned(),
+        action: BackendAction::Attach,
+    };
+    let refused = admin_service(&world)
+        .change_backend(&Admin::Local { user: None }, request)
+        .await;
+    assert!(
+        format!("{refused:?}").contains("no replica that identifies it"),
+        "{refused:?}"
+    );
+    world.shutdown().await;
+}
+
 async fn is_told(world: &World, words: &str) -> bool {
     let problems = admin_service(world).status().await.unwrap().problems;
     problems.iter().any(|problem| problem.what.contains(words))

@@ -257,3 +257,25 @@ async fn what_is_left_of_an_identity_that_was_being_written_is_removed_and_nothi
         Found::Identity(identity())
     );
 }
+
+#[tokio::test]
+async fn mending_replaces_damage_but_no_other_owner_or_later_format() {
+    let ours = identity().to_string();
+    let later = incarnation(5, 9).to_string();
+    for (present, is_mended) in [
+        (String::new(), true),
+        (ours.replace("nonce", "nonze"), true),
+        (ours.replace("identity 1", "identity 3"), true),
+        ("holdfast backend identity 2\nowner x\n".to_owned(), false),
+        (later.replace("holdfast", "holefast"), false),
+        (later, false),
+    ] {
+        let (backend, prefix) = backend();
+        let key = BackendKey::identity(&prefix).unwrap();
+        backend.plant(key.as_str(), Bytes::from(present.clone()));
+        let mended = mend_identity(&backend, &prefix, &identity()).await;
+        assert_eq!(mended.is_ok(), is_mended, "{present}");
+        let expected = if is_mended { &ours } else { &present };
+        assert_eq!(backend.bytes(key.as_str()).unwrap(), expected.as_bytes());
+    }
+}

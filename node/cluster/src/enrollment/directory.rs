@@ -123,7 +123,8 @@ pub async fn label_of(path: &Path) -> Result<Option<String>, Error> {
         Found::Identity(identity) => Ok(Some(disks::label(identity.cluster, identity.nonce))),
         Found::Missing => Ok(None),
         Found::Unreadable => Err(format!(
-            "{} holds a backend with a damaged identity; move it away",
+            "{} holds a backend with a damaged identity; mend it with `holdfast admin backends attach` while its \
+             node runs, or move it away",
             path.display()
         )
         .into()),

@@ -144,7 +144,7 @@ async fn a_place_that_is_not_ours_is_neither_used_nor_changed() {
     };
     let key = Disk::identity_key();
     for (present, verdict) in [
-        (None, "the identity object is missing"),
+        (None, "the identity object is missing; mount its disk"),
         (Some("garbage".to_owned()), "the identity object is malformed"),
         (Some(stranger.to_string()), "different nonce"),
     ] {
@@ -160,7 +160,7 @@ async fn a_place_that_is_not_ours_is_neither_used_nor_changed() {
         );
         assert!(!backends.takes_writes(&disk.name));
         // Where nobody says that it is somebody else's, what lies there can be read.
-        let readable = present.is_none();
+        let readable = verdict != "different nonce";
         assert_eq!(backends.all().len(), usize::from(readable), "{verdict}");
         for attached in backends.all() {
             let key = BackendKey::system(&attached.prefix, "keyring/x").unwrap();

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_backend::identity::{
-    Identity as BackendIdentity, Verdict, read_identity, remove_unfinished, take_over, write_identity,
+    Foreign, Identity as BackendIdentity, Verdict, read_identity, remove_unfinished, take_over,
+    write_identity,
 };
 use node_backend::{Backend, Class, ErrorKind, KeyPrefix, Operation};
 use node_common::chain;
@@ -31,7 +32,7 @@ pub enum AttachError {
         source: node_backend::Error,
     },
     /// The backend's identity is missing or does not match.
-    #[error("backend {name} cannot be used: {verdict}")]
+    #[error("backend {name} cannot be used: {verdict}{}", remedy(.name, .verdict))]
     NotOurs {
         /// The backend.
         name: BackendName,
@@ -95,6 +96,18 @@ pub enum AttachError {
     Random(getrandom::Error),
 }
 
+fn remedy(name: &BackendName, verdict: &Verdict) -> String {
+    let attach = format!("run `holdfast admin backends attach {name}`");
+    match verdict {
+        Verdict::Missing => format!("; mount its disk or, if its data is in place, {attach}"),
+        Verdict::Foreign(Foreign::Unreadable) => format!("; to mend it, {attach}"),
+        Verdict::Foreign(Foreign::OtherCluster(_) | Foreign::OtherBackend(_) | Foreign::OtherNonce(_)) => {
+            "; mount the right disk or correct its settings".to_owned()
+        }
+        _ => String::new(),
+    }
+}
+
 impl AttachError {
     /// Whether the backend is unavailable or throttling, so that a retry may succeed.
     pub fn is_outage(&self) -> bool {
@@ -140,8 +153,8 @@ pub struct Attachment<'a> {
 }
 
 impl Attachment<'_> {
-    /// Attaches a backend, reusing its record if it has one. If only its identity object is missing, returns an error
-    /// but attaches the backend for reads.
+    /// Attaches a backend, reusing its record if it has one. If only its identity object is missing or damaged, returns
+    /// an error but attaches the backend for reads.
     pub async fn attach(
         &self,
         name: &BackendName,
@@ -149,24 +162,7 @@ impl Attachment<'_> {
         prefix: KeyPrefix,
         adapter: Arc<dyn Backend>,
     ) -> Result<(), AttachError> {
-        let (id, row) = match queries::backend_by_name(&self.metadata.local(), name)? {
-            Some(found) => found,
-            None if was_removed(self.metadata, name)? => return Err(AttachError::Removed(name.clone())),
-            None => enter(self.metadata, name, kind, &prefix).await?,
-        };
-        if row.kind != kind {
-            return Err(AttachError::OtherKind {
-                name: name.clone(),
-                attached: row.kind,
-                configured: kind,
-            });
-        }
-        if row.prefix != prefix.folder_path() {
-            return Err(AttachError::OtherPrefix {
-                name: name.clone(),
-                attached: row.prefix,
-            });
-        }
+        let (id, row) = self.record(name, kind, &prefix).await?;
         let expected = self.expected(id, row.nonce);
         let identified = self.identify(name, row.state, prefix.clone(), expected, Arc::clone(&adapter));
         match identified.await {
@@ -187,6 +183,44 @@ impl Attachment<'_> {
             }
             identified => identified,
         }
+    }
+
+    /// The identity that a backend must have. Creates its record if it has none.
+    pub async fn identity_of(
+        &self,
+        name: &BackendName,
+        kind: &'static str,
+        prefix: &KeyPrefix,
+    ) -> Result<BackendIdentity, AttachError> {
+        let (id, row) = self.record(name, kind, prefix).await?;
+        Ok(self.expected(id, row.nonce))
+    }
+
+    async fn record(
+        &self,
+        name: &BackendName,
+        kind: &'static str,
+        prefix: &KeyPrefix,
+    ) -> Result<(BackendId, BackendRecord), AttachError> {
+        let (id, row) = match queries::backend_by_name(&self.metadata.local(), name)? {
+            Some(found) => found,
+            None if was_removed(self.metadata, name)? => return Err(AttachError::Removed(name.clone())),
+            None => enter(self.metadata, name, kind, prefix).await?,
+        };
+        if row.kind != kind {
+            return Err(AttachError::OtherKind {
+                name: name.clone(),
+                attached: row.kind,
+                configured: kind,
+            });
+        }
+        if row.prefix != prefix.folder_path() {
+            return Err(AttachError::OtherPrefix {
+                name: name.clone(),
+                attached: row.prefix,
+            });
+        }
+        Ok((id, row))
     }
 
     /// Writes the identity if the backend is new, reads it, and registers the backend.
@@ -268,7 +302,7 @@ impl Attachment<'_> {
         match verdict {
             Verdict::Ours => {}
             // The identity guard permits only reads.
-            Verdict::Missing => {
+            _ if verdict.is_lost() => {
                 if self.backends.get(id).is_none() {
                     // Cache the verdict so that repair can use the backend as a source. If this fails, the first read
                     // checks again.
@@ -277,7 +311,7 @@ impl Attachment<'_> {
                 }
                 return not_ours(verdict);
             }
-            Verdict::EarlierIncarnation(_) | Verdict::Foreign(_) => return not_ours(verdict),
+            _ => return not_ours(verdict),
         }
         // Cache the verdict in the guard before the first write.
         let checked = attached.check_identity().await;

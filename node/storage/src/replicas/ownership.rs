@@ -1,7 +1,9 @@
 //! Verifies, rewrites and finally deletes the identity object of an attached backend.
 
+use node_backend::capabilities::ListOrder;
 use node_backend::identity::{self, Verdict};
-use node_backend::{BackendKey, ListRequest, Listing, Operation, Result};
+use node_backend::{BackendKey, ListRequest, Listing, Operation, Position, Result};
+use raft_types::{IncarnationCounter, PhysicalKey};
 
 use super::attached::AttachedBackend;
 
@@ -33,12 +35,12 @@ impl AttachedBackend {
         }
     }
 
-    /// Writes the identity object if it is missing.
+    /// Writes the identity object if it is missing or damaged.
     ///
     /// # Errors
     /// The backend has a different identity, or a request failed.
     pub async fn restore_identity(&self) -> Result<()> {
-        identity::write_identity(self.guard.inner(), &self.prefix, self.guard.expected()).await?;
+        identity::mend_identity(self.guard.inner(), &self.prefix, self.guard.expected()).await?;
         self.confirm_identity().await
     }
 
@@ -47,14 +49,33 @@ impl AttachedBackend {
     /// # Errors
     /// The listing failed.
     pub async fn holds_attempts(&self) -> Result<bool> {
+        self.holds_attempts_from(IncarnationCounter::FIRST).await
+    }
+
+    /// Whether a later incarnation of this cluster has stored an attempt on the backend.
+    ///
+    /// # Errors
+    /// The listing failed.
+    pub async fn holds_later_incarnation(&self) -> Result<bool> {
+        let own = self.guard.expected().incarnation.counter;
+        self.holds_attempts_from(IncarnationCounter(own.0.saturating_add(1)))
+            .await
+    }
+
+    async fn holds_attempts_from(&self, first: IncarnationCounter) -> Result<bool> {
+        let cluster = self.guard.expected().cluster;
         let mut request = ListRequest::first(Listing::Objects, self.prefix.home());
+        if self.backend.capabilities().order == ListOrder::ByKey {
+            let key = format!("{}{}", self.prefix, PhysicalKey::lives_from(cluster, first));
+            request = request.after(Position::after_key(key));
+        }
         loop {
             let page = self.backend.list(&request).await?;
             let mut attempts = page
                 .entries
                 .iter()
                 .filter_map(|entry| BackendKey::parse(&entry.key).ok()?.physical(&self.prefix));
-            if attempts.any(|attempt| attempt.cluster == self.guard.expected().cluster) {
+            if attempts.any(|attempt| attempt.cluster == cluster && attempt.incarnation.counter >= first) {
                 return Ok(true);
             }
             let Some(next) = page.next else { return Ok(false) };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use node_backend::Operation;
 use node_backend::breaker::Outlook;
 use node_backend::capabilities::EvidenceSupport;
-use node_backend::identity::Verdict;
 use node_backend::meter::cost;
 use node_planner::{Candidate, Health};
 use raft::View;
@@ -29,10 +28,10 @@ impl Backends {
         self.condition(id).is_reachable()
     }
 
-    /// Whether a backend responds but its identity object is missing. Such a backend stays readable.
+    /// Whether a backend responds but its identity object is missing or damaged. Such a backend stays readable.
     pub(crate) fn is_read_only(&self, id: BackendId) -> bool {
         self.get(id).is_some_and(|attached| {
-            attached.guard.verdict() == Some(Verdict::Missing)
+            attached.guard.verdict().is_some_and(|verdict| verdict.is_lost())
                 && attached.circuit.reading().reads != Outlook::Bad
         })
     }

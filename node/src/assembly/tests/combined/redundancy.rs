@@ -21,6 +21,21 @@ fn abandon_first_disk(world: &mut World) {
 }
 
 #[test]
+fn a_mended_identity_changes_no_object() {
+    let mut world = World::new(0);
+    let bucket = world.any_bucket().unwrap();
+    let object = format!("/{bucket}/kept");
+    world.send(&format!("PUT {object}"), &[], b"kept").ok();
+    let path = world.path("disk1/.holdfast/identity");
+    let identity = fs::read(&path).unwrap();
+    fs::write(&path, "damaged").unwrap();
+    world.admin("backends attach disk1");
+    assert_eq!(fs::read(&path).unwrap(), identity);
+    world.settle();
+    assert_eq!(world.get(&object).text(), "kept");
+}
+
+#[test]
 fn lost_bytes_replace_nothing() {
     let mut world = World::new(0);
     let bucket = world.any_bucket().unwrap();
