@@ -4,10 +4,13 @@
 //! response's body its result. A put and a get carry that JSON in a header, in hex, and the bytes in the body.
 
 mod client;
+mod local;
 mod server;
 mod wire;
 
 pub use client::{Connect, DiskIo, RemoteDisk};
+#[doc(hidden)]
+pub use local::{DirectoryChange, LocalDisk};
 pub use server::DiskServer;
 
 #[cfg(test)]

@@ -57,6 +57,7 @@ use pack::{Address, Appender, Lister};
 use place::Place;
 use read::{Content, Found};
 use threads::Threads;
+pub(crate) use tree::DirectoryId;
 pub use tree::RootPolicy;
 use tree::Tree;
 
@@ -152,6 +153,17 @@ impl FsBackend {
     #[must_use]
     pub fn with_packing(self, packing: Packing) -> Self {
         Self { packing, ..self }
+    }
+
+    /// The directory that is open.
+    pub(crate) fn directory(&self) -> DirectoryId {
+        self.tree.id
+    }
+
+    /// The directory that `path` leads to now, if any.
+    pub(crate) async fn directory_at(&self, path: PathBuf) -> Result<Option<DirectoryId>> {
+        let found = self.tree.threads().step(move || DirectoryId::at(&path)).await;
+        found.map_err(|failure| failure.into_error(Operation::Open, &self.name, None))
     }
 
     /// Resolves paths segment by segment, as on an old kernel or in a sandbox.

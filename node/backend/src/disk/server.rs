@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -16,13 +16,13 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use raft_types::BackendName;
 use raft_types::checksum::Crc64;
-use tokio::sync::OnceCell;
 
 use super::DiskIo;
+use super::local::LocalDisk;
 use super::wire::{self, BoxError, Call, Failure, Listed, Stat, WireBody};
 use crate::body::Body;
 use crate::download::{ByteRange, Download};
-use crate::fs::{FsBackend, FsOptions, Packing, RootPolicy};
+use crate::fs::Packing;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{IncompleteId, ListRequest, Listing, Position, Target, TargetKind};
 use crate::port::{Backend, GetOptions, PutMode, PutOptions};
@@ -38,8 +38,8 @@ pub struct DiskServer {
 
 #[derive(Clone, Debug)]
 struct Disk {
-    path: PathBuf,
-    opened: Arc<OnceCell<FsBackend>>,
+    local: Arc<LocalDisk>,
+    is_served: bool,
 }
 
 fn invalid(cause: impl ToString) -> Failure {
@@ -58,15 +58,53 @@ impl DiskServer {
         &self.packing
     }
 
-    /// Serves a directory from now on. It is opened, or opened again, at the next request.
+    /// Serves a directory from now on, whatever its identity. It is opened, or opened again, at the next request.
     pub fn offer(&self, name: &BackendName, path: &Path) {
-        self.disks.lock().insert(
-            name.clone(),
+        let local = LocalDisk::new(name, path, self.reserve.clone(), self.packing.clone());
+        let disk = Disk {
+            local: Arc::new(local.unguarded()),
+            is_served: true,
+        };
+        self.disks.lock().insert(name.clone(), disk);
+    }
+
+    /// The directory of that name, which is added at `path` if it is new. Only one that `is_served` to peers packs replicas.
+    #[doc(hidden)]
+    pub fn register(&self, name: &BackendName, path: &Path, is_served: bool) -> Arc<LocalDisk> {
+        let mut disks = self.disks.lock();
+        let disk = disks.entry(name.clone()).or_insert_with(|| {
+            let packing = if is_served {
+                self.packing.clone()
+            } else {
+                Packing::default()
+            };
             Disk {
-                path: path.to_owned(),
-                opened: Arc::default(),
-            },
-        );
+                local: Arc::new(LocalDisk::new(name, path, self.reserve.clone(), packing)),
+                is_served,
+            }
+        });
+        Arc::clone(&disk.local)
+    }
+
+    /// A registered directory.
+    #[doc(hidden)]
+    pub fn get(&self, name: &BackendName) -> Option<Arc<LocalDisk>> {
+        self.disks.lock().get(name).map(|disk| Arc::clone(&disk.local))
+    }
+
+    /// The names of the registered directories.
+    #[doc(hidden)]
+    pub fn names(&self) -> Vec<BackendName> {
+        self.disks.lock().keys().cloned().collect()
+    }
+
+    /// Releases a directory after its last running request, even if adapters still refer to it.
+    #[doc(hidden)]
+    pub fn close(&self, name: &BackendName) {
+        let removed = self.disks.lock().remove(name);
+        if let Some(disk) = removed {
+            disk.local.close();
+        }
     }
 
     /// Answers the requests on a stream until it ends.
@@ -89,40 +127,18 @@ impl DiskServer {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<WireBody>, Failure> {
         let name = BackendName::new(request.uri().path().trim_start_matches('/')).map_err(invalid)?;
         let disk = self.disks.lock().get(&name).cloned();
-        let Disk { path, opened } =
-            disk.ok_or_else(|| Failure::of("unavailable", "its node does not serve it yet"))?;
-        let backend = opened
-            .get_or_try_init(async || {
-                let options = FsOptions {
-                    path,
-                    root: RootPolicy::MustExist,
-                };
-                let opened = FsBackend::open(name.clone(), options).await;
-                opened.map(|backend| {
-                    backend
-                        .with_reserve(self.reserve.clone())
-                        .with_packing(self.packing.clone())
-                })
-            })
-            .await?;
-        let is_put = request.headers().contains_key(wire::HEADER);
-        let response = if is_put {
-            put(backend, request).await
+        let disk = disk
+            .filter(|disk| disk.is_served)
+            .ok_or_else(|| Failure::of("unavailable", "its node does not serve it yet"))?;
+        if request.headers().contains_key(wire::HEADER) {
+            put(&disk.local, request).await
         } else {
-            call(backend, request.into_body()).await
-        };
-        // The directory stays open, so a disk that was mounted again needs a new handle. A broken put says nothing of that.
-        if !is_put
-            && response.as_ref().is_err_and(Failure::is_unavailable)
-            && let Some(disk) = self.disks.lock().get_mut(&name)
-        {
-            disk.opened = Arc::default();
+            call(&disk.local, request.into_body()).await
         }
-        response
     }
 }
 
-async fn put(backend: &FsBackend, request: Request<Incoming>) -> Result<Response<WireBody>, Failure> {
+async fn put(backend: &LocalDisk, request: Request<Incoming>) -> Result<Response<WireBody>, Failure> {
     let Call::Put {
         key,
         length,
@@ -161,7 +177,7 @@ async fn put(backend: &FsBackend, request: Request<Incoming>) -> Result<Response
     ))))
 }
 
-async fn call(backend: &FsBackend, body: Incoming) -> Result<Response<WireBody>, Failure> {
+async fn call(backend: &LocalDisk, body: Incoming) -> Result<Response<WireBody>, Failure> {
     let parsed = |key: &str| BackendKey::parse(key).map_err(invalid);
     let folder = |prefix: &str| KeyPrefix::parse(prefix).map_err(invalid);
     let result = match wire::from_body(body).await.map_err(invalid)? {

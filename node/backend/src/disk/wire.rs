@@ -121,10 +121,6 @@ impl Failure {
         }
     }
 
-    pub(super) fn is_unavailable(&self) -> bool {
-        self.kind == "unavailable"
-    }
-
     pub(super) fn into_error(self, operation: Operation, backend: &Arc<BackendName>) -> Error {
         let (Self { kind, message }, error) = (self, |kind| Error::new(kind, operation, backend));
         let kind = match kind.as_str() {

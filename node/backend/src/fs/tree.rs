@@ -34,10 +34,36 @@ pub enum RootPolicy {
     Create,
 }
 
+/// The device and inode of a directory. Never stored, because a reboot can change device numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DirectoryId {
+    device: u64,
+    inode: u64,
+}
+
+impl DirectoryId {
+    fn of(stat: &rustix::fs::Stat) -> Self {
+        Self {
+            device: stat.st_dev,
+            inode: stat.st_ino,
+        }
+    }
+
+    /// `None` if nothing is at `path`.
+    pub(super) fn at(path: &Path) -> Result<Option<Self>, Failure> {
+        match rustix::fs::stat(path) {
+            Ok(stat) => Ok(Some(Self::of(&stat))),
+            Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
+            Err(errno) => Err(Failure::looking("inspect the root directory")(errno)),
+        }
+    }
+}
+
 /// The directory of a backend.
 #[derive(Debug)]
 pub(super) struct Tree {
     root: OwnedFd,
+    pub(super) id: DirectoryId,
     lookup: Lookup,
     inline: InlineReads,
     durable: DurableFolders,
@@ -75,6 +101,7 @@ impl Tree {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(path, flags, Mode::empty())
             .map_err(Failure::looking("open the root directory"))?;
+        let stat = rustix::fs::fstat(&root).map_err(Failure::looking("inspect the root directory"))?;
         let tag = getrandom::u64().map_err(|_| Failure::of(ErrorKind::Unavailable))?;
         let lookup = probe_lookup(&root);
         let inline = match lookup {
@@ -85,6 +112,7 @@ impl Tree {
         let tags = AtomicU64::new(0);
         Ok(Self {
             root,
+            id: DirectoryId::of(&stat),
             lookup,
             inline,
             durable,

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use node_backend::disk::{DiskServer, RemoteDisk};
 use node_backend::s3::ProviderClass;
 use node_config::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
-use node_config::{BackendKind, BackendSecrets, Config, NO_NODE};
+use node_config::{BackendKind, BackendSecrets, BackendSettings, Config, NO_NODE};
 use node_server::peers::{Dialer, PeerTls};
 use node_storage::jobs::RemoteWorkers;
 use parking_lot::Mutex;
@@ -46,7 +47,7 @@ pub struct BackendAccess {
 }
 
 impl BackendAccess {
-    /// Reads the node's certificates. Its disks are offered before it has metadata, because a restore needs them.
+    /// Reads the node's certificates. Its disks are readable before it has metadata, because a restore needs them.
     pub fn new(Config { node: local, cluster }: &Config) -> Result<Self, TlsError> {
         let disks = Arc::new(DiskServer::default());
         disks.reserve().set(cluster.disk_reserve);
@@ -55,7 +56,7 @@ impl BackendAccess {
             if let BackendKind::Node { node, path } = &backend.kind
                 && *node == local.name
             {
-                disks.offer(&backend.name, path);
+                disks.register(&backend.name, path, true);
             }
         }
         let section = local.cluster.as_ref();
@@ -110,6 +111,19 @@ impl BackendAccess {
                 .entry(name.clone())
                 .or_insert_with(|| address.clone());
         }
+    }
+
+    /// The path of a backend that is a directory on this node.
+    pub(crate) fn local_directory<'a>(&self, backend: &'a BackendSettings) -> Option<&'a Path> {
+        match &backend.kind {
+            BackendKind::Node { node, .. } if *node != self.own => None,
+            BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => Some(path),
+            BackendKind::S3(_) | BackendKind::Memory => None,
+        }
+    }
+
+    pub(crate) fn is_remote_disk(&self, backend: &BackendSettings) -> bool {
+        backend.node().is_some_and(|node| *node != self.own)
     }
 
     pub(crate) fn class_of(&self, backend: &BackendName) -> ProviderClass {

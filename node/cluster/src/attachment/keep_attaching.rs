@@ -1,7 +1,7 @@
 //! Attaches configured backends in the background, as soon as they are in the settings and reachable.
 //!
-//! Each backend has its own task, so a hung backend does not block the others. A task runs one check at a
-//! time, so a hung disk ties up only one thread.
+//! Each backend has its own tasks, so a hung backend does not block the others. A task runs one check at a
+//! time, so a hung disk ties up only one thread for each.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,6 +21,7 @@ use raft_types::records::Identity;
 use tokio::task::JoinSet;
 
 use crate::attachment::access::BackendAccess;
+use crate::attachment::mounts;
 use crate::attachment::open::{Attacher, found_on};
 use crate::settings::agreement::Agreement;
 
@@ -64,19 +65,11 @@ impl AttachParts {
         let directories = settings.backends.iter().filter_map(|backend| {
             Some((
                 backend.name.to_string(),
-                self.local_directory(backend)?.to_owned(),
+                self.access.local_directory(backend)?.to_owned(),
             ))
         });
         self.local_status
             .watch_disks(settings.disk_reserve, directories.collect());
-    }
-
-    fn local_directory<'a>(&self, backend: &'a BackendSettings) -> Option<&'a Path> {
-        match &backend.kind {
-            BackendKind::Node { node, .. } if *node != self.access.own => None,
-            BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => Some(path),
-            BackendKind::S3(_) | BackendKind::Memory => None,
-        }
     }
 
     /// Notices a directory that was emptied, which fails no write. The first read is not metered, so that an idle node
@@ -91,11 +84,7 @@ impl AttachParts {
         ) {
             return;
         }
-        let mut attached = self.backends.all().into_iter();
-        if let Some(attached) = attached.find(|attached| **attached.backend.name() == backend.name) {
-            // The guard keeps the result, and the next attempt to attach reports it.
-            let _ = attached.check_identity().await;
-        }
+        mounts::reread_identity(&self.backends, &backend.name).await;
     }
 
     /// Notices a disk that hangs, is slow or refuses writes, even while only other nodes write to it.
@@ -113,12 +102,7 @@ impl AttachParts {
 
     /// What an operator can do about a directory of this node that is missing or empty.
     fn remedy(&self, backend: &BackendSettings, error: &AttachError) -> Option<String> {
-        let path = self.local_directory(backend)?.display();
-        let is_gone = match error {
-            AttachError::NotOurs { verdict, .. } => *verdict == Verdict::Missing,
-            AttachError::Backend { source, .. } => source.is_not_found(),
-            _ => false,
-        };
+        let path = self.access.local_directory(backend)?.display();
         let command = match backend.node() {
             Some(_) => format!(
                 "mount a new disk there and run `holdfast admin backends disks replace {}`",
@@ -126,7 +110,16 @@ impl AttachParts {
             ),
             None => format!("see `holdfast admin backends lost --without {}`", backend.name),
         };
-        is_gone.then(|| format!("; mount its disk at {path} or, if the data is gone, {command}"))
+        match error {
+            AttachError::NotOurs {
+                verdict: Verdict::Missing,
+                ..
+            } => Some(format!("; if the data at {path} is gone, {command}")),
+            AttachError::Backend { source, .. } if source.is_not_found() => Some(format!(
+                "; mount its disk at {path} or, if the data is gone, {command}"
+            )),
+            _ => None,
+        }
     }
 
     pub fn attacher(&self) -> Attacher<'_> {
@@ -180,6 +173,9 @@ impl Keeper {
     fn start(parts: &AttachParts, settings: &BackendSettings, adapter: Adapter) -> Self {
         let mut task = JoinSet::new();
         task.spawn(keep(parts.clone(), settings.clone(), adapter));
+        if parts.access.local_directory(settings).is_some() {
+            task.spawn(watch_mount(parts.clone(), settings.name.clone()));
+        }
         Self {
             settings: settings.clone(),
             task,
@@ -195,6 +191,7 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
         tokio::time::sleep(INTERVAL).await;
         // Other readers of the metadata report a failure.
         let _ = parts.access.follow(&parts.metadata.local());
+        mounts::close_removed(&parts.access.disks, &parts.metadata);
         if agreement.revision().ok() == followed {
             continue;
         }
@@ -224,6 +221,16 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
     }
 }
 
+/// Runs beside [`keep`], which must still report a disk on which this check hangs.
+async fn watch_mount(parts: AttachParts, name: BackendName) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Some(disk) = parts.access.disks.get(&name) {
+            mounts::check(&disk, &parts.metadata, &parts.backends).await;
+        }
+    }
+}
+
 async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
     let mut told = None;
     let mut pause = INTERVAL;
@@ -235,7 +242,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             if told.take().is_some() {
                 parts.local_status.set_problem(settings.name.as_str(), None);
             }
-            if checked.age() >= DIRECTORY_CHECK && parts.local_directory(&settings).is_some() {
+            if checked.age() >= DIRECTORY_CHECK && parts.access.local_directory(&settings).is_some() {
                 parts.check_directory(&settings).await;
                 checked = raft_time::monotonic();
             }

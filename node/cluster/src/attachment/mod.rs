@@ -3,5 +3,6 @@
 pub mod access;
 pub mod existing_cluster;
 pub mod keep_attaching;
+mod mounts;
 pub mod open;
 pub mod stores;

@@ -4,9 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use node_backend::backoff::Backoff;
-use node_backend::fs::{FsBackend, FsOptions, Packing, RootPolicy};
-use node_backend::identity::{Found, read_identity};
+use node_backend::disk::LocalDisk;
+use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
+use node_backend::identity::{Found, Verdict, read_identity};
 use node_backend::limit::{Limit, LimitOptions};
 use node_backend::memory::MemoryBackend;
 use node_backend::meter::{Meter, Metered};
@@ -25,6 +27,7 @@ use raft_types::{BackendName, ClusterId, Incarnation};
 use tokio::time::timeout;
 
 use crate::attachment::access::BackendAccess;
+use crate::attachment::mounts;
 
 /// How long startup waits for a backend that it can do without. A hung backend is attached later, when it responds.
 const LONGEST_ATTACH: Duration = Duration::from_secs(5);
@@ -35,6 +38,9 @@ const LONGEST_LOOK: Duration = Duration::from_secs(30);
 
 /// Requests that may wait for one of a backend's `max_connections`.
 const MAX_WAITING: usize = 4096;
+
+/// The result of attaching a backend at startup; `None` if it did not respond in time.
+type Attempt = Option<Result<(), AttachError>>;
 
 /// Attaches backends on behalf of one session.
 pub struct Attacher<'a> {
@@ -59,13 +65,10 @@ impl Attacher<'_> {
         let mut is_provider_away = false;
         let mut first = None;
         let mut silent = Vec::new();
-        for settings in backends {
-            if was_removed(self.metadata, &settings.name)? {
-                continue;
-            }
-            let is_provider = matches!(settings.kind, BackendKind::S3(_))
-                || settings.node().is_some_and(|node| *node != self.access.own);
-            let Ok(attached) = timeout(LONGEST_ATTACH, self.attach(settings)).await else {
+        for (settings, attempt) in self.try_all(backends).await? {
+            let is_provider =
+                matches!(settings.kind, BackendKind::S3(_)) || self.access.is_remote_disk(settings);
+            let Some(attached) = attempt else {
                 tracing::error!(
                     backend = %settings.name,
                     "backend is not responding: data stored only there is unreadable until it recovers"
@@ -111,24 +114,102 @@ impl Attacher<'_> {
         first.map_or(Ok(()), Err)
     }
 
+    /// Creates the missing records in order, then attaches concurrently.
+    async fn try_all<'s>(
+        &self,
+        backends: &'s [BackendSettings],
+    ) -> Result<Vec<(&'s BackendSettings, Attempt)>, AttachError> {
+        let mut attempts = Vec::new();
+        for settings in backends {
+            if was_removed(self.metadata, &settings.name)? {
+                continue;
+            }
+            let row = queries::backend_by_name(&self.metadata.local(), &settings.name)?;
+            let state = row.map(|(_, row)| row.state);
+            let mut finished = None;
+            if self.access.is_remote_disk(settings) {
+                if state.is_none() {
+                    // Attaching repeats this if it fails.
+                    let _ = timeout(LONGEST_ATTACH, enter_backend(self.metadata, settings)).await;
+                }
+            } else if matches!(state, None | Some(BackendState::Attaching)) {
+                // In turn: without conditional writes, two names for one bucket could both write their identity.
+                finished = Some(self.try_attach(settings).await);
+            }
+            attempts.push(async move {
+                match finished {
+                    Some(attempt) => (settings, attempt),
+                    None => (settings, self.try_attach(settings).await),
+                }
+            });
+        }
+        Ok(join_all(attempts).await)
+    }
+
+    async fn try_attach(&self, settings: &BackendSettings) -> Attempt {
+        timeout(LONGEST_ATTACH, Box::pin(self.attach(settings)))
+            .await
+            .ok()
+    }
+
     /// Attaches a backend, reusing its record if it has one.
     ///
     /// # Errors
-    /// The backend is unusable. If only its identity object is missing, it is still attached for reads.
+    /// The backend is unusable. If only its identity object is missing or damaged, it is still attached for reads.
     pub async fn attach(&self, settings: &BackendSettings) -> Result<(), AttachError> {
-        let meter = self.backends.usage().account(&settings.name);
-        let adapter = open(settings, self.timeout, self.memory, self.access, Some(meter)).await?;
+        let meter: Arc<dyn Meter> = self.backends.usage().account(&settings.name);
+        let adapter = match self.access.local_directory(settings) {
+            Some(path) => {
+                let disk = Box::pin(self.open_local(settings, path)).await?;
+                decorated(Metered::new(disk, Some(meter)), self.timeout)
+            }
+            None => open(settings, self.timeout, self.memory, self.access, Some(meter)).await?,
+        };
         if let Some(limit) = self.access.secrets.max_connections(&settings.name) {
             self.backends.share_connections(&settings.name, limit.get());
         }
-        let attachment = Attachment {
+        self.attachment()
+            .attach(&settings.name, kind(&settings.kind), settings.prefix(), adapter)
+            .await
+    }
+
+    /// Reopens a directory of this node, and sets the identity that its writes require.
+    async fn open_local(
+        &self,
+        settings: &BackendSettings,
+        path: &Path,
+    ) -> Result<Arc<LocalDisk>, AttachError> {
+        let name = &settings.name;
+        let disk = self.access.disks.register(name, path, settings.node().is_some());
+        // A working directory stays in use until its identity is found at the new path.
+        if !disk.is_at(path) && self.backends.takes_writes(name) {
+            let found = found_on(settings, self.access, None).await?;
+            let verdict = self.identity_of(settings).await?.judge(found);
+            if verdict != Verdict::Ours {
+                return Err(AttachError::NotOurs {
+                    name: name.clone(),
+                    verdict,
+                });
+            }
+        }
+        open_within(self.timeout, name, disk.reopen(path, self.memory)).await?;
+        disk.require(self.identity_of(settings).await?);
+        mounts::accept_change(&disk, self.metadata).await;
+        Ok(disk)
+    }
+
+    async fn identity_of(&self, settings: &BackendSettings) -> Result<node_backend::Identity, AttachError> {
+        self.attachment()
+            .identity_of(&settings.name, kind(&settings.kind), &settings.prefix())
+            .await
+    }
+
+    fn attachment(&self) -> Attachment<'_> {
+        Attachment {
             metadata: self.metadata,
             identity: self.identity,
             backends: self.backends,
-        };
-        attachment
-            .attach(&settings.name, kind(&settings.kind), settings.prefix(), adapter)
-            .await
+        }
     }
 }
 
@@ -151,6 +232,7 @@ pub fn kind(kind: &BackendKind) -> &'static str {
     }
 }
 
+/// Opens a backend without attaching it. A directory gets a handle of its own, which does not follow mounts.
 pub async fn open(
     settings: &BackendSettings,
     limit: Duration,
@@ -169,32 +251,29 @@ pub async fn open(
             limit,
         )),
         BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
-            let mut packing = Packing::default();
-            if settings.node().is_some() {
-                packing = access.disks.packing().clone();
-                access.disks.offer(&settings.name, path);
-            }
-            let opening = timeout(limit, open_folder(&settings.name, path)).await;
-            let opened = opening.unwrap_or_else(|elapsed| {
-                let name = Arc::new(settings.name.clone());
-                let error = node_backend::Error::new(ErrorKind::Unavailable, Operation::Open, &name);
-                Err(AttachError::Backend {
-                    name: settings.name.clone(),
-                    source: error.with_source(elapsed),
-                })
-            });
-            Ok(decorated(
-                Metered::new(
-                    opened?
-                        .with_memory(memory.clone())
-                        .with_packing(packing)
-                        .with_reserve(access.disks.reserve().clone()),
-                    meter,
-                ),
-                limit,
-            ))
+            let folder = open_within(limit, &settings.name, open_folder(&settings.name, path)).await?;
+            let folder = folder
+                .with_memory(memory.clone())
+                .with_reserve(access.disks.reserve().clone());
+            Ok(decorated(Metered::new(folder, meter), limit))
         }
     }
+}
+
+async fn open_within<T>(
+    limit: Duration,
+    name: &BackendName,
+    opening: impl Future<Output = node_backend::Result<T>>,
+) -> Result<T, AttachError> {
+    let opened = timeout(limit, opening).await.unwrap_or_else(|elapsed| {
+        let error =
+            node_backend::Error::new(ErrorKind::Unavailable, Operation::Open, &Arc::new(name.clone()));
+        Err(error.with_source(elapsed))
+    });
+    opened.map_err(|source| AttachError::Backend {
+        name: name.clone(),
+        source,
+    })
 }
 
 async fn open_bucket(
@@ -236,16 +315,12 @@ async fn open_bucket(
     Ok(Arc::new(Backoff::new(adapter)))
 }
 
-async fn open_folder(name: &BackendName, path: &Path) -> Result<FsBackend, AttachError> {
+async fn open_folder(name: &BackendName, path: &Path) -> node_backend::Result<FsBackend> {
     let options = FsOptions {
         path: path.to_owned(),
         root: RootPolicy::MustExist,
     };
-    let opened = FsBackend::open(name.clone(), options).await;
-    opened.map_err(|source| AttachError::Backend {
-        name: name.clone(),
-        source,
-    })
+    FsBackend::open(name.clone(), options).await
 }
 
 /// Reads a backend's identity without attaching it. Waits indefinitely for a disk.
@@ -270,7 +345,10 @@ pub async fn found_on(
             .await
         }
         BackendKind::Fs { path, .. } | BackendKind::Node { path, .. } => {
-            read_identity(&open_folder(name, path).await?, &prefix).await
+            match open_folder(name, path).await {
+                Ok(folder) => read_identity(&folder, &prefix).await,
+                Err(error) => Err(error),
+            }
         }
         BackendKind::S3(options) => {
             let bucket = open_bucket(name, options, access, LONGEST_LOOK, meter).await?;
@@ -304,6 +382,49 @@ mod tests {
     use node_config::Loader;
 
     use super::*;
+
+    #[tokio::test]
+    async fn startup_waits_for_silent_backends_together() {
+        const SILENT: u32 = 6;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut yaml = "backends:\n".to_owned();
+        for number in 0..SILENT {
+            yaml += &format!(
+                "- {{name: b{number}, endpoint: 'http://{address}', bucket: bucket{number}, access_key_id: c, secret_access_key: c}}\n"
+            );
+        }
+        let config = Loader::new().text("test.yaml", &yaml).load().unwrap().config;
+        let world = node_storage::testing::World::new().await;
+        let attacher = Attacher {
+            metadata: &world.metadata,
+            identity: &world.identity,
+            backends: &world.attached,
+            access: &BackendAccess::new(&config).unwrap(),
+            timeout: config.cluster.backend_timeout,
+            memory: &BodyMemory::unbounded(),
+        };
+        for backend in &config.cluster.backends {
+            let adapter = Arc::new(MemoryBackend::new(backend.name.clone()));
+            attacher
+                .attachment()
+                .attach(&backend.name, "s3", backend.prefix(), adapter)
+                .await
+                .unwrap();
+        }
+        let all_connected = async {
+            let mut connections = Vec::new();
+            for _ in 0..SILENT {
+                connections.push(listener.accept().await.unwrap());
+            }
+        };
+        // In turn, the last backend would be tried only after this limit.
+        tokio::select! {
+            attached = Box::pin(attacher.attach_all(&config.cluster.backends)) => panic!("{attached:?}"),
+            connected = timeout(LONGEST_ATTACH * (SILENT - 2), all_connected) => connected.unwrap(),
+        }
+        world.shutdown().await;
+    }
 
     #[tokio::test]
     async fn every_kind_of_backend_is_bounded_by_the_timeout_of_the_settings() {
