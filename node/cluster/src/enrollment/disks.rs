@@ -71,14 +71,30 @@ impl DiskPlan {
         backends.iter().filter(is_old).filter_map(pair).collect()
     }
 
+    /// The `domain` of the disks that the replaced node had in use, if it had any.
+    fn zone_of_machine(&self, backends: &[Value]) -> Option<Value> {
+        let mut names = self.kept.iter().map(|(name, _)| name).chain(&self.lost);
+        names.find_map(|name| {
+            let disk = backends.iter().find(|disk| disk["name"] == *name)?;
+            disk["replaced_by"].is_null().then(|| disk["domain"].clone())
+        })
+    }
+
     pub fn apply(&self, settings: &mut Value) {
         let Some(backends) = settings["backends"].as_array_mut() else {
             return;
         };
         let successors = self.successors(backends);
+        let zone = self.zone_of_machine(backends);
         let entry = |name: &str, path: &Path| json!({"name": name, "type": "node", "node": self.node, "path": path, "domain": self.zone});
         for backend in backends.iter_mut() {
             if let Some((name, path)) = self.kept.iter().find(|(name, _)| backend["name"] == *name) {
+                // A replaced disk can come back on another machine.
+                if let Some(zone) = &zone
+                    && !backend["replaced_by"].is_null()
+                {
+                    backend["domain"] = zone.clone();
+                }
                 merge(backend, &entry(name, path));
                 backend["replaced_by"] = Value::Null;
             } else if self.lost.iter().any(|name| backend["name"] == *name) {
@@ -163,6 +179,21 @@ mod tests {
     use node_config::{ClusterSettings, NO_NODE};
 
     use super::*;
+
+    #[test]
+    fn a_disk_that_returns_on_another_machine_takes_its_zone() {
+        let mut settings = json!({"backends": [
+            {"name": "a", "node": "a", "domain": "east", "replaced_by": "a-2"},
+            {"name": "b", "node": "b", "domain": "west"},
+        ]});
+        let plan = DiskPlan {
+            node: "b".into(),
+            kept: vec![("a".into(), "/a".into()), ("b".into(), "/b".into())],
+            ..DiskPlan::default()
+        };
+        plan.apply(&mut settings);
+        assert_eq!(settings["backends"][0]["domain"], "west");
+    }
 
     #[test]
     fn a_new_disk_takes_the_place_of_a_lost_one_at_the_same_path() {

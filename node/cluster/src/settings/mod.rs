@@ -6,6 +6,7 @@ pub mod buckets;
 mod declarations;
 pub mod history;
 pub mod managed;
+mod moved_disks;
 pub mod redundancy;
 pub mod role_stamps;
 pub mod standalone;

@@ -18,6 +18,7 @@ pub(crate) fn about(
             "every stored object will be copied to the off-site backend {offsite}"
         ));
     }
+    warnings.extend(super::moved_disks::warnings(old, new));
     let is_kept = |url: &str| new.oidc.issuers.iter().any(|issuer| issuer.url == url);
     for issuer in old.oidc.issuers.iter().filter(|issuer| !is_kept(&issuer.url)) {
         let prefix = namespace(&issuer.url);
