@@ -217,7 +217,7 @@ campaign: test-deps optimized ## Check every response under kills and power cuts
 
 # Half-failed disks, links and machines on a cluster from `init`: whole rounds of all kinds, at least FAULTS in all.
 FAULTS ?= 100
-campaign-gray: ## Check a cluster under half-failed disks, links and machines (FAULTS)
+campaign-gray: ## Check a cluster under half-failed disks, links and machines, and wrong clocks and mounts (FAULTS)
 bench-stalls: ## Measure how long each kind of gray failure stalls clients
 campaign-gray: REPORTS = campaign
 campaign-gray: export HOLDFAST_REQUIRE_FUSE = 1

@@ -72,13 +72,14 @@ impl Machine {
 
     /// Starts the node.
     pub fn serve(&mut self) {
-        self.process = Some(
-            Process::spawn(
-                &mut self.command("serve --config etc/config.yaml"),
-                &self.path("log"),
-            )
-            .unwrap(),
-        );
+        self.serve_with(&[]);
+    }
+
+    /// Starts the node with these environment variables.
+    pub fn serve_with(&mut self, variables: &[(&str, String)]) {
+        let mut command = self.command("serve --config etc/config.yaml");
+        command.envs(variables.iter().cloned());
+        self.process = Some(Process::spawn(&mut command, &self.path("log")).unwrap());
     }
 
     /// Runs `holdfast admin` against its node.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::num::NonZeroU64;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use cluster_tests::proxy::Flow;
 use cluster_tests::{Disk, backend, wait};
 use cluster_tests_powercut::{Effect, FaultError, OpClass};
 
-use crate::rig::{Rig, VICTIM, replace_contents};
+use crate::rig::{Rig, VICTIM, faketime, replace_contents};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
@@ -32,6 +33,15 @@ pub(crate) enum Fault {
     LongLinks,
     RolledBack,
     DamagedMetadata,
+    /// By 60 days, so that it refuses its clients' signatures.
+    ClockAhead,
+    /// By ten minutes, so that it still serves clients.
+    ClockBehind,
+    BootWithWrongClock,
+    BootWithoutDisk,
+    UnmountedDisk,
+    /// An earlier copy of its disk is mounted in its place.
+    CopiedDisk,
 }
 
 pub(crate) const DISKS: [Fault; 6] = [
@@ -49,6 +59,8 @@ pub(crate) const LINKS: [Fault; 4] = [
     Fault::LongLinks,
 ];
 pub(crate) const MACHINES: [Fault; 3] = [Fault::FrozenMachine, Fault::RolledBack, Fault::DamagedMetadata];
+pub(crate) const CLOCKS: [Fault; 3] = [Fault::ClockAhead, Fault::ClockBehind, Fault::BootWithWrongClock];
+pub(crate) const MOUNTS: [Fault; 3] = [Fault::BootWithoutDisk, Fault::UnmountedDisk, Fault::CopiedDisk];
 
 /// 2 Mbit/s.
 const SLOW: Flow = Flow::Trickled {
@@ -58,21 +70,31 @@ const SLOW: Flow = Flow::Trickled {
 const LONG: Flow = Flow::Delayed(Duration::from_millis(122));
 
 impl Fault {
-    /// Only root can remount a disk.
-    pub(crate) fn is_possible(self, rig: &Rig) -> bool {
-        self != Self::ReadOnlyDisk || remount(&rig.objects, "rw")
+    /// What the machine that runs the test lacks for this fault.
+    pub(crate) fn unmet_need(self, rig: &Rig) -> Option<&'static str> {
+        if self == Self::ReadOnlyDisk && !remount(&rig.objects, "rw") {
+            return Some("root");
+        }
+        (CLOCKS.contains(&self) && faketime().is_none()).then_some("libfaketime")
     }
 
     /// Runs before stalls are measured.
     pub(crate) async fn prepare(self, rig: &mut Rig) {
-        if self == Self::RolledBack {
-            rig.machines[VICTIM].process = None;
-            for (name, disk) in rig.disks() {
-                replace_contents(&rig.machines[VICTIM].path(name), &disk.folder(name));
+        match self {
+            Self::RolledBack | Self::CopiedDisk => {
+                rig.machines[VICTIM].process = None;
+                for (name, disk) in rig.disks() {
+                    replace_contents(&rig.machines[VICTIM].path(name), &disk.folder(name));
+                }
+                rig.serve(VICTIM);
             }
-            rig.serve(VICTIM);
-            rig.until_healthy().await;
+            Self::ClockAhead | Self::ClockBehind => rig.restart_with_clock("+0"),
+            _ => return,
         }
+        rig.machines[VICTIM]
+            .until_status("can survive 1 node failure")
+            .await;
+        rig.until_healthy().await;
     }
 
     pub(crate) async fn inject(self, rig: &mut Rig) {
@@ -103,6 +125,16 @@ impl Fault {
             Self::LongLinks => mesh.nodes().for_each(|node| mesh.set_sent_by(node, LONG)),
             Self::RolledBack => restart_after(rig, roll_back).await,
             Self::DamagedMetadata => restart_after(rig, truncate_state).await,
+            Self::ClockAhead => rig.set_clock("+60d"),
+            Self::ClockBehind => rig.set_clock("-600"),
+            Self::BootWithWrongClock => rig.restart_with_clock("+60d"),
+            Self::BootWithoutDisk => {
+                rig.machines[VICTIM].process = None;
+                rig.mount(&rig.mount_point());
+                rig.serve(VICTIM);
+            }
+            Self::UnmountedDisk => rig.mount(&rig.mount_point()),
+            Self::CopiedDisk => mount_and_wait(rig, &rig.machines[VICTIM].path("objects")).await,
         }
     }
 
@@ -120,11 +152,13 @@ impl Fault {
             Self::PartialPartition => "which is running: the link is down",
             Self::SlowLink => "its link to node-3 is slow",
             Self::LongLinks => "has a round trip of 2",
-            Self::None | Self::RolledBack | Self::DamagedMetadata => return None,
+            Self::ClockAhead | Self::ClockBehind | Self::BootWithWrongClock => "its clock differs",
+            Self::BootWithoutDisk | Self::UnmountedDisk => "the identity object is missing; mount its disk",
+            Self::None | Self::CopiedDisk | Self::RolledBack | Self::DamagedMetadata => return None,
         })
     }
 
-    pub(crate) fn end(self, rig: &Rig) {
+    pub(crate) async fn end(self, rig: &Rig) {
         signal(rig, "CONT");
         rig.router.mesh().heal();
         for (_, disk) in rig.disks() {
@@ -132,7 +166,28 @@ impl Fault {
             disk.clear_faults().unwrap();
         }
         assert!(self != Self::ReadOnlyDisk || remount(&rig.objects, "rw"));
+        rig.set_clock("+0");
+        if MOUNTS.contains(&self) {
+            assert!(
+                !rig.mount_point().join(".holdfast").exists(),
+                "the bare mount point took a write"
+            );
+            mount_and_wait(rig, &rig.objects.folder("objects")).await;
+        }
     }
+}
+
+/// Mounts a directory that has the disk's identity, and waits until the victim uses it.
+async fn mount_and_wait(rig: &Rig, folder: &Path) {
+    let changes = || {
+        rig.machines[VICTIM]
+            .log()
+            .matches("directory has changed; using the new one")
+            .count()
+    };
+    let before = changes();
+    rig.mount(folder);
+    wait::until_true("the change of directory", PATIENCE, || changes() > before).await;
 }
 
 fn affect(disk: &Disk, operations: OpClass, effect: Effect) {

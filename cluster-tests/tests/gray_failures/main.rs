@@ -23,7 +23,7 @@ use cluster_tests::{Rng, budget, say};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::canaries::{Canaries, Stalls};
-use crate::fault::{DISKS, Fault, LINKS, MACHINES};
+use crate::fault::{CLOCKS, DISKS, Fault, LINKS, MACHINES, MOUNTS};
 use crate::rig::{Rig, VICTIM};
 
 /// Long enough for every canary to start a request under the fault.
@@ -52,8 +52,8 @@ async fn run(test: &str, cases: Vec<(Fault, Role)>) -> BTreeMap<(Fault, Role), V
     };
     let mut archive = Archive::new(rig.clients.clone());
     for (number, (fault, role)) in cases.into_iter().enumerate() {
-        if !fault.is_possible(&rig) {
-            say(&format!("skipped {fault:?}, which needs root"));
+        if let Some(need) = fault.unmet_need(&rig) {
+            say(&format!("skipped {fault:?}, which needs {need}"));
             continue;
         }
         fault.prepare(&mut rig).await;
@@ -84,7 +84,7 @@ async fn run_case(rig: &mut Rig, fault: Fault, page: &Page, rng: &mut Rng) -> St
     }
     (0..VICTIM).for_each(|node| crowd.set(node, Phase::Over));
     let stalls = canaries.finish().await;
-    fault.end(rig);
+    fault.end(rig).await;
     crowd.finish().await;
     rig.until_healthy().await;
     stalls
@@ -105,6 +105,16 @@ async fn machines_freeze_or_lose_state() {
     run("machines_freeze_or_lose_state", in_both_roles(&MACHINES)).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn clocks_are_wrong() {
+    run("clocks_are_wrong", in_both_roles(&CLOCKS)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mounts_are_wrong() {
+    run("mounts_are_wrong", in_both_roles(&MOUNTS)).await;
+}
+
 /// Runs rounds of all cases, each in a random order, and reports the stalls.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by `make campaign-gray` and `make bench`"]
@@ -112,7 +122,7 @@ async fn campaign() {
     let mut rng = Rng::of_test("the order of faults");
     let mut cases = vec![(Fault::None, Role::Follower)];
     while cases.len() as u64 <= budget("HOLDFAST_FAULTS", 1) {
-        let mut round = in_both_roles(&[&DISKS[..], &LINKS, &MACHINES].concat());
+        let mut round = in_both_roles(&[&DISKS[..], &LINKS, &MACHINES, &CLOCKS, &MOUNTS].concat());
         round.sort_by_cached_key(|_| rng.draw());
         cases.extend(round);
     }

@@ -1,7 +1,7 @@
 //! A cluster from `init` and `join` whose links can fail, and whose last machine has simulated disks.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cluster_tests::machine::{Machine, PATIENCE};
@@ -70,8 +70,47 @@ impl Rig {
     }
 
     pub(crate) fn serve(&mut self, node: usize) {
+        self.serve_with(node, &[]);
+    }
+
+    /// Restarts the victim with a wall clock that [`Self::set_clock`] moves. Its monotonic clock stays real.
+    pub(crate) fn restart_with_clock(&mut self, offset: &str) {
+        self.machines[VICTIM].process = None;
+        self.set_clock(offset);
+        let file = self.machines[VICTIM].path("clock");
+        let variables = [
+            ("LD_PRELOAD", faketime().unwrap()),
+            ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
+            ("FAKETIME_CACHE_DURATION", "1".to_owned()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
+            ("NO_FAKE_STAT", "1".to_owned()),
+        ];
+        self.serve_with(VICTIM, &variables);
+    }
+
+    pub(crate) fn set_clock(&self, offset: &str) {
+        let machine = &self.machines[VICTIM];
+        fs::write(machine.path("clock.new"), format!("{offset}\n")).unwrap();
+        fs::rename(machine.path("clock.new"), machine.path("clock")).unwrap();
+    }
+
+    /// Puts `folder` at the path of the victim's disk in one step, as a mount does.
+    pub(crate) fn mount(&self, folder: &Path) {
+        let machine = &self.machines[VICTIM];
+        std::os::unix::fs::symlink(folder, machine.path("link")).unwrap();
+        fs::rename(machine.path("link"), machine.path("var/objects")).unwrap();
+    }
+
+    /// The empty directory below the victim's disk.
+    pub(crate) fn mount_point(&self) -> PathBuf {
+        let path = self.machines[VICTIM].path("bare");
+        fs::create_dir_all(&path).unwrap();
+        path
+    }
+
+    fn serve_with(&mut self, node: usize, variables: &[(&str, String)]) {
         let machine = &mut self.machines[node];
-        machine.serve();
+        machine.serve_with(variables);
         self.router
             .set_process(node, machine.process.as_ref().unwrap().0.id());
     }
@@ -103,6 +142,15 @@ impl Drop for Rig {
             }
         }
     }
+}
+
+/// The path of libfaketime, if it is installed.
+pub(crate) fn faketime() -> Option<String> {
+    let path = format!(
+        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
+        std::env::consts::ARCH
+    );
+    Path::new(&path).exists().then_some(path)
 }
 
 pub(crate) fn replace_contents(target: &Path, source: &Path) {
