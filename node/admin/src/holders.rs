@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use node_backend::Operation;
+use node_backend::meter::cost;
 use node_config::NO_NODE;
+use raft::View;
+use raft_machine::{Fault, queries};
 use raft_types::records::{BackendRecord, NodeRecord};
 use raft_types::{BackendId, NodeId, NodeName};
 
@@ -74,6 +78,25 @@ impl Holders {
         let mut others = self.0.clone();
         others.retain(|id, _| !backends.contains(id));
         Self(others)
+    }
+
+    /// Those whose budgets allow a read of their average replica. The others have lost nothing, but cannot serve now.
+    pub(crate) fn within_budget(
+        &self,
+        service: &AdminService,
+        view: &View,
+        rows: &[(BackendId, BackendRecord)],
+    ) -> Result<Self, Fault> {
+        let mut readable = self.0.clone();
+        for (id, row) in rows.iter().filter(|(id, _)| self.is_reachable(*id)) {
+            let counters = queries::backend_counters(view, *id)?;
+            let average = counters.stored_bytes / counters.replicas.max(1);
+            let account = service.backends.usage().account(&row.name);
+            if account.is_spent_for(cost(Operation::Get, average.max(1))) {
+                readable.remove(id);
+            }
+        }
+        Ok(Self(readable))
     }
 
     pub(crate) fn is_reachable(&self, backend: BackendId) -> bool {

@@ -128,6 +128,12 @@ impl Body {
         self.progress.get_or_insert_default().clone()
     }
 
+    /// Whether a put of this body never waits for its source.
+    #[doc(hidden)]
+    pub fn is_in_memory(&self) -> bool {
+        matches!(self.source, Source::Memory(_))
+    }
+
     /// Returns the whole body if it is in memory and unread.
     ///
     /// # Errors

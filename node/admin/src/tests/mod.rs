@@ -9,6 +9,7 @@ mod explain;
 mod history;
 mod incidents;
 mod jobs;
+mod providers;
 mod questions;
 mod rechecks;
 mod replication;

@@ -253,6 +253,9 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             parts.local_status.set_problem(settings.name.as_str(), None);
             continue;
         };
+        parts
+            .backends
+            .note_attach_error(&parts.metadata.local(), &settings.name, &error);
         if matches!(settings.kind, BackendKind::S3(_)) && error.is_persistent() {
             pause = (waited * 2)
                 .min(LONGEST_INTERVAL)

@@ -2,6 +2,7 @@
 //! clock readings. Runs on every node and sends no requests to a backend with no sign of failure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft::{Member, Overview, Report};
@@ -26,7 +27,7 @@ const HINT_KEPT: Duration = Duration::from_secs(10);
 /// A node that has not responded to the leader for this long is silent.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
-/// Probes the backends whose circuit is open.
+/// Probes the backends whose circuit is open or whose key is in doubt, and reports slow and refusing providers.
 #[derive(Default)]
 pub(super) struct ProbeBackends(PerBackend);
 
@@ -44,9 +45,13 @@ impl Job for ProbeBackends {
             .handle()
             .set_backend_clocks(&shared.backends.clocks());
         for attached in shared.backends.all() {
+            let backends = Arc::clone(&shared.backends);
             self.0
-                .start(attached.id, async move { attached.probe_if_due().await });
+                .start(attached.id, async move { backends.probe(&attached).await });
         }
+        shared
+            .local_status
+            .set_problem("provider health", shared.backends.provider_problem());
         Ok(())
     }
 }

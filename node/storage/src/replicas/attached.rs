@@ -22,6 +22,7 @@ use super::demand::Demands;
 use super::doubts::Probe;
 use super::hedge::ResponseTimes;
 use super::policy::StoragePolicy;
+use super::provider_health::ProviderHealth;
 use super::quotas::Quotas;
 use super::retry_budget::RetryBudget;
 use super::slowness::DiskCondition;
@@ -53,6 +54,8 @@ pub struct AttachedBackend {
     pub(super) retries: RetryBudget,
     pub(super) response_times: ResponseTimes,
     pub(crate) condition: DiskCondition,
+    /// Ignored for disks.
+    pub(crate) provider: Mutex<ProviderHealth>,
 }
 
 impl AttachedBackend {
@@ -79,6 +82,7 @@ impl AttachedBackend {
             retries: RetryBudget::default(),
             response_times: ResponseTimes::default(),
             condition: DiskCondition::default(),
+            provider: Mutex::default(),
         })
     }
 
@@ -97,6 +101,10 @@ impl AttachedBackend {
             .as_ref()
             .is_err_and(|error| matches!(error.kind(), ErrorKind::Denied) && !error.is_over_budget());
         self.was_denied.store(was_denied, Ordering::Relaxed);
+        if was_denied {
+            // The key explains them.
+            self.provider.lock().forget_refusals();
+        }
         checked
     }
 
@@ -164,6 +172,8 @@ pub struct Backends {
     configuring: Mutex<()>,
     /// When each unattached backend was first found to be missing on this node.
     missed: Mutex<BTreeMap<BackendId, Instant>>,
+    /// The backends that denied a read in their last failed attachment.
+    pub(super) denied_attachment: Mutex<BTreeMap<BackendName, BackendId>>,
 }
 
 impl Backends {
@@ -294,6 +304,7 @@ impl Backends {
         attached.circuit.configure(self.policy.load().breaker);
         copies::circuit_is(attached.backend.name(), CircuitState::Closed);
         self.missed.lock().remove(&attached.id);
+        self.denied_attachment.lock().retain(|_, id| *id != attached.id);
         let attached = Arc::new(attached);
         self.by_id.rcu(|map| {
             let mut map = BTreeMap::clone(map);

@@ -4,10 +4,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use node_backend::breaker::Outlook;
+use node_backend::{ErrorKind, Operation};
 use node_planner::{Availability, Health};
-use raft_types::BackendId;
+use raft::View;
+use raft_machine::queries;
+use raft_types::{BackendId, BackendName};
 
-use super::attached::Backends;
+use super::attach::AttachError;
+use super::attached::{AttachedBackend, Backends};
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -17,9 +21,9 @@ pub struct Condition {
     pub writes: Availability,
     /// Whether reads fail, and the last identity check was denied.
     pub refuses_key: bool,
-    /// Whether writes keep failing although reads work.
+    /// Whether it is a provider that keeps denying writes or is full, although reads work.
     pub refuses_writes: bool,
-    /// Whether it is a slow disk, or the disk of a silent node.
+    /// Whether it is a slow provider or disk, or the disk of a silent node.
     pub is_slow: bool,
 }
 
@@ -27,6 +31,17 @@ impl Condition {
     /// Whether the backend is not known to be down.
     pub fn is_reachable(&self) -> bool {
         self.reads.availability != Availability::Down
+    }
+
+    fn problem(&self) -> Option<&'static str> {
+        if self.refuses_key {
+            Some("refuses its key: check its credentials, permissions and account")
+        } else if self.refuses_writes {
+            Some("refuses writes: check its storage cap and the key's permissions")
+        } else {
+            self.is_slow
+                .then_some("is slow, so other backends are preferred: check the provider and the network")
+        }
     }
 
     fn down_for(time: Duration) -> Self {
@@ -49,7 +64,11 @@ impl Backends {
     #[doc(hidden)]
     pub fn condition(&self, id: BackendId) -> Condition {
         let Some(attached) = self.get(id) else {
-            return Condition::down_for(self.unattached_for(id));
+            let refuses_key = self.denied_attachment.lock().values().any(|denied| *denied == id);
+            return Condition {
+                refuses_key,
+                ..Condition::down_for(self.unattached_for(id))
+            };
         };
         let was_denied = attached.was_denied.load(Ordering::Relaxed);
         if let Some(time) = attached.not_ours_for() {
@@ -59,7 +78,14 @@ impl Backends {
             };
         }
         let reading = attached.circuit.reading();
-        let is_slow = self.is_avoided(id);
+        let provider = attached.provider.lock();
+        let is_slow = self.is_avoided(id) || (provider.is_slow() && self.is_provider(&attached));
+        let refuses_writes =
+            provider.refuses_writes() && reading.reads != Outlook::Bad && self.is_provider(&attached);
+        let mut writes = reading.writes;
+        if refuses_writes && provider.is_demoted_for_refusals() {
+            writes = writes.max(Outlook::Doubtful);
+        }
         let availability = |outlook: Outlook| match outlook {
             Outlook::Good if !is_slow => Availability::Up,
             Outlook::Good | Outlook::Doubtful => Availability::Doubted,
@@ -71,10 +97,60 @@ impl Backends {
                 away_for: reading.open_for,
                 latency: reading.latency,
             },
-            writes: availability(reading.writes),
+            writes: availability(writes),
             refuses_key: was_denied && reading.reads != Outlook::Good,
-            refuses_writes: reading.writes == Outlook::Bad && reading.reads != Outlook::Bad,
+            refuses_writes,
             is_slow,
         }
+    }
+
+    /// Notes whether an attachment has failed because the backend refuses its key.
+    #[doc(hidden)]
+    pub fn note_attach_error(&self, view: &View, name: &BackendName, error: &AttachError) {
+        let is_denied = match error {
+            AttachError::Backend { source, .. } => {
+                matches!(source.kind(), ErrorKind::Denied)
+                    && source.operation() != Operation::Put
+                    && source.budget_refusal().is_none()
+            }
+            _ => false,
+        };
+        if is_denied && let Ok(Some((id, _))) = queries::backend_by_name(view, name) {
+            self.denied_attachment.lock().insert(name.clone(), id);
+        } else {
+            self.denied_attachment.lock().remove(name);
+        }
+    }
+
+    /// Probes a backend if its circuit is due, or if it is a provider that has denied a write.
+    pub(crate) async fn probe(&self, attached: &AttachedBackend) {
+        let is_key_suspected = attached.provider.lock().take_key_check();
+        if is_key_suspected && self.is_provider(attached) {
+            attached.circuit.hint();
+        }
+        attached.probe_if_due().await;
+    }
+
+    /// Names the providers that are slow, or refuse their key or writes.
+    pub(crate) fn provider_problem(&self) -> Option<String> {
+        let policy = self.policy();
+        let all = self.all();
+        let mut problems = Vec::new();
+        for name in policy.providers() {
+            let id = match all.iter().find(|attached| **attached.backend.name() == *name) {
+                Some(attached) => Some(attached.id),
+                None => self.denied_attachment.lock().get(name).copied(),
+            };
+            if let Some(problem) = id.and_then(|id| self.condition(id).problem()) {
+                problems.push(format!("provider {name} {problem}"));
+            }
+        }
+        (!problems.is_empty()).then(|| problems.join("; "))
+    }
+
+    fn is_provider(&self, attached: &AttachedBackend) -> bool {
+        self.policy()
+            .providers()
+            .any(|name| *name == **attached.backend.name())
     }
 }

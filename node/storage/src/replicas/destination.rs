@@ -9,10 +9,12 @@ use raft_types::checksum::Crc64;
 use raft_types::commands::{AddReplica, NewReplica};
 use raft_types::current::{Command, Outcome};
 use raft_types::{AttemptAddress, BlobAttempt, BlobId, PhysicalKey};
+use tokio::time::Instant;
 
 use super::attached::AttachedBackend;
 use super::commit::commit;
 use super::epoch::{Epochs, EpochsError};
+use super::provider_health::LARGEST_TIMED_WRITE;
 use super::ticket::Ticket;
 use crate::metadata::Metadata;
 
@@ -135,6 +137,7 @@ impl Destination {
             checksum: checksum.get().copied(),
             ..PutOptions::default()
         };
+        let began = (body.is_in_memory() && body.length() <= LARGEST_TIMED_WRITE).then(Instant::now);
         let answer = self.backend.backend.put(&self.key, body, options).await;
         let stored = match answer {
             Ok(stored) => stored,
@@ -151,6 +154,10 @@ impl Destination {
         }
         self.backend.circuit.write_succeeded();
         self.backend.retries.deposit();
+        self.backend.provider.lock().forget_refusals();
+        if let Some(began) = began {
+            self.backend.provider.lock().time_write(began.elapsed());
+        }
         let BlobAttempt {
             blob,
             address,
@@ -216,6 +223,7 @@ impl Destination {
             && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
         {
             self.backend.circuit.write_failed();
+            self.backend.provider.lock().write_failed(cause.kind());
         }
         FailedReplica {
             ticket: Some(self.ticket),

@@ -31,6 +31,7 @@ mod ownership;
 mod pieces;
 mod placing;
 mod policy;
+mod provider_health;
 mod put_task;
 mod quotas;
 mod reader;

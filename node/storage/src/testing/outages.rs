@@ -5,7 +5,8 @@ use std::time::Duration;
 use node_backend::ErrorKind;
 use node_backend::breaker::BreakerSettings;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
-use node_common::ReplicationSettings;
+use node_common::{Budget, ReplicationSettings};
+use raft_types::records::{Limit, Resource};
 
 use super::{Options, World};
 use crate::replicas::{ListedBackend, StoragePolicy};
@@ -38,6 +39,18 @@ impl World {
         let mut policy = StoragePolicy::clone(&self.attached.policy());
         change(&mut policy);
         self.attached.set_policy(policy);
+    }
+
+    /// Gives the backend with this index a monthly budget for reads.
+    pub fn limit_egress(&self, backend: usize, bytes: u64) {
+        let budget = Budget {
+            name: "egress".to_owned(),
+            limit: Limit::new([Resource::Egress], bytes),
+        };
+        self.change_policy(|policy| {
+            let name = policy.backends[backend].name.clone();
+            policy.budgets.entry(name).or_default().budgets = vec![budget];
+        });
     }
 
     /// Lets every request to a backend fail, and its circuit open.

@@ -233,6 +233,17 @@ impl Account {
         })
     }
 
+    /// Whether a budget is too far spent for `cost`. Unlike [`affords`](Self::affords), this notes no refusal.
+    #[doc(hidden)]
+    pub fn is_spent_for(&self, cost: Counts) -> bool {
+        let settings = self.settings();
+        if settings.budgets.is_empty() {
+            return false;
+        }
+        let usage = self.cached_usage(&settings, SystemClock.now().0);
+        spent(&settings, Budget::ordinary, &usage.committed, &cost).is_some()
+    }
+
     /// What is left of all budgets.
     #[doc(hidden)]
     pub fn left(&self) -> BudgetLeft {

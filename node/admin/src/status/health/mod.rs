@@ -86,7 +86,8 @@ impl<'a> Findings<'a> {
             ..
         } = self.facts;
         let holders = Holders::of(self.service, backends, nodes, received);
-        let trusted = self.rechecks(&holders)?;
+        let readable = holders.within_budget(self.service, self.view, backends)?;
+        let trusted = self.rechecks(&readable)?;
         let policy = self.service.backends.policy();
         let goals = goals(&self.service.backends, self.view, &policy)?;
 
@@ -112,7 +113,7 @@ impl<'a> Findings<'a> {
         for (id, _) in backends {
             // An imported object has only its original until it is copied.
             if queries::external_on(self.view, *id)? > 0 {
-                spreads.push(holders.spread(&Layout::replicated(vec![*id])));
+                spreads.push(readable.spread(&Layout::replicated(vec![*id])));
             }
         }
         if spreads.is_empty() {
@@ -131,7 +132,7 @@ impl<'a> Findings<'a> {
                 copies: factor as usize,
                 ..Default::default()
             };
-            spreads.push(holders.spread(&Layout::replicated(node_planner::place(&candidates, &placement))));
+            spreads.push(readable.spread(&Layout::replicated(node_planner::place(&candidates, &placement))));
         }
 
         let voters = || {

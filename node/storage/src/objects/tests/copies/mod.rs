@@ -3,6 +3,7 @@
 mod doubted;
 mod failing;
 mod placing;
+mod providers;
 mod running_on;
 mod silent;
 mod slow;

@@ -1,0 +1,18 @@
+//! What budgets mean for the failures that the cluster can survive.
+
+use node_storage::testing::{Options, World, bytes};
+
+use super::admin_service;
+
+#[tokio::test]
+async fn spent_read_budget_lowers_survival_but_is_no_loss() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100_000)).await.unwrap();
+    for (egress, survivable) in [(1_000_000, 1), (50_000, 0)] {
+        world.limit_egress(0, egress);
+        let (_, health) = admin_service(&world).assess().await.unwrap();
+        assert_eq!(health.survivable_backend_failures, Some(survivable));
+        assert_eq!(health.under_replicated_blobs, 0);
+    }
+    world.shutdown().await;
+}

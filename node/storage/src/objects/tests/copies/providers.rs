@@ -1,0 +1,98 @@
+//! Providers that are slow, or refuse their key or writes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::*;
+use crate::replicas::AttachError;
+
+const DENIED: Fault = Fault::FailBefore(|| ErrorKind::Denied);
+
+/// The first backend is a provider.
+async fn with_provider(backends: u32) -> World {
+    let world = world(backends, 2, 2).await;
+    world.change_policy(|policy| {
+        policy.breaker.enabled = true;
+        policy.backends[0].is_provider = true;
+    });
+    world
+}
+
+async fn probe(world: &World) {
+    let attached = world.attached.get(world.backends[0].id).unwrap();
+    world.attached.probe(&attached).await;
+}
+
+#[track_caller]
+fn assert_named(world: &World, words: &str) {
+    let problem = world.attached.provider_problem().unwrap();
+    assert!(problem.contains(&format!("memory-1 {words}")), "{problem}");
+}
+
+#[tokio::test]
+async fn slow_provider_ranks_last_but_costs_no_replica() {
+    for (backends, expected) in [(3, [1, 2]), (2, [0, 1])] {
+        let world = with_provider(backends).await;
+        let attached = world.attached.get(world.backends[0].id).unwrap();
+        for _ in 0..3 {
+            attached.provider.lock().time_write(Duration::from_secs(100));
+        }
+        assert_named(&world, "is slow");
+        assert!(world.attached.failing().is_empty());
+        let mut found = store(&world, "k", SMALL).await;
+        found.sort_unstable();
+        assert_eq!(found, expected);
+        // A fast write ends the demotion.
+        assert_eq!(world.attached.provider_problem().is_none(), found.contains(&0));
+        world.finish().await;
+    }
+}
+
+#[tokio::test]
+async fn only_refusals_count_as_refused_writes() {
+    for (fault, is_refusal) in [(DENIED, true), (REFUSED, false)] {
+        let world = with_provider(2).await;
+        let rule = on_puts(&world, 0, fault);
+        for _ in 0..3 {
+            store(&world, "k", SMALL).await;
+            probe(&world).await;
+        }
+        world.backends[0].script.end(rule);
+        if is_refusal {
+            assert_named(&world, "refuses writes");
+            assert!(world.attached.failing().is_empty());
+            assert_eq!(store(&world, "k", SMALL).await.len(), 2);
+        }
+        assert_eq!(world.attached.provider_problem(), None);
+        world.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn one_denied_write_finds_a_revoked_key() {
+    let world = with_provider(2).await;
+    on_puts(&world, 0, DENIED);
+    world.backends[0].script.on(Operation::Get, When::Always, DENIED);
+    store(&world, "k", SMALL).await;
+    probe(&world).await;
+    assert_named(&world, "refuses its key");
+    assert!(!world.attached.is_usable(world.backends[0].id));
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn key_can_be_refused_before_the_attachment() {
+    let world = with_provider(2).await;
+    let name = world.attached.policy().backends[0].name.clone();
+    world.attached.remove(world.backends[0].id);
+    let source = node_backend::Error::new(ErrorKind::Denied, Operation::Get, &Arc::new(name.clone()));
+    let error = AttachError::Backend {
+        name: name.clone(),
+        source,
+    };
+    world
+        .attached
+        .note_attach_error(&world.metadata.local(), &name, &error);
+    assert_named(&world, "refuses its key");
+    world.shutdown().await;
+}
