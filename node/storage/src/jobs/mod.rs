@@ -44,6 +44,7 @@ mod replicate_buckets;
 mod report;
 mod report_usage;
 mod rewind_clock;
+mod retry_limits;
 mod rewrap;
 mod rotate_masters;
 mod runner;

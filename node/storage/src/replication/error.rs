@@ -30,7 +30,7 @@ impl Error {
         Self::new(Scope::Bucket, text)
     }
 
-    pub(super) fn new(scope: Scope, text: impl Into<String>) -> Self {
+    pub(crate) fn new(scope: Scope, text: impl Into<String>) -> Self {
         Self {
             scope,
             text: text.into(),

@@ -34,7 +34,7 @@ pub struct Link {
     pub(crate) goal: Compared,
     pub(crate) site: SiteRecord,
     pub(super) gateway: Gateway,
-    pub(super) bucket: BucketId,
+    pub(crate) bucket: BucketId,
     pub(super) store: Arc<dyn PlainStore>,
     /// Versions before this one are older than the rules.
     pub(super) since: VersionId,

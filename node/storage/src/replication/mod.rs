@@ -16,6 +16,7 @@ mod verify;
 pub use error::Error;
 pub(crate) use error::Scope;
 pub use link::Link;
-pub(crate) use send::{Slots, is_final};
+pub(crate) use plain::BEHIND;
+pub(crate) use send::{Slots, is_retried};
 pub use status::{Status, status};
 pub use verify::{Difference, Verification};

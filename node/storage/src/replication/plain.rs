@@ -20,7 +20,7 @@ use crate::objects::{export, state_fault};
 
 pub(super) const SUPERSEDED: &str = "the destination has a newer version, which this one would hide; delete this \
                                      version, after copying it onto its key if it should be current";
-const BEHIND: &str = "it waits for an older version of its key, which has failed";
+pub(crate) const BEHIND: &str = "it waits for an older version of its key, which has failed";
 
 /// MinIO keeps only the current version of a folder, as the null version.
 pub(super) fn is_folder(key: &ObjectKey, size: u64) -> bool {

@@ -19,12 +19,18 @@ use crate::metadata::RequestView;
 use crate::objects::{export, state_fault};
 
 const DESTROYED_KEY: &str = "its named key is destroyed";
+/// The destination has stored the version, so every retry would add a duplicate. Rows of 0.4.0 have only this text.
 const UNVERSIONED_KEY: &str =
     "the destination keeps no versions of this key; enable that, or filter the key out";
 
 /// Whether a retry cannot change this failure. It does not hold up later versions of its key.
-pub(crate) fn is_final(failure: &str) -> bool {
+pub(super) fn is_final(failure: &str) -> bool {
     [export::CUSTOMER_KEY, DESTROYED_KEY, SUPERSEDED].contains(&failure)
+}
+
+/// A version without an id is not retried, but still holds up the later ones of its key, which could destroy it.
+pub(crate) fn is_retried(failure: &str) -> bool {
+    !is_final(failure) && !failure.starts_with(UNVERSIONED_KEY)
 }
 
 /// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
@@ -54,9 +60,9 @@ impl Slots {
 
 /// A pending version, with the view that keeps its bytes.
 pub(crate) struct Item {
-    pub(super) view: RequestView,
+    pub(crate) view: RequestView,
     pub(super) key: ObjectKey,
-    pub(super) entry: VersionEntry,
+    pub(crate) entry: VersionEntry,
     pub(crate) tracked: TrackedRecord,
     /// Whether an earlier try may have stored it.
     pub(crate) is_in_doubt: bool,
@@ -110,7 +116,7 @@ impl Link {
             return Ok(Progress::Skipped);
         };
         let sent = if self.peer.is_some() {
-            Box::pin(self.send_to_peer(item, rule)).await.map(Progress::Sent)
+            Box::pin(self.send_to_peer(item, rule)).await
         } else {
             Box::pin(self.send_to_plain(item, rule)).await
         };
@@ -122,13 +128,13 @@ impl Link {
         }
     }
 
-    async fn send_to_peer(&self, item: &Item, rule: &ReplicationRule) -> Result<String, Error> {
+    async fn send_to_peer(&self, item: &Item, rule: &ReplicationRule) -> Result<Progress, Error> {
         let remote = item.tracked.remote.as_deref();
         // A received version is usually still at its origin.
         if remote.is_some() || item.tracked.received.is_some() {
             match self.store_at_peer(attributes(item, remote)).await {
                 Err(error) if error.scope == Scope::Gone && remote.is_none() => {}
-                updated => return updated,
+                updated => return updated.map(Progress::Sent),
             }
         }
         let replica = replication::replica(&item.entry, &item.tracked);
@@ -136,7 +142,8 @@ impl Link {
             let key = item.key.clone();
             return self
                 .store_at_peer(PeerRequest::Marker(PeerMarker { key, replica }))
-                .await;
+                .await
+                .map(Progress::Sent);
         };
         let mut version = new_version(item, object, rule).await?;
         export::add_checksum(&mut version, object);
@@ -145,10 +152,11 @@ impl Link {
             .push((REPLICA_HEADER, hex::encode(replica.encode())));
         let id = self.upload(item, object, &version).await?;
         // The peer ignores a repeated upload, even one with newer attributes.
-        if item.is_revised() {
-            self.store_at_peer(attributes(item, Some(&id))).await?;
+        if item.is_revised() && self.store_at_peer(attributes(item, Some(&id))).await.is_err() {
+            // The next try sends only the attributes, and reports their failure.
+            return Ok(Progress::Outdated(id));
         }
-        Ok(id)
+        Ok(Progress::Sent(id))
     }
 
     async fn store_at_peer(&self, request: PeerRequest) -> Result<String, Error> {
@@ -177,12 +185,14 @@ impl Link {
         if let Some(id) = id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null")) {
             return Ok(id);
         }
-        // A store can exempt single keys from versioning, which must not hold up the others.
-        self.check_versioning().await?;
         if is_folder(&item.key, object.size) {
             return Ok("null".to_owned());
         }
-        Err(Error::new(Scope::Version, UNVERSIONED_KEY))
+        // A store can exempt single keys from versioning, which must not hold up the others.
+        Err(Error::new(
+            Scope::Version,
+            format!("{UNVERSIONED_KEY}, and save the rule again"),
+        ))
     }
 }
 

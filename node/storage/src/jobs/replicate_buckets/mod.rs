@@ -1,6 +1,7 @@
 //! The `replicate-buckets` job: runs a worker for each bucket that has a replication rule, and reports on them.
 
 mod queue;
+mod retries;
 mod worker;
 
 use std::collections::BTreeMap;

@@ -1,22 +1,20 @@
 //! The head of a bucket's pending rows, in memory. Each key offers one version at a time, oldest first.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::time::{Duration, Instant};
 
 use raft::View;
 use raft_machine::replication;
-use raft_time::Age as _;
-use raft_types::replication::{PendingRecord, SiteRecord};
+use raft_types::replication::{PendingRecord, Progress, SiteRecord};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
-use crate::replication::{Error, is_final};
+use super::retries::{Breadth, Retries};
+use crate::replication::{BEHIND, Error, is_retried};
 
 /// Rows in memory. So an earlier worker can have sent at most the first that many without recording it.
 const WINDOW: usize = 512;
 const PAGE: usize = 128;
 /// Small, so that retries leave most lanes to new versions.
 const RETRY_PAGE: usize = 8;
-const RETRY_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(super) struct Task {
@@ -25,6 +23,8 @@ pub(super) struct Task {
     /// The failure in its row.
     pub(super) failure: Option<String>,
     pub(super) tries: u32,
+    /// Whether it is an automatic retry, which leaves the last quarter of a budget.
+    pub(super) is_retry: bool,
     /// Whether an earlier try may have stored it.
     pub(super) is_in_doubt: bool,
     /// The remote id of its predecessor, if that has just been added to the destination.
@@ -40,21 +40,15 @@ pub(super) struct Queue {
     fresh: usize,
     failed: usize,
     cursor: Option<VersionId>,
-    retry_cursor: Option<VersionId>,
-    /// When the last pass over the failed rows ended.
-    pub(super) retried: Option<Instant>,
-    /// Whether a retry of this pass has succeeded, so that others may now.
-    is_recovering: bool,
+    pub(super) retries: Retries,
     /// How many more rows an earlier worker may have sent.
     in_doubt: u64,
 }
 
 impl Queue {
-    pub(super) fn new(site: &SiteRecord) -> Self {
-        Self {
-            in_doubt: site.pending.min(WINDOW as u64),
-            ..Self::default()
-        }
+    /// Treats the first pending rows as possibly sent.
+    pub(super) fn expect_doubt(&mut self, site: &SiteRecord) {
+        self.in_doubt = site.pending.min(WINDOW as u64);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -79,27 +73,48 @@ impl Queue {
                 }
             }
         }
+        let now = raft_time::monotonic();
         if site.failed == 0 {
-            self.retry_cursor = None;
-            self.retried = Some(raft_time::monotonic());
+            self.retries = Retries::idle(now);
         }
-        let is_retry_due = self.failed == 0 && self.retried.is_none_or(|last| last.age() >= RETRY_EVERY);
+        let is_retry_due = self.failed == 0 && self.retries.is_due(now);
         if is_retry_due {
-            let rows = read(view, bucket, self.retry_cursor.take()).await?;
-            if rows.is_empty() && !std::mem::take(&mut self.is_recovering) {
-                self.retried = Some(raft_time::monotonic());
-            }
-            for (version, row) in rows {
-                self.retry_cursor = Some(version);
-                if row.failure.as_deref().is_some_and(|failure| !is_final(failure)) {
-                    self.add(version, row);
-                }
-                if self.failed == RETRY_PAGE {
-                    break;
-                }
-            }
+            self.load_failed(view, bucket).await?;
         }
         Ok(has_fresh || is_retry_due)
+    }
+
+    async fn load_failed(&mut self, view: &View, bucket: BucketId) -> Result<(), Error> {
+        let is_single = self.retries.breadth == Breadth::One;
+        if is_single && let Some(version) = self.retries.latest.take() {
+            if let Some(row) = replication::pending_version(view, bucket, version)?.filter(is_retryable) {
+                self.add(version, row);
+            }
+            return Ok(());
+        }
+        let rows = read(view, bucket, self.retries.cursor.take()).await?;
+        if rows.is_empty() {
+            self.retries.end_pass(raft_time::monotonic());
+        }
+        let limit = if is_single { 1 } else { RETRY_PAGE };
+        for (version, row) in rows {
+            self.retries.cursor = Some(version);
+            if is_retryable(&row) {
+                self.add(version, row);
+            }
+            if self.failed == limit {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Retries every version now, with all that is left of the budgets.
+    pub(super) fn request_retry(&mut self) {
+        self.retries = Retries::requested();
+        for task in self.keys.values_mut().flat_map(BTreeMap::values_mut) {
+            task.is_retry = false;
+        }
     }
 
     fn add(&mut self, version: VersionId, PendingRecord { key, failure, .. }: PendingRecord) {
@@ -110,6 +125,7 @@ impl Queue {
         if tasks.is_empty() {
             self.ready.push_back(key.clone());
         }
+        let is_retry = failure.is_some() && self.retries.breadth != Breadth::Requested;
         let is_in_doubt = failure.is_some() || self.in_doubt > 0;
         if failure.is_some() {
             self.failed += 1;
@@ -124,6 +140,7 @@ impl Queue {
                 version,
                 failure,
                 tries: 0,
+                is_retry,
                 is_in_doubt,
                 follows: None,
             },
@@ -142,6 +159,7 @@ impl Queue {
 
     pub(super) fn repeat(&mut self, mut task: Task) {
         task.is_in_doubt = true;
+        task.is_retry = true;
         self.ready.push_back(task.key.clone());
         self.keys
             .entry(task.key.clone())
@@ -150,10 +168,17 @@ impl Queue {
     }
 
     /// `added` is the remote id, if the task has added a version to the destination.
-    pub(super) fn finish(&mut self, task: Task, added: Option<String>) {
+    pub(super) fn finish(&mut self, task: Task, progress: &Progress, added: Option<String>) {
+        match (progress, task.failure.is_some()) {
+            // This costs no request, and says nothing about the destination.
+            (Progress::Failed(reason), _) if reason == BEHIND => {}
+            (Progress::Failed(_), true) => self.retries.fail(raft_time::monotonic()),
+            (Progress::Failed(_), false) => self.retries.latest = Some(task.version),
+            (Progress::Sent(_) | Progress::Outdated(_), true) => self.retries.succeed(),
+            _ => {}
+        }
         if task.failure.is_some() {
             self.failed -= 1;
-            self.is_recovering |= added.is_some();
         } else {
             self.fresh -= 1;
         }
@@ -167,6 +192,10 @@ impl Queue {
             self.keys.remove(&task.key);
         }
     }
+}
+
+fn is_retryable(row: &PendingRecord) -> bool {
+    row.failure.as_deref().is_some_and(is_retried)
 }
 
 async fn read(

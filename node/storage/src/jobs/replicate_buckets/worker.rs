@@ -13,27 +13,31 @@ use parking_lot::Mutex;
 use raft_machine::replication;
 use raft_time::Age as _;
 use raft_types::BucketId;
-use raft_types::replication::{MAX_MARKS, MAX_TEXT, Mark, Progress, Revisions, SiteRecord};
+use raft_types::records::VersionEntry;
+use raft_types::replication::{MAX_MARKS, MAX_TEXT, Mark, Progress, Revisions, Role, SiteRecord};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
 use super::JOB;
 use super::queue::{Queue, Task};
+use crate::jobs::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread, next_delay};
 use crate::jobs::{Shared, next_tick};
+use crate::replicas::{Backends, StoragePolicy};
 use crate::replication::{Error, Link, Scope, Slots};
 
 /// Keys in flight, and how many of them may upload large objects. A target allows four times as many.
 const LANES: usize = 32;
 const LARGE_LANES: usize = 4;
-/// Tries of a version while its destination responds to other requests.
+/// Tries of a version while its destination responds to other requests. After that many refusals in a row, each further
+/// version gets one try.
 const TRIES: u32 = 3;
 
 /// The unit of the intervals below, unless the jobs tick faster.
 const TICK: Duration = Duration::from_millis(50);
 const RECORD_TICKS: u32 = 4;
 const IDLE_TICKS: u32 = 20;
-/// Between two checks of the destination, and the longest backoff.
+/// Between two checks of the destination. The backoff doubles up to this.
 const CHECK_TICKS: u32 = 200;
 const REPORT_TICKS: u32 = 1200;
 
@@ -72,7 +76,15 @@ pub(super) struct Worker {
     queue: Queue,
     running: JoinSet<Finished>,
     unrecorded: Vec<(Task, Done)>,
-    backoff_ticks: u32,
+    /// The last backoff. Until a success resets it, versions are sent one at a time.
+    delay: Duration,
+    /// The consecutive tries of pending versions that failed although the destination passed its checks.
+    refusals: u32,
+    /// When a long upload stops being the only one.
+    widen_at: Instant,
+    /// A change of these ends the backoff: the cluster settings, and the bucket's round and role.
+    policy: Arc<StoragePolicy>,
+    setup: Option<(u64, Option<Role>)>,
     resume_at: Instant,
     check_at: Instant,
     record_at: Instant,
@@ -101,7 +113,11 @@ impl Worker {
             queue: Queue::default(),
             running: JoinSet::new(),
             unrecorded: Vec::new(),
-            backoff_ticks: 0,
+            delay: Duration::ZERO,
+            refusals: 0,
+            widen_at: now,
+            policy: shared.backends.policy(),
+            setup: None,
             resume_at: now,
             check_at: now,
             record_at: now,
@@ -116,7 +132,10 @@ impl Worker {
             match Box::pin(self.turn()).await {
                 Ok(true) if self.running.is_empty() => continue,
                 Ok(_) => {}
-                Err(error) => self.back_off(&error),
+                Err(error) => {
+                    self.refusals = 0;
+                    self.back_off(&error);
+                }
             }
             let is_settled = self.running.is_empty() && self.unrecorded.is_empty();
             self.state.send_modify(|state| state.is_settled = is_settled);
@@ -143,13 +162,7 @@ impl Worker {
                 self.reset();
             }
         }
-        if self
-            .state
-            .send_if_modified(|state| std::mem::take(&mut state.is_retry_requested))
-        {
-            self.queue.retried = None;
-            self.resume_at = raft_time::monotonic();
-        }
+        self.follow_operator()?;
         if raft_time::monotonic() < self.resume_at || !self.shared.may_run(JOB) {
             return Ok(false);
         }
@@ -162,6 +175,7 @@ impl Worker {
         let has_loaded = self.queue.load(&view, self.bucket, &site).await?;
         while was_checked
             && self.running.len() < LANES
+            && (self.delay.is_zero() || self.running.is_empty() || raft_time::monotonic() >= self.widen_at)
             && let Some(task) = self.queue.take()
         {
             self.start(&link, task);
@@ -173,6 +187,26 @@ impl Worker {
             self.recover();
         }
         Ok(has_loaded || !(was_checked || self.queue.is_empty()))
+    }
+
+    /// Ends the backoff on request, or after a change that may have removed its cause.
+    fn follow_operator(&mut self) -> Result<(), Error> {
+        let site = replication::site(&self.shared.metadata.local(), self.bucket)?;
+        let setup = site.map(|site| (site.round, site.role));
+        let policy = self.shared.backends.policy();
+        let is_requested = self
+            .state
+            .send_if_modified(|state| std::mem::take(&mut state.is_retry_requested));
+        if is_requested {
+            self.queue.request_retry();
+        }
+        if is_requested || setup != self.setup || !Arc::ptr_eq(&policy, &self.policy) {
+            self.setup = setup;
+            self.policy = policy;
+            self.end_backoff();
+            self.queue.retries.end_wait();
+        }
+        Ok(())
     }
 
     /// Checks the destination and compares both sides, if that is due. `None` while the destination is our primary.
@@ -191,11 +225,14 @@ impl Worker {
             return Ok(None);
         }
         if self.link.as_ref().is_none_or(|old| old.goal != link.goal) {
+            // A request can precede the first link.
+            let retries = std::mem::take(&mut self.queue.retries);
             self.reset();
+            self.queue.retries = retries;
             if link.site.compared.as_ref() != Some(&link.goal) {
                 link.compare().await?;
             }
-            self.queue = Queue::new(&link.site);
+            self.queue.expect_doubt(&link.site);
         }
         self.check_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
         self.link = Some(Arc::clone(&link));
@@ -211,14 +248,17 @@ impl Worker {
         self.reported = None;
     }
 
-    fn start(&mut self, link: &Arc<Link>, task: Task) {
+    fn start(&mut self, link: &Arc<Link>, mut task: Task) {
+        task.is_retry |= self.refusals >= REFUSALS_PER_BACKOFF;
+        self.widen_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
         let mut targets = self.targets.lock();
         let target = targets.entry(link.destination.target.clone());
         let target = target.or_insert_with(|| Arc::new(Slots::new(4 * LANES, 4 * LARGE_LANES)));
         let slots = [Arc::clone(&self.slots), Arc::clone(target)];
         let link = Arc::clone(link);
+        let backends = Arc::clone(&self.shared.backends);
         self.running.spawn(housekeeping(async move {
-            let result = send(&link, &task, &slots).await;
+            let result = send(&link, &backends, &task, &slots).await;
             (task, result)
         }));
     }
@@ -228,6 +268,10 @@ impl Worker {
             Ok((task, Ok(done))) => {
                 if let Progress::Sent(_) = done.progress {
                     self.count(done.added.unwrap_or(0));
+                    if self.is_refusing() {
+                        self.queue.retries.end_wait();
+                    }
+                    self.refusals = 0;
                     self.recover();
                 }
                 self.unrecorded.push((task, done));
@@ -242,10 +286,15 @@ impl Worker {
 
     fn fail(&mut self, mut task: Task, error: &Error) {
         task.tries += u32::from(error.scope != Scope::Bucket);
+        if matches!(error.scope, Scope::Unknown | Scope::Gone) && task.failure.is_none() {
+            self.count_refusal(error);
+        }
         let gives_up = match error.scope {
             Scope::Bucket => false,
             Scope::Version => true,
-            Scope::Unknown | Scope::Gone => task.tries >= TRIES || task.failure.is_some(),
+            Scope::Unknown | Scope::Gone => {
+                task.tries >= TRIES || task.failure.is_some() || self.is_refusing()
+            }
         };
         if !gives_up {
             self.queue.repeat(task);
@@ -254,10 +303,29 @@ impl Worker {
         let mut reason = error.to_string();
         reason.truncate(reason.floor_char_boundary(MAX_TEXT));
         if task.failure.as_ref() == Some(&reason) {
-            return self.queue.finish(task, None);
+            return self.queue.finish(task, &Progress::Failed(reason), None);
         }
         self.unrecorded
             .push((task, Done::without_sending(Progress::Failed(reason))));
+    }
+
+    fn count_refusal(&mut self, error: &Error) {
+        // Tries that were in flight when a backoff began have the same cause.
+        if raft_time::monotonic() < self.resume_at {
+            return;
+        }
+        if self.refusals == 0 {
+            // An outage is over, and one bad key must not inherit its delay.
+            self.delay = Duration::ZERO;
+        }
+        self.refusals += 1;
+        if self.refusals.is_multiple_of(REFUSALS_PER_BACKOFF) {
+            self.back_off(error);
+        }
+    }
+
+    fn is_refusing(&self) -> bool {
+        self.refusals >= TRIES
     }
 
     async fn record(&mut self, link: &Link) -> Result<(), Error> {
@@ -281,10 +349,11 @@ impl Worker {
         for (task, done) in self.unrecorded.drain(..) {
             // A change of attributes can requeue a version ahead of failed ones.
             let was_in_order = done.added.is_some() && done.seen == Revisions::default();
-            match done.progress {
-                Progress::Sent(id) if was_in_order => self.queue.finish(task, Some(id)),
-                _ => self.queue.finish(task, None),
-            }
+            let added = match &done.progress {
+                Progress::Sent(id) if was_in_order => Some(id.clone()),
+                _ => None,
+            };
+            self.queue.finish(task, &done.progress, added);
         }
         Ok(())
     }
@@ -310,19 +379,31 @@ impl Worker {
         let now = raft_time::monotonic();
         if now >= self.resume_at {
             // An error about one version may name its key.
-            if self.backoff_ticks == 0 && error.scope != Scope::Version {
+            if self.delay.is_zero() && error.scope != Scope::Version {
                 tracing::warn!(bucket = self.name.as_str(), %error, "bucket replication failed; will retry");
             }
-            self.backoff_ticks = (2 * self.backoff_ticks).clamp(2, CHECK_TICKS);
-            self.resume_at = now + self.tick * self.backoff_ticks;
+            self.delay = next_delay(self.delay, self.tick * 2, self.tick * CHECK_TICKS);
+            self.resume_at = now + self.delay;
         }
         self.check_at = now;
         self.state
             .send_modify(|state| state.problem = Some(error.to_string()));
     }
 
+    fn end_backoff(&mut self) {
+        self.delay = Duration::ZERO;
+        self.refusals = 0;
+        self.resume_at = raft_time::monotonic();
+    }
+
     fn recover(&mut self) {
-        self.backoff_ticks = 0;
+        // An empty queue does not show that the destination accepts versions again.
+        if !self.is_refusing() {
+            self.delay = Duration::ZERO;
+            self.resume_at = self
+                .resume_at
+                .min(raft_time::monotonic() + self.tick * CHECK_TICKS);
+        }
         self.state.send_modify(|state| state.problem = None);
     }
 
@@ -346,10 +427,22 @@ impl Done {
     }
 }
 
-async fn send(link: &Link, task: &Task, [bucket, target]: &[Arc<Slots>; 2]) -> Result<Done, Error> {
+async fn send(
+    link: &Link,
+    backends: &Backends,
+    task: &Task,
+    [bucket, target]: &[Arc<Slots>; 2],
+) -> Result<Done, Error> {
     let Some(mut item) = link.read(task.key.clone(), task.version).await? else {
         return Ok(Done::without_sending(Progress::Skipped));
     };
+    if task.is_retry
+        && item.size() > 0
+        && let VersionEntry::Object(object) = &item.entry
+        && !affords_reread(backends, item.view.tables(), link.bucket, object)?
+    {
+        return Err(Error::new(Scope::Version, LAST_QUARTER));
+    }
     item.is_in_doubt = task.is_in_doubt;
     item.follows.clone_from(&task.follows);
     let _of_bucket = bucket.take(item.size()).await;

@@ -35,6 +35,8 @@ fn store_name() -> BackendName {
 struct TestStore {
     directory: Directory,
     heads: AtomicUsize,
+    /// While set, PUTs are denied and counted.
+    denied_puts: Mutex<Option<usize>>,
     /// The tags, lock and user metadata of every object.
     details: Mutex<Details>,
     versioning: Mutex<Option<Bytes>>,
@@ -89,6 +91,11 @@ impl PlainStore for TestStore {
     }
 
     fn put<'a>(&'a self, key: &'a str, head: &'a Head, body: ReadBody) -> Reply<'a, ()> {
+        if let Some(denied) = self.denied_puts.lock().as_mut() {
+            *denied += 1;
+            let error = Error::new(ErrorKind::Denied, Operation::Put, &Arc::new(store_name()));
+            return Box::pin(std::future::ready(Err(error)));
+        }
         self.directory.put(key, head, body)
     }
 
@@ -143,6 +150,7 @@ impl Fixture {
         let store = Arc::new(TestStore {
             directory: Directory::new(store_name(), folder.path().to_owned()),
             heads: AtomicUsize::new(0),
+            denied_puts: Mutex::default(),
             details: Mutex::default(),
             versioning: Mutex::default(),
         });
@@ -356,6 +364,31 @@ async fn deletes_need_a_recognized_source() {
     assert_eq!(fixture.start().await.deleted, 1);
     assert_eq!(fixture.world.get("a").await.unwrap(), "text");
     fixture.world.get("b").await.unwrap_err();
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn export_retries_leave_the_last_quarter() {
+    let mut fixture = Fixture::migration().await;
+    fixture.source.spec.is_export = true;
+    fixture.source.spec.follow_ms = 3_600_000;
+    fixture
+        .world
+        .put("k", &crate::testing::bytes(1, 100_000))
+        .await
+        .unwrap();
+    fixture.world.limit_egress(0, 130_000);
+    *fixture.store.denied_puts.lock() = Some(0);
+    assert_eq!(fixture.start().await.skipped, 1);
+    assert_eq!(fixture.store.denied_puts.lock().take(), Some(1));
+
+    fixture.world.limit_egress(0, 10_000_000);
+    let run = JobId::Transfer.control(JobChange::Run);
+    fixture.world.metadata.execute(run).await.unwrap();
+    until("the requested run", || async {
+        fixture.path("k").exists().then_some(()).ok_or_else(String::new)
+    })
+    .await;
     fixture.finish().await;
 }
 

@@ -2,6 +2,7 @@
 
 mod absence;
 mod copying;
+mod failed_keys;
 mod history;
 mod listing;
 mod original_check;
@@ -10,6 +11,7 @@ mod retry;
 mod run;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use node_backend::meter::housekeeping;
@@ -25,6 +27,7 @@ use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::jobs::next_tick;
 pub use original_check::LOST_ORIGINAL;
+use retry::Retries;
 use run::Run;
 
 /// The least delay before a run is repeated for objects that it has skipped.
@@ -36,6 +39,7 @@ pub(super) struct Transfers {
     running: BTreeMap<TransferKey, JoinSet<Option<Counts>>>,
     /// The counts at the start of a transfer's last run, if that left nothing to retry.
     settled: BTreeMap<TransferKey, Counts>,
+    retries: BTreeMap<TransferKey, Arc<Retries>>,
     effects: Option<broadcast::Receiver<Effect>>,
 }
 
@@ -80,6 +84,8 @@ impl Job for Transfers {
         let transfers = queries::transfers(&shared.metadata.local())?;
         let all_external: u64 = transfers.iter().map(|(_, row)| row.external.objects).sum();
         let hold = shared.recovery_hold(JobId::Transfer.name())?;
+        self.retries
+            .retain(|known, _| transfers.iter().any(|(key, _)| key == known));
         for (key, row) in transfers {
             shared.imports.unchanged_since(&shared.metadata.local(), &key)?;
             if hold
@@ -94,11 +100,15 @@ impl Job for Transfers {
                 all_external,
             };
             let is_settled = self.settled.get(&key) == Some(&counts);
+            let retries = self.retries.entry(key.clone()).or_default();
+            if *requested {
+                retries.request();
+            }
             if !self.running.contains_key(&key)
                 && let Some(phase) = due(shared, &key, &row, *requested, is_settled)?
             {
                 self.settled.remove(&key);
-                let run = Run::new(shared, &key, row, phase)?;
+                let run = Run::new(shared, &key, row, phase, Arc::clone(retries))?;
                 let run = housekeeping(Box::pin(run.finish()));
                 let task = self.running.entry(key).or_default();
                 task.spawn(async move { matches!(run.await, Ok(true)).then_some(counts) });
@@ -131,6 +141,7 @@ impl Job for Transfers {
     async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
         self.running.clear();
         self.settled.clear();
+        self.retries.clear();
         Ok(())
     }
 }

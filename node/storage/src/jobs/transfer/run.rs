@@ -1,6 +1,7 @@
 //! One run of a transfer: its phases and its saved progress.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join;
@@ -17,19 +18,21 @@ use raft_types::records::{
 };
 use raft_types::{MillisUtc, ObjectKey};
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::absence::ListedKeys;
 use super::original_check::OriginalCheck;
+use super::retry::Retries;
+use crate::jobs::retry_limits::next_delay;
 use crate::jobs::{JobId, Pass, Shared};
 use crate::objects::{RewriteError, Source, superseded};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a run checks whether an operator has changed its transfer.
-const POLL: Duration = Duration::from_millis(250);
-/// The bounds of the backoff after a failed page.
+pub(super) const POLL: Duration = Duration::from_millis(250);
+/// The backoff after a failed page.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
-const LONGEST_DELAY: Duration = Duration::from_secs(120);
+const DOUBLES_TO: Duration = Duration::from_secs(120);
 
 pub(super) const CHANGED: RewriteError = RewriteError::Wait("the transfer has been changed");
 
@@ -46,6 +49,9 @@ pub(super) struct Run {
     pub(super) original_check: OriginalCheck,
     /// Whether an original was kept for a reason that passes.
     pub(super) has_postponed: AtomicBool,
+    pub(super) retries: Arc<Retries>,
+    /// The consecutive failures of this page, since the last request of an operator.
+    pub(super) page_failures: AtomicUsize,
     revision: AtomicU64,
     /// Counted per object, because a page that is repeated does not copy them again.
     copied: Mutex<Tally>,
@@ -103,11 +109,13 @@ impl Run {
         key: &TransferKey,
         mut row: TransferRecord,
         phase: TransferPhase,
+        retries: Arc<Retries>,
     ) -> Result<Self, Fault> {
         let original_check = OriginalCheck::of(&shared.metadata.local(), key, &row, phase)?;
         let progress = &mut row.progress;
         let is_scheduled = progress.phase == TransferPhase::Done;
         let is_attended = !is_scheduled && progress.node.is_empty();
+        retries.begin_run(is_attended || (is_scheduled && progress.skipped == 0));
         // Below feature level 6 the cursor is not saved, so an interrupted listing starts again.
         let starts_listing = phase == TransferPhase::Listing && progress.cursor.is_empty();
         if starts_listing || (row.spec.is_export && progress.after.is_empty()) {
@@ -130,6 +138,8 @@ impl Run {
             original_check,
             // An earlier task may have postponed something.
             has_postponed: AtomicBool::new(!is_scheduled && !is_attended),
+            retries,
+            page_failures: AtomicUsize::new(0),
             revision: AtomicU64::new(row.revision),
             copied: Mutex::new(row.progress.copied),
             node: node.map(|node| node.name.to_string()).unwrap_or_default(),
@@ -140,15 +150,24 @@ impl Run {
     /// Runs to the end. Returns whether the copying phase has left nothing that a repetition could do.
     pub(super) async fn finish(mut self) -> Result<bool, Interrupted> {
         let mut delay = Duration::ZERO;
+        let mut backoff = Duration::ZERO;
         let mut saved = raft_time::monotonic();
         while self.row.progress.phase != TransferPhase::Done {
+            let copied = self.copied();
             let page = self.watched_page(delay).await?;
+            if self.copied() != copied {
+                backoff = backoff.min(DOUBLES_TO);
+            }
             let before = self.row.progress.clone();
             let mut skipped = Vec::new();
             delay = match page {
                 Ok(mut step) => {
                     skipped = self.report_skipped(&mut step).await?;
                     self.advance(step);
+                    self.page_failures.store(0, Ordering::Relaxed);
+                    if !self.retries.is_refusing() {
+                        backoff = Duration::ZERO;
+                    }
                     Duration::ZERO
                 }
                 Err(error) => {
@@ -157,7 +176,9 @@ impl Run {
                         tracing::warn!(store = %self.row.spec.store, reason, "a transfer is waiting");
                     }
                     self.row.progress.waits_for = reason;
-                    (2 * delay).clamp(FIRST_DELAY, LONGEST_DELAY)
+                    self.page_failures.fetch_add(1, Ordering::Relaxed);
+                    backoff = next_delay(backoff, FIRST_DELAY, DOUBLES_TO);
+                    backoff
                 }
             };
             let progress = &self.row.progress;
@@ -182,9 +203,7 @@ impl Run {
     async fn watched_page(&self, delay: Duration) -> Result<Result<Step, RewriteError>, Interrupted> {
         let finished = Notify::new();
         let page = async {
-            if !delay.is_zero() {
-                sleep(delay).await;
-            }
+            self.back_off(delay).await;
             let step = Box::pin(self.page()).await;
             finished.notify_one();
             Ok::<_, Interrupted>(step)
@@ -213,6 +232,7 @@ impl Run {
     }
 
     async fn page(&self) -> Result<Step, RewriteError> {
+        self.check_listing_budget()?;
         let mut step = Step {
             progress: self.row.progress.clone(),
             skipped: Vec::new(),
@@ -305,12 +325,13 @@ impl Run {
         self.revision.load(Ordering::Relaxed)
     }
 
-    fn copied(&self) -> Tally {
+    pub(super) fn copied(&self) -> Tally {
         *self.copied.lock()
     }
 
     pub(super) fn count_copy(&self, size: u64) {
         self.copied.lock().add(size);
+        self.retries.end_refusals();
         self.pass.advance(1, size);
     }
 

@@ -46,6 +46,8 @@ pub(super) struct State {
     pub(super) peer_requests: Vec<PeerRequest>,
     /// Listings and HEADs.
     pub(super) reads: usize,
+    /// Including the refused ones.
+    pub(super) writes: usize,
     pub(super) is_suspended: bool,
     pub(super) suspends_during_upload: bool,
     pub(super) replicates_to: Option<String>,
@@ -84,6 +86,7 @@ impl Destination {
 
     fn add(&self, key: &str, version: NewVersion) -> Result<Option<String>, Error> {
         let mut state = self.state.lock();
+        state.writes += 1;
         let head = &version.details.head;
         if state.refused_size == Some(head.size) {
             return Err(self.error(ErrorKind::Denied));

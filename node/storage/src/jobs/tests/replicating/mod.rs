@@ -3,6 +3,7 @@
 mod destination;
 mod guards;
 mod named_keys;
+mod retries;
 mod verification;
 
 use std::io::Read;
@@ -27,7 +28,7 @@ use super::running_job::RunningJob;
 use crate::jobs::replicate_buckets::ReplicateBuckets;
 use crate::jobs::runner;
 use crate::objects::export;
-use crate::replication::{Link, Verification, is_final};
+use crate::replication::{Link, Verification, is_retried};
 use crate::testing::{Options, TestBody, World, bytes, until};
 use destination::Destination;
 
@@ -261,7 +262,7 @@ async fn customer_key_is_a_final_failure() {
         ..ObjectAttributes::default()
     });
     let error = crate::replication::Error::from(export::details_of(&object).unwrap_err());
-    assert!(is_final(&error.to_string()));
+    assert!(!is_retried(&error.to_string()));
     source.world.shutdown().await;
 }
 

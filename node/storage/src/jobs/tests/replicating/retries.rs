@@ -1,0 +1,65 @@
+//! What failures may cost.
+
+use raft_types::commands::JobChange;
+
+use super::Source;
+use crate::jobs::JobId;
+
+#[tokio::test]
+async fn refused_versions_share_their_retries() {
+    let source = Source::new().await;
+    source.there.state.lock().refused_size = Some(1);
+    for key in 0..10 {
+        source.write(&key.to_string(), &[1]).await;
+    }
+    let job = source.start();
+    source.until_backlog((10, 10)).await;
+    let writes = source.there.state.lock().writes;
+    assert!(writes <= 22, "{writes}");
+    source.write("refused", &[1]).await;
+    source.until_backlog((11, 11)).await;
+    assert_eq!(source.there.state.lock().writes, writes + 1);
+
+    source.there.state.lock().refused_size = None;
+    source.write("accepted", &[1]).await;
+    source.until_backlog((0, 0)).await;
+    job.stop().await;
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_requested_retries_use_the_last_quarter() {
+    let source = Source::new().await;
+    source.world.limit_egress(0, 250_000);
+    source.there.state.lock().refused_size = Some(100_000);
+    source.write("a", &[100_000]).await;
+    let job = source.start();
+    source.until_backlog((1, 1)).await;
+    assert_eq!(source.there.state.lock().writes, 1);
+
+    source.there.state.lock().refused_size = None;
+    source
+        .execute(JobId::ReplicateBuckets.control(JobChange::Run))
+        .await;
+    source.until_backlog((0, 0)).await;
+    job.stop().await;
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn version_stored_without_an_id_waits_for_its_rule() {
+    let source = Source::new().await;
+    source.there.state.lock().is_minio = true;
+    source.step().await;
+    source.write("content/", &[1]).await;
+    for _ in 0..2 {
+        source.step().await;
+        assert_eq!(source.backlog(), (1, 1));
+        assert_eq!(source.there.state.lock().writes, 1);
+    }
+    source.there.state.lock().is_minio = false;
+    source.add_rule().await;
+    source.step().await;
+    assert_eq!(source.backlog(), (0, 0));
+    source.world.shutdown().await;
+}
