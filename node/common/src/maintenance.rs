@@ -14,7 +14,7 @@ pub struct MaintenanceSettings {
     pub scrub: ScrubSettings,
     /// The age at which a multipart upload is aborted.
     pub stale_uploads: Option<Duration>,
-    /// The fraction of each budget above which scrubbing and scheduled rebalancing add no housekeeping traffic.
+    /// The fraction of each budget for optional housekeeping, such as scrubbing and scheduled rebalancing.
     pub housekeeping_share: f64,
 }
 

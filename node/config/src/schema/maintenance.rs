@@ -67,8 +67,8 @@ section! {
 
 section! {
     struct HousekeepingKeys {
-        /// Scrubbing and scheduled rebalancing stop using a backend once housekeeping has taken this fraction of one
-        /// of its monthly budgets.
+        /// Scheduled rebalancing stops using a backend once housekeeping has taken this fraction of one of its monthly
+        /// budgets. Scrubbing and reading backups back may each use half of this fraction.
         share: f64 = key(Form::Ratio).default("0.05").live();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Nothing is deleted until the automatic backup has the log entry that made it unneeded. Deleted objects also stay for
 //! the restore window, unless that costs space that writes need. Each deletion first raises the [`RestoreFloor`], so
-//! that status can tell how far back a restore is complete.
+//! that status can tell how far back a restore is complete. `backup_outage` has the one exception.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -39,6 +39,11 @@ pub trait Backups: Debug + Send + Sync {
 
     /// Tries to back up everything that is applied.
     fn flush(&self) -> BoxFuture<'_, ()>;
+
+    /// The targets, if the backup cannot advance because each of them serves reads but refuses writes. Otherwise empty.
+    fn refusing_targets(&self) -> Vec<BackendId> {
+        Vec::new()
+    }
 }
 
 /// The time before which a restore may lack data.
@@ -117,12 +122,27 @@ impl Shared {
         let Some((newest, _)) = batch.last() else {
             return Ok(());
         };
-        let urgency = self.urgency(backend)?;
+        let mut urgency = self.urgency(backend)?;
         if let Some(backups) = &self.backups {
-            if urgency.is_some() {
+            let was_refusing = backups.refusing_targets().contains(&backend);
+            if was_refusing {
+                backups.flush().await;
+            } else if urgency.is_some() {
                 self.back_up_through(newest.died).await?;
             }
             let next = backups.next_index(&self.metadata.local())?;
+            if backups.refusing_targets().contains(&backend) {
+                self.ration_garbage(batch, next, urgency.is_some(), pass).await?;
+                return self.raise_floor_for(batch, RestoreFloor::LACK_OF_SPACE).await;
+            }
+            if was_refusing {
+                self.end_backup_outage(backend, next)?;
+                urgency = self.urgency(backend)?;
+                if urgency.is_none() {
+                    // The batch was chosen as if the backend were full.
+                    batch.clear();
+                }
+            }
             let window = urgency.map_or(millis(backups.restore_window()), |_| 0);
             let now = self.metadata.expiry_now();
             batch.retain(|(key, row)| {

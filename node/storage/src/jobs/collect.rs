@@ -95,7 +95,9 @@ impl Shared {
         backend: BackendId,
         sightings: &'a [Sighting],
     ) -> Result<Horizon<'a>, JobError> {
-        if self.backends.capacity.load().is_under_pressure(backend) {
+        if self.backends.capacity.load().is_under_pressure(backend)
+            || self.refusing_backups().contains(&backend)
+        {
             self.horizon_under_pressure(sightings)
         } else {
             self.deletion_horizon(sightings)
@@ -138,7 +140,7 @@ impl Shared {
         let rows = queries::backends(&self.metadata.local())?;
         let has_drain = rows.iter().any(|(_, row)| row.state == BackendState::Draining);
         // Reclaiming deletes no bytes: each backend's garbage still waits for its own minimum age.
-        let horizon = if self.backends.capacity.load().has_pressure() {
+        let horizon = if self.backends.capacity.load().has_pressure() || !self.refusing_backups().is_empty() {
             Horizon {
                 min_age: 0,
                 ..self.horizon_under_pressure(&sightings)?
@@ -247,6 +249,12 @@ impl Shared {
             // Later rows are younger, except for backdated ones, which a full scan finds.
             return Ok(None);
         }
+        let next = if self.refusing_backups().contains(&attached.id) {
+            // Only a part of the page goes before the backup is retried.
+            batch.last().map(|(key, _)| key.clone())
+        } else {
+            next
+        };
         // Waiting for a backup can take minutes.
         self.spare_for_salvage(&mut batch, pass)?;
         if batch.is_empty() {

@@ -9,6 +9,7 @@ use node_common::{ScrubMode, names};
 use raft_types::records::{BlobRecord, ReplicaState, Resource};
 use raft_types::{BackendId, BlobId};
 
+use super::allowance::Allowance;
 use super::repair::{file_of, verify_on_owner};
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
@@ -55,15 +56,17 @@ impl Job for Scrub {
             )
         });
         let pass = shared.begin_pass(JobId::Scrub, None);
+        let mut allowance = Allowance::new("scrub");
         loop {
             let mut blobs = next_batch(shared, &progress, settings.batch_size).await?;
             blobs.retain(|(blob, _)| end.is_none_or(|end| position(*blob) <= end));
             for (blob, record) in &blobs {
                 if *turn.stopped.borrow() || !shared.may_run(JobId::Scrub) {
-                    return Ok(());
+                    return save_spending(shared, &mut allowance).await;
                 }
-                verify(shared, &pass, *blob, record).await;
+                verify(shared, &pass, &mut allowance, *blob, record).await?;
             }
+            save_spending(shared, &mut allowance).await?;
             let last = blobs.last().filter(|_| blobs.len() >= settings.batch_size);
             progress.set_after(last.map(|(blob, _)| *blob));
             if last.is_none() || end.is_none() {
@@ -118,10 +121,24 @@ fn range_end(after: Option<BlobId>, elapsed: Duration, interval: Duration, perio
     if end < ID_SPACE { end } else { u128::MAX }
 }
 
-async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord) {
+async fn save_spending(shared: &Shared, allowance: &mut Allowance) -> Result<(), JobError> {
+    let commands = allowance.take_commands(&shared.metadata.local())?;
+    for command in commands {
+        shared.compare_and_set(command).await?;
+    }
+    Ok(())
+}
+
+async fn verify(
+    shared: &Shared,
+    pass: &Pass,
+    allowance: &mut Allowance,
+    blob: BlobId,
+    record: &BlobRecord,
+) -> Result<(), JobError> {
     let settings = shared.backends.policy().maintenance;
     let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
-        return;
+        return Ok(());
     };
     for replica in record
         .replicas
@@ -138,12 +155,15 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
             );
         } else if !shared.backends.is_usable(replica.backend) {
             pass.hold("skipped: the leader cannot use the backend", 1);
-        } else if !shared
-            .backends
-            .affords_housekeeping(replica.backend, cost(Operation::Get, bytes))
-        {
+        } else if !allowance.try_spend(
+            &shared.backends,
+            &shared.metadata.local(),
+            replica.backend,
+            cost(Operation::Get, bytes),
+            Allowance::PART,
+        )? {
             pass.hold(
-                "skipped: the backend's housekeeping.share is used up for this month",
+                "skipped: scrubbing's half of the backend's housekeeping.share is used up for this month",
                 1,
             );
         } else if depth == Depth::Full && verify_on_owner(shared, blob, &file, replica.address()).await {
@@ -163,6 +183,7 @@ async fn verify(shared: &Shared, pass: &Pass, blob: BlobId, record: &BlobRecord)
             worker.finish().await;
         }
     }
+    Ok(())
 }
 
 fn depth(shared: &Shared, mode: ScrubMode, backend: BackendId) -> Depth {
