@@ -175,7 +175,10 @@ fn details(health: &Health) -> String {
             out += &format!("that is less than backup.restore_window, because {reason}\n");
         }
         if let Some(next) = span.delayed_until_ms {
-            out += &format!("a request budget delays the next backup until {}\n", time(next));
+            out += &format!(
+                "a request budget delays its backend's next backup until {}\n",
+                time(next)
+            );
         }
     }
     out += &history(health);

@@ -105,6 +105,7 @@ impl Context<'_> {
                 config: self.local.backup.clone(),
                 log: self.local.metadata.clone(),
                 progress: Default::default(),
+                ledger: Default::default(),
             })
         })
     }

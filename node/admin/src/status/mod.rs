@@ -69,7 +69,7 @@ impl AdminService {
         let automatic = Some(
             node_cluster::backup::position::Position::read(&view)
                 .map_err(fault)?
-                .written_ms,
+                .newest_ms(),
         )
         .filter(|written| *written > 0);
         status.backup_age_ms = manual

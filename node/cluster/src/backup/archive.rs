@@ -5,6 +5,7 @@
 //! | `<incarnation>-<index>-<time>.<n>.part` | a piece of a snapshot, which is a backup of the state at `index` |
 //! | `<incarnation>-<index>-<time>.<n>.last` | its last piece |
 //! | `<incarnation>-<first>-<last>.0.log` | a [`raft::LogSegment`], sealed like a backup |
+//! | `<incarnation>-<first>-<last>.0.interim` | the same, on backends without a budget until the log covers it |
 //! | `0-0-0.0.head` | how far the log has been written |
 //!
 //! The files of one backup can be spread over several backends.
@@ -43,13 +44,21 @@ pub(super) enum Kind {
     Last,
     Log,
     Head,
+    Interim,
 }
 
-const KINDS: [(Kind, &str); 4] = [
+impl Kind {
+    pub(super) fn is_segment(self) -> bool {
+        matches!(self, Self::Log | Self::Interim)
+    }
+}
+
+const KINDS: [(Kind, &str); 5] = [
     (Kind::Part, "part"),
     (Kind::Last, "last"),
     (Kind::Log, "log"),
     (Kind::Head, "head"),
+    (Kind::Interim, "interim"),
 ];
 
 impl fmt::Display for Name {
@@ -71,7 +80,7 @@ impl Name {
         kind: Kind::Head,
     };
 
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let [incarnation, index, end, number, kind] = text.split(['-', '.']).collect::<Vec<_>>()[..] else {
             return None;
         };
@@ -82,7 +91,7 @@ impl Name {
             number: number.parse().ok()?,
             kind: KINDS.iter().find(|(_, word)| *word == kind)?.0,
         })
-        .filter(|name| name.kind != Kind::Log || name.number == 0)
+        .filter(|name| !name.kind.is_segment() || name.number == 0)
     }
 
     pub(super) fn key(&self, folder: &KeyPrefix) -> Result<BackendKey, Error> {
@@ -106,7 +115,7 @@ impl Name {
     }
 
     pub(super) fn last_index(&self) -> u64 {
-        if self.kind == Kind::Log {
+        if self.kind.is_segment() {
             self.end
         } else {
             self.index

@@ -15,10 +15,14 @@ pub(crate) mod archive;
 mod budget;
 pub mod fetch;
 mod head;
+mod holder;
+mod interim;
 pub mod inventory;
+mod ledger;
 mod open;
 pub mod position;
 mod prologue;
+mod prune;
 mod scrub;
 mod seal;
 pub mod shipper;
@@ -31,6 +35,7 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
+pub use ledger::Ledger;
 pub use open::SealedReader;
 pub use stream::{Backup, BackupError, BackupStream};
 

@@ -74,6 +74,15 @@ pub struct Position {
     /// because a replay up to a time stops at the first entry from the future.
     #[prost(uint64, tag = "40")]
     pub(crate) rewind_index: u64,
+    /// The value of `since_ms` after it last rose because older backups made room.
+    #[prost(uint64, tag = "19")]
+    pub pruned_until_ms: u64,
+    /// The index after the last entry in an interim file.
+    #[prost(uint64, tag = "20")]
+    pub(crate) interim_next: u64,
+    /// When that file was written.
+    #[prost(uint64, tag = "21")]
+    pub(crate) interim_ms: u64,
 }
 
 impl Position {
@@ -84,6 +93,15 @@ impl Position {
         Ok(stored
             .filter(|stored| Some(stored.incarnation) == incarnation)
             .unwrap_or_default())
+    }
+
+    /// When the last file was written, including interim files.
+    pub fn newest_ms(&self) -> u64 {
+        if self.interim_next > self.next {
+            self.interim_ms
+        } else {
+            self.written_ms
+        }
     }
 
     /// Whether the backend may hold files that no other has.
@@ -109,7 +127,7 @@ impl Position {
     pub(super) fn is_lost(&self, name: &Name) -> bool {
         name.incarnation == self.incarnation
             && match name.kind {
-                Kind::Log => name.end <= self.log_lost_until,
+                Kind::Log | Kind::Interim => name.end <= self.log_lost_until,
                 _ => name.index < self.log_lost_until || self.lost_snapshots.contains(&name.index),
             }
     }

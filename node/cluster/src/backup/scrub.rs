@@ -1,7 +1,7 @@
 //! Reads back every copy of the backup files, and rewrites those that are damaged or missing. A file without an intact
 //! copy is recorded in the [`Position`], so that the restorable span leaves it out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,12 @@ use node_backend::Operation;
 use node_backend::meter::{cost, housekeeping};
 use node_common::names;
 use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::jobs::Allowance;
 use node_storage::replicas::AttachedBackend;
 use raft_machine::Fault;
 use raft_time::Age as _;
+use raft_types::BackendId;
+use raft_types::records::Counts;
 
 use super::archive::{self, CopyFault, FileCopy, Kind, Name};
 use super::open::Continuation;
@@ -52,6 +55,7 @@ pub(super) struct Scrub {
     /// The files of the newest backup of which no copy could be read.
     unread: usize,
     continuation: Option<Continuation>,
+    allowance: Allowance,
 }
 
 /// What a step of a pass has found.
@@ -78,7 +82,20 @@ impl Scrub {
             queue,
             newest,
             continuation: None,
+            allowance: Allowance::new("backup-read"),
         }
+    }
+
+    /// Forgets the copies that were deleted from a backend, which would otherwise look damaged.
+    pub(super) fn forget(&mut self, backend: BackendId, deleted: &BTreeSet<Name>) {
+        for (name, copies) in &mut self.queue {
+            copies.retain(|(holder, _)| holder.id != backend || !deleted.contains(name));
+        }
+        self.queue.retain(|(_, copies)| !copies.is_empty());
+    }
+
+    fn is_newest(&self, name: &Name) -> bool {
+        self.newest.is_some_and(|newest| name.is_needed_from(&newest))
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -109,6 +126,10 @@ impl Shipper {
                 losses.newest_snapshot |=
                     name.kind != Kind::Log && scrub.newest.is_some_and(|newest| newest.index == name.index);
             }
+        }
+        let commands = scrub.allowance.take_commands(&self.backup.metadata.local())?;
+        for command in commands {
+            self.backup.metadata.execute(command).await?;
         }
         if scrub.is_finished() && scrub.extent == Extent::All {
             position.scrubbed_ms = self.now_ms();
@@ -141,11 +162,7 @@ impl Shipper {
             // A billed copy is worth its price once the free ones are damaged.
             let is_needed = intact.is_none() && !damaged.is_empty();
             let is_included = scrub.extent == Extent::All || self.is_free(holder) || is_needed;
-            if is_included
-                && self
-                    .backends
-                    .affords_housekeeping(holder.id, cost(Operation::Get, copy.size))
-            {
+            if is_included && self.try_spend(scrub, &name, holder.id, cost(Operation::Get, copy.size))? {
                 metrics::counter!(names::INTEGRITY_CHECKS, "operation" => "backup").increment(1);
                 match copy.read(&name, after, &self.backup.secret).await {
                     Ok(read) => intact = Some(read),
@@ -162,28 +179,46 @@ impl Shipper {
         }
         let Some((bytes, continuation)) = intact else {
             let is_lost = scrub.knows_all_copies && damaged.len() == copies.len();
-            let is_newest = scrub.newest.is_some_and(|newest| name.is_needed_from(&newest));
+            let is_newest = scrub.is_newest(&name);
             scrub.unread += usize::from(is_newest && !is_lost);
             return Ok(!is_lost);
         };
         scrub.continuation = continuation;
-        let further = self.further_targets(holders, bytes.len() as u64)?;
+        let mut further = self.further_targets(holders, bytes.len() as u64)?;
+        further.retain(|target| scrub.is_newest(&name) || !self.ledger.was_pruned(target.id, &name));
         for target in damaged.into_iter().chain(further) {
-            self.rewrite(target, name, bytes.clone()).await;
+            if self.try_spend(scrub, &name, target.id, cost(Operation::Put, bytes.len() as u64))? {
+                self.rewrite(target, name, bytes.clone()).await;
+            } else {
+                let backend = target.backend.name();
+                tracing::warn!(file = %name, %backend, "housekeeping.share does not allow rewriting a backup file");
+            }
         }
         Ok(true)
+    }
+
+    /// Older backups leave half of the allowance to the newest.
+    fn try_spend(
+        &self,
+        scrub: &mut Scrub,
+        name: &Name,
+        backend: BackendId,
+        cost: Counts,
+    ) -> Result<bool, Fault> {
+        let part = if scrub.is_newest(name) {
+            Allowance::PART
+        } else {
+            Allowance::PART / 2.0
+        };
+        let view = self.backup.metadata.local();
+        scrub
+            .allowance
+            .try_spend(&self.backends, &view, backend, cost, part)
     }
 
     /// A failure is left for the next pass.
     async fn rewrite(&self, target: Arc<AttachedBackend>, name: Name, bytes: Bytes) {
         let backend = Arc::clone(target.backend.name());
-        if !self
-            .backends
-            .affords_housekeeping(target.id, cost(Operation::Put, bytes.len() as u64))
-        {
-            tracing::warn!(file = %name, %backend, "housekeeping.share does not allow rewriting a backup file");
-            return;
-        }
         match self.put_copy(target, name, bytes).await {
             Ok(_) => tracing::info!(file = %name, %backend, "rewrote a copy of a backup file"),
             Err(error) => {

@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use node_common::names;
 use node_config::{BackupConfig, MetadataConfig};
 use node_server::lifecycle::{AssembleError as Error, chain};
-use node_storage::jobs::{Backups, LocalNodeStatus, next_tick};
+use node_storage::jobs::{BackupOutage, Backups, LocalNodeStatus, next_tick};
 use node_storage::replicas::Backends;
 use prost::Message;
 use raft::{LogSegment, View};
@@ -28,7 +28,10 @@ use tokio::task::spawn_blocking;
 
 use super::Backup;
 use super::archive::{FILE_BYTES, Kind, Name};
+use super::interim::Interim;
+use super::ledger::Ledger;
 use super::position::{JOB, Position};
+use super::prune::Pruning;
 use super::scrub::Scrub;
 use super::seal::SealedPieces;
 use super::tail::Tail;
@@ -38,6 +41,8 @@ const TICK: Duration = Duration::from_millis(250);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
 /// A log that is longer than this and than its snapshot is not worth replaying.
 const LONG_LOG: u64 = 64 << 20;
+/// How often a flush is repeated after older backups have made room.
+const FLUSH_RETRIES: usize = 8;
 
 #[derive(Debug)]
 pub struct Shipper {
@@ -48,11 +53,14 @@ pub struct Shipper {
     pub config: BackupConfig,
     pub log: MetadataConfig,
     pub progress: Mutex<Progress>,
+    pub ledger: Ledger,
 }
 
 #[derive(Debug, Default)]
 pub struct Progress {
     tail: Option<Tail>,
+    interim: Interim,
+    pub(super) pruning: Pruning,
     /// When a failed survey is repeated.
     survey_after: Option<Instant>,
     /// Whether this leader has listed the files.
@@ -112,9 +120,17 @@ impl Shipper {
 
     fn report(&self, changed: Option<Instant>) -> Result<(), Fault> {
         let position = Position::read(&self.backup.metadata.local())?;
-        metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.written_ms));
+        metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.newest_ms()));
+        let refusal = (!self.ledger.refusing().is_empty()).then(|| {
+            format!(
+                "every backup target refuses writes, so older backups and up to {} MiB of deleted objects go early; \
+                 add space or check the keys' permissions",
+                BackupOutage::LIMIT >> 20
+            )
+        });
+        self.status.set_problem("backup space", refusal);
         let wait = Duration::from_millis(position.affordable_ms.saturating_sub(self.now_ms()));
-        let is_far_behind = !position.is_affordable(self.now_ms())
+        let is_far_behind = !wait.is_zero()
             && changed.is_some_and(|changed| {
                 changed.age() + wait > self.config.log_interval.max(15 * LONGEST_DELAY)
             });
@@ -128,7 +144,7 @@ impl Shipper {
             Some("the metadata backup has fewer than backup.copies; a backend is down, full or over budget")
         } else if is_far_behind {
             Some(
-                "a request budget delays the metadata backup by over 15 minutes; raise housekeeping.share, or set backup.backends",
+                "a request budget delays its backend's metadata backup by over 15 minutes; raise housekeeping.share, or set backup.backends",
             )
         } else {
             None
@@ -138,16 +154,33 @@ impl Shipper {
         Ok(())
     }
 
-    /// Does what is due: the log first, so that a slow or failing snapshot does not hold it up.
+    /// Does what is due, and makes room on the targets that turn out to be full.
     pub async fn step(&self) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
         let mut progress = self.progress.lock().await;
         if !metadata.leads() || queries::rebuild_pending(&metadata.local())? {
             *progress = Progress::default();
+            self.ledger.clear();
             self.status.set_problem("backup files", None);
             self.status.set_problem(super::scrub::SUBJECT, None);
             return Ok(());
         }
+        let shipped = Box::pin(self.ship(&mut progress)).await;
+        let tidied = Box::pin(self.tidy(&mut progress)).await;
+        shipped.and(tidied.map(drop))
+    }
+
+    /// Follows every attempt to write, also a failed one. Returns whether older backups have made room.
+    async fn tidy(&self, progress: &mut Progress) -> Result<bool, Error> {
+        self.delete_interim(&mut progress.interim).await?;
+        let has_pruned = self.make_room(progress).await?;
+        self.save_sizes().await?;
+        Ok(has_pruned)
+    }
+
+    /// The log goes first, so that a slow or failing snapshot does not hold it up.
+    async fn ship(&self, progress: &mut Progress) -> Result<(), Error> {
+        let metadata = &self.backup.metadata;
         if let Some(mut scrub) = progress.scrub.take() {
             let losses = self.scrub_some(&mut scrub).await?;
             progress.has_surveyed &= !losses.any_file;
@@ -155,7 +188,7 @@ impl Shipper {
             progress.scrub = Some(scrub).filter(|scrub| !scrub.is_finished());
         }
         let mut position = Position::read(&metadata.local())?;
-        let tail = self.follow(&mut progress, &position).await?;
+        let tail = self.follow(progress, &position).await?;
         let is_continuous = position.next > 0 && !tail.has_gap;
         let has_waited = tail
             .changed
@@ -166,12 +199,15 @@ impl Shipper {
         if !is_continuous {
             tail.changed.get_or_insert_with(raft_time::monotonic);
         } else if is_due {
-            self.write_log(&mut progress, &mut position).await?;
+            self.write_log(progress, &mut position).await?;
             if !position.is_short {
                 // The outage is over, and the next one starts with a short backoff.
                 position.retries = 0;
             }
             position.save(metadata).await?;
+        } else if !position.is_affordable(self.now_ms()) {
+            self.write_interim_if_due(&mut progress.interim, &mut position)
+                .await?;
         }
 
         // A date in the future comes from a wrong clock, and must not postpone the next snapshot.
@@ -200,14 +236,19 @@ impl Shipper {
             || self.has_lost_files(&position)?
         {
             position.retries = if can_improve { position.retries + 1 } else { 0 };
-            self.renew(&mut progress, &mut position).await?;
+            let renewed = self.renew(progress, &mut position).await;
+            if is_continuous {
+                // Deletions wait only for the log, which may still fit.
+                self.ledger.set_refusing(Vec::new());
+            }
+            renewed?;
         }
 
         if progress
             .survey_after
             .is_none_or(|time| time <= raft_time::monotonic())
         {
-            let failure = self.survey_if_due(&mut progress, position).await.err();
+            let failure = self.survey_if_due(progress, position).await.err();
             progress.survey_after = failure
                 .as_ref()
                 .map(|_| raft_time::monotonic() + 5 * LONGEST_DELAY);
@@ -235,6 +276,20 @@ impl Shipper {
             self.write_head(&position, true).await;
         } else if position.written_ms > position.surveyed_ms {
             self.write_head(&position, true).await;
+        }
+        Ok(())
+    }
+
+    /// Backs up all that is applied, regardless of the budgets' pace.
+    async fn catch_up(&self, progress: &mut Progress) -> Result<(), Error> {
+        let mut position = Position::read(&self.backup.metadata.local())?;
+        let has_gap = self.follow(progress, &position).await?.has_gap;
+        if (position.next == 0 || has_gap) && !self.ledger.refusing().is_empty() {
+            // Only a snapshot can show whether there is room now.
+            self.renew(progress, &mut position).await?;
+        } else if position.next > 0 {
+            self.write_log(progress, &mut position).await?;
+            position.save(&self.backup.metadata).await?;
         }
         Ok(())
     }
@@ -271,12 +326,28 @@ impl Shipper {
     }
 
     async fn write_segment(&self, segment: &LogSegment, position: &mut Position) -> Result<(), Error> {
+        let (name, sealed) = self
+            .seal_segment(segment, position.incarnation, Kind::Log)
+            .await?;
+        position.log_bytes += sealed.len() as u64;
+        self.put(name, sealed, position).await?;
+        position.next = segment.end();
+        position.charge(self.spacing()?, self.now_ms());
+        Ok(())
+    }
+
+    pub(super) async fn seal_segment(
+        &self,
+        segment: &LogSegment,
+        incarnation: u32,
+        kind: Kind,
+    ) -> Result<(Name, Bytes), Error> {
         let name = Name {
-            incarnation: position.incarnation,
+            incarnation,
             index: segment.first,
             end: segment.end() - 1,
             number: 0,
-            kind: Kind::Log,
+            kind,
         };
         let plain = segment.encode_to_vec();
         let secret = Arc::clone(&self.backup.secret);
@@ -284,11 +355,7 @@ impl Shipper {
         getrandom::fill(&mut id).map_err(|error| error.to_string())?;
         let seal = move || SealedPieces::new(&plain[..], secret, id).collect::<Result<Vec<_>, _>>();
         let sealed = spawn_blocking(seal).await??.concat();
-        position.log_bytes += sealed.len() as u64;
-        self.put(name, sealed.into(), position).await?;
-        position.next = segment.end();
-        position.charge(self.spacing()?, self.now_ms());
-        Ok(())
+        Ok((name, sealed.into()))
     }
 
     /// Writes a snapshot, and the log up to it.
@@ -300,6 +367,7 @@ impl Shipper {
             )
             .into());
         }
+        progress.pruning.expect_snapshot();
         let snapshot = self.write_snapshot().await?;
         let after_snapshot = snapshot.next;
         *position = Position {
@@ -308,6 +376,7 @@ impl Shipper {
             runs: position.runs,
             affordable_ms: position.affordable_ms,
             since_ms: position.since_ms,
+            pruned_until_ms: position.pruned_until_ms,
             scrubbed_ms: position.scrubbed_ms,
             log_lost_until: position.log_lost_until,
             lost_snapshots: std::mem::take(&mut position.lost_snapshots),
@@ -394,14 +463,19 @@ impl Backups for Shipper {
     fn flush(&self) -> BoxFuture<'_, ()> {
         let flush = async {
             let mut progress = self.progress.lock().await;
-            let mut position = Position::read(&self.backup.metadata.local())?;
-            if position.next > 0 {
-                self.write_log(&mut progress, &mut position).await?;
-                position.save(&self.backup.metadata).await?;
+            for _ in 0..=FLUSH_RETRIES {
+                // The next step meets the same failures, and reports them.
+                let is_done = Box::pin(self.catch_up(&mut progress)).await.is_ok();
+                let has_pruned = Box::pin(self.tidy(&mut progress)).await.unwrap_or(false);
+                if is_done || !has_pruned {
+                    break;
+                }
             }
-            Ok::<_, Error>(())
         };
-        // The next step meets the same failure, and reports it.
-        flush.map(drop).boxed()
+        flush.boxed()
+    }
+
+    fn refusing_targets(&self) -> Vec<BackendId> {
+        self.ledger.refusing()
     }
 }

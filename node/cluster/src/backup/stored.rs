@@ -122,7 +122,7 @@ impl Reader<'_> {
     }
 
     /// Passes the segments that follow `state` to `apply`, until that returns `false`. Segments can overlap after a
-    /// change of leader.
+    /// change of leader, and interim ones overlap the log.
     pub(super) async fn replay(
         &self,
         state: &RollForward,
@@ -135,7 +135,7 @@ impl Reader<'_> {
                 .keys()
                 .filter(|name| name.incarnation == incarnation)
         };
-        for name in names().filter(|name| name.kind == Kind::Log && name.end >= state.next()) {
+        for name in names().filter(|name| name.kind.is_segment() && name.end >= state.next()) {
             if name.index > state.next() {
                 (self.warn)(format!(
                     "log entries {} to {} are missing, so the later ones cannot be used",

@@ -5,16 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node_backend::listing::MAX_DELETE_BATCH;
-use node_backend::{KeyPrefix, Listing, Target};
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::RestoreFloor;
-use node_storage::replicas::{AttachedBackend, BackupSizes};
 use raft_machine::{RecoveryHold, queries};
 use raft_time::Age as _;
 use raft_types::records::BackendState;
 
 use super::archive::{self, CopyFault, FileCopy, Name};
+use super::holder::Holder;
 use super::position::{JOB, Position};
 use super::scrub::{self, Copies, Extent, Scrub};
 use super::shipper::{Progress, Shipper};
@@ -27,17 +25,6 @@ const DRAIN_RETRIES: usize = 2;
 const INTERVAL_MS: u64 = 3_600_000;
 /// Under a request budget, surveys are this much rarer than files.
 const FILES_PER_SURVEY: u64 = 100;
-
-struct Holder {
-    attached: Arc<AttachedBackend>,
-    folder: KeyPrefix,
-    is_draining: bool,
-    is_listed: bool,
-    /// With their sizes.
-    files: BTreeMap<Name, u64>,
-    /// Every version and incomplete upload of them, with its size.
-    targets: Vec<(Name, u64, Target)>,
-}
 
 impl Shipper {
     pub(super) async fn survey_if_due(
@@ -104,6 +91,7 @@ impl Shipper {
         if !self.rescue(progress, &holders, &kept, &copies).await? {
             return Ok(());
         }
+        position.check_interim(&copies);
         if let Some(extent) = extent {
             progress.has_scrubbed = true;
             let knows_all_copies = is_all_reachable
@@ -120,26 +108,27 @@ impl Shipper {
         };
         position.since_ms =
             archive::complete_since(&kept, position.incarnation, position.next).unwrap_or(unlisted);
-        let mut sizes = BTreeMap::new();
         for holder in &holders {
-            let left = holder.delete(|name| holder.is_draining || !is_needed(name)).await;
+            let is_unneeded = |name: &Name| {
+                holder.is_draining || !is_needed(name) || position.covers_interim(name, &holder.files)
+            };
+            let freed = holder.delete(is_unneeded).await;
             if holder.is_listed {
-                sizes.insert(holder.attached.id, left);
+                self.resize(holder.attached.id, |_| holder.bytes() - freed)?;
             }
-        }
-        let update = BackupSizes::update(&metadata.local(), &sizes)?;
-        if let Some(command) = update {
-            metadata.execute(command).await?;
         }
         let mut listed = holders.iter().flat_map(|holder| holder.files.keys());
         position.has_gap = listed.any(|name| {
             name.kind == archive::Kind::Last
                 && name.incarnation == incarnation
                 && is_needed(name)
-                && name.end < position.since_ms
+                && (position.pruned_until_ms..position.since_ms).contains(&name.end)
         });
         progress.rescued.clear();
         self.write_head(&position, true).await;
+        for holder in &holders {
+            holder.delete_old_heads().await;
+        }
         position.surveyed = reachable;
         position.surveyed_ms = self.now_ms();
         position.save(metadata).await
@@ -182,7 +171,7 @@ impl Shipper {
                 }
                 match archive::read_any(&leaving(&name), &name, after, secret).await {
                     Ok((bytes, next)) => {
-                        self.put_copies(name, bytes).await?;
+                        self.put_copies(self.targets()?, name, bytes).await.stored?;
                         after = next;
                     }
                     // The next survey determines how much this shortens the restorable span.
@@ -215,21 +204,15 @@ impl Shipper {
         copies
     }
 
-    async fn list_holders(&self) -> Result<Vec<Holder>, Error> {
+    pub(super) async fn list_holders(&self) -> Result<Vec<Holder>, Error> {
         let mut holders = Vec::new();
         for (id, row) in queries::backends(&self.backup.metadata.local())? {
             let is_in_use = row.state.takes_replicas() && !row.is_abandoned() && self.backends.is_usable(id);
             let Some(attached) = self.backends.get(id).filter(|_| is_in_use) else {
                 continue;
             };
-            let mut holder = Holder {
-                folder: archive::folder(&attached.prefix, self.identity.cluster)?,
-                attached,
-                is_draining: row.state == BackendState::Draining,
-                is_listed: false,
-                files: BTreeMap::new(),
-                targets: Vec::new(),
-            };
+            let mut holder = Holder::new(attached, self.identity.cluster)?;
+            holder.is_draining = row.state == BackendState::Draining;
             let mut listed = holder.list().await;
             // A draining backend is not listed again. But it may be a lost disk, which must not block its own removal.
             for _ in 0..DRAIN_RETRIES {
@@ -245,50 +228,5 @@ impl Shipper {
             holders.push(holder);
         }
         Ok(holders)
-    }
-}
-
-impl Holder {
-    fn copy(&self, size: u64) -> FileCopy {
-        FileCopy {
-            backend: Arc::clone(&self.attached.backend),
-            folder: self.folder.clone(),
-            size,
-        }
-    }
-
-    async fn list(&mut self) -> Result<(), Error> {
-        self.targets.clear();
-        for listing in [Listing::Objects, Listing::Versions, Listing::Incomplete] {
-            for (name, size, target) in archive::list(&*self.attached.backend, &self.folder, listing).await? {
-                if listing != Listing::Objects {
-                    self.targets.push((name, size, target));
-                } else if name != Name::HEAD {
-                    self.files.insert(name, size);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the bytes that remain. Failed deletions are left for the next survey.
-    async fn delete(&self, is_unneeded: impl Fn(&Name) -> bool) -> u64 {
-        let mut left: u64 = self.targets.iter().map(|(_, size, _)| size).sum();
-        let unneeded: Vec<_> = self
-            .targets
-            .iter()
-            .filter(|(name, ..)| is_unneeded(name))
-            .collect();
-        for batch in unneeded.chunks(MAX_DELETE_BATCH) {
-            let targets: Vec<_> = batch.iter().map(|(.., target)| target.clone()).collect();
-            match self.attached.backend.delete(&targets).await {
-                Ok(results) => {
-                    let deleted = batch.iter().zip(results).filter(|(_, result)| result.is_ok());
-                    left -= deleted.map(|((_, size, _), _)| size).sum::<u64>();
-                }
-                Err(error) => tracing::warn!(error = chain(&error), "cannot delete expired backups"),
-            }
-        }
-        left
     }
 }

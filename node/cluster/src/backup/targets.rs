@@ -1,6 +1,6 @@
 //! Chooses the backends for backup files, and writes to them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use node_backend::meter::cost;
-use node_backend::{Body, Operation, PutMode, PutOptions};
+use node_backend::{Body, Operation, PutMode, PutOptions, Target};
 use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::AttachedBackend;
 use raft_machine::{Fault, queries};
@@ -16,10 +16,19 @@ use raft_types::records::BackendState;
 use raft_types::{BackendId, BackendName};
 
 use super::archive::{self, Kind, Name};
+use super::ledger::shortfall;
 use super::position::Position;
 use super::shipper::Shipper;
 
 pub(super) const NO_TARGET: &str = "no backend is active and reachable";
+
+/// The outcome of writing the copies of one file.
+pub(super) struct Written {
+    /// Each copy's backend, and what deletes it. An error if there is no copy.
+    pub(super) stored: Result<Vec<(BackendId, Target)>, Error>,
+    /// The bytes to free on each target that has refused the file.
+    pub(super) shortfalls: BTreeMap<BackendId, u64>,
+}
 
 impl Shipper {
     /// The active backends, in the default order of preference.
@@ -173,10 +182,22 @@ impl Shipper {
 
     /// Writes a file of the newest backup.
     pub(super) async fn put(&self, name: Name, bytes: Bytes, position: &mut Position) -> Result<(), Error> {
-        let holders = self.put_copies(name, bytes).await?;
+        let targets = self.targets()?;
+        let count = targets.len();
+        // An unreachable backend may have room when it returns.
+        let is_all_reachable = self.candidates()?.iter().all(|id| self.backends.is_usable(*id));
+        let Written { stored, shortfalls } = self.put_copies(targets, name, bytes).await;
+        let refusing = if is_all_reachable && shortfalls.len() == count {
+            shortfalls.keys().copied().collect()
+        } else {
+            Vec::new()
+        };
+        self.ledger.set_refusing(refusing);
+        self.ledger.add_shortfalls(shortfalls);
+        let holders = stored?;
         position.is_short |= holders.len() < self.wanted()?;
         position.written_ms = self.now_ms();
-        for BackendId(holder) in holders {
+        for (BackendId(holder), _) in holders {
             if !position.holders.contains(&holder) {
                 // The log is of no use there without its snapshot.
                 position.is_short |= name.kind == Kind::Log;
@@ -186,32 +207,47 @@ impl Shipper {
         Ok(())
     }
 
-    /// Writes all copies at once, so that a backend that hangs does not hold up the others. Fails if none is written.
-    pub(super) async fn put_copies(&self, name: Name, bytes: Bytes) -> Result<Vec<BackendId>, Error> {
+    /// Writes all copies at once, so that a backend that hangs does not hold up the others.
+    pub(super) async fn put_copies(
+        &self,
+        targets: Vec<Arc<AttachedBackend>>,
+        name: Name,
+        bytes: Bytes,
+    ) -> Written {
         let copies = self.copies();
-        let mut targets = self.targets()?.into_iter();
+        let mut targets = targets.into_iter();
         let mut writing = FuturesUnordered::new();
         let mut holders = Vec::new();
+        let mut shortfalls = BTreeMap::new();
         let mut failure = Error::from(NO_TARGET);
-        loop {
+        let stored = loop {
             for target in targets.by_ref().take(copies - holders.len() - writing.len()) {
-                writing.push(self.put_copy(target, name, bytes.clone()));
+                let id = target.id;
+                let write = self.put_copy(target, name, bytes.clone());
+                writing.push(async move { (id, write.await) });
             }
             match writing.next().await {
-                Some(Ok(holder)) => holders.push(holder),
-                Some(Err(error)) => failure = error,
-                None if holders.is_empty() => return Err(failure),
-                None => return Ok(holders),
+                Some((id, Ok(copy))) => holders.push((id, copy)),
+                Some((id, Err(error))) => {
+                    if let Some(missing) = shortfall(&error, bytes.len() as u64) {
+                        shortfalls.insert(id, missing);
+                    }
+                    failure = error;
+                }
+                None if holders.is_empty() => break Err(failure),
+                None => break Ok(holders),
             }
-        }
+        };
+        Written { stored, shortfalls }
     }
 
+    /// Returns what deletes the copy.
     pub(super) async fn put_copy(
         &self,
         target: Arc<AttachedBackend>,
         name: Name,
         bytes: Bytes,
-    ) -> Result<BackendId, Error> {
+    ) -> Result<Target, Error> {
         if !self.backends.accepts_size(target.id, bytes.len() as u64) {
             let message = format!(
                 "a backup file of {} bytes exceeds the max_object_size of backend {}; list others in \
@@ -226,8 +262,11 @@ impl Shipper {
             mode: PutMode::Replace,
             checksum: None,
         };
-        target.backend.put(&key, Body::from_bytes(bytes), options).await?;
-        Ok(target.id)
+        let stored = target.backend.put(&key, Body::from_bytes(bytes), options).await?;
+        if name != Name::HEAD {
+            self.resize(target.id, |size| size + stored.size)?;
+        }
+        Ok(Target::stored(key, stored.version))
     }
 }
 

@@ -119,7 +119,7 @@ fn backup_notes(restorable: &RestorableSpan) -> Markup {
             (notice("info", "The restorable span is shortened", prose(&format!("It is less than `backup.restore_window`, because {reason}."))))
         }
         @if let Some(next) = restorable.delayed_until_ms {
-            (notice("warn", "The next backup is delayed", format!("A request budget delays it until {}.", moment(next))))
+            (notice("warn", "A backend's next backup is delayed", format!("A request budget delays it until {}.", moment(next))))
         }
     }
 }

@@ -110,6 +110,8 @@ features! {
     DroppedDocuments since 8: "undelete names the website, notification and replication rules that a bucket had, and publishing its website again keeps its access",
     /// Feeds, usage and logouts are pruned by the stored expiry clock.
     ExpiryClock since 8: "a wrong clock deletes no feed events, usage or logouts",
+    /// Backends without a budget get interim backup files, which earlier releases neither read nor delete.
+    InterimBackups since 8: "a request budget does not delay backups to other backends",
     /// `PutDocument` is refused until a rebuild is accepted, like the changes of other documents.
     RulesAwaitRebuild since 8: "replication rules cannot change until a rebuild is accepted",
     /// The settings may have the keys and values of the summary.

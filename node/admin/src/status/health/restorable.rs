@@ -2,7 +2,7 @@
 
 use api_admin::proto::RestorableSpan;
 use node_cluster::backup::position::Position;
-use node_storage::jobs::RestoreFloor;
+use node_storage::jobs::{BackupOutage, RestoreFloor};
 use raft_machine::{Fault, queries};
 
 use super::Findings;
@@ -22,6 +22,16 @@ impl Findings<'_> {
             }
         }
         let config = self.service.config.lock().node.backup.clone();
+        let outage = BackupOutage::read(self.view, position.next)?;
+        if config.enabled && outage.is_backup_incomplete {
+            // No time can be restored completely.
+            self.problems.push(format!(
+                "until the next metadata backup succeeds, a restore may lack up to {} MiB of deleted or overwritten \
+                 objects, which were removed to make room for it; add space or check the keys' permissions",
+                outage.bytes.div_ceil(1 << 20)
+            ));
+            return Ok(());
+        }
         if position.since_ms == 0 || !config.enabled {
             return Ok(());
         }
@@ -31,10 +41,13 @@ impl Findings<'_> {
         // A shortened span is no problem: it outlasts its cause, and an operator cannot extend it.
         let mut span = RestorableSpan::default();
         span.since_ms = position.since_ms.max(floor.time_ms);
-        span.until_ms = position.written_ms.max(span.since_ms);
+        span.until_ms = position.newest_ms().max(span.since_ms);
         span.shortened_because = is_shortened.then_some(floor.reason);
         if position.has_gap && position.since_ms > window_start.max(floor.time_ms) {
             span.shortened_because = Some("earlier backup files are damaged or missing".to_owned());
+        }
+        if position.pruned_until_ms == span.since_ms && span.since_ms > window_start {
+            span.shortened_because = Some("older backups were deleted to make room".to_owned());
         }
         span.delayed_until_ms = Some(position.affordable_ms).filter(|time| *time > now);
         self.health.restorable = Some(span);

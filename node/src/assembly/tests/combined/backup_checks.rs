@@ -1,9 +1,12 @@
-//! Damaged, missing and misplaced backup files.
+//! Damaged, missing and misplaced backup files, and backups that lack space or budget.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use node_cluster::backup::position::Position;
+use node_storage::jobs::BackupOutage;
+use node_storage::replicas::BackupSizes;
+use raft_types::BackendId;
 use serde_json::json;
 
 use super::audit::files_under;
@@ -190,4 +193,101 @@ fn recover_refuses_a_survivor_that_is_behind_the_backups() {
             .contains("run `holdfast restore` instead")
     );
     world.offline("recover --yes --accept-loss").unwrap();
+}
+
+#[test]
+fn a_request_budget_delays_only_its_own_backend() {
+    let mut world = with_log();
+    world.backends()[0]["api_request_limit"] = json!(10_000);
+    world.reload();
+    let bucket = world.any_bucket().unwrap();
+    for key in 0..9 {
+        world.write_key(&bucket, &key.to_string());
+        world.node().back_up();
+    }
+    assert!(files(&world, "disk1", "interim").is_empty());
+    let interim = files(&world, "disk2", "interim");
+    assert!(!interim.is_empty());
+    world.node().back_up();
+    assert_eq!(files(&world, "disk2", "interim"), interim);
+    let report = world.offline("restore --dry-run").unwrap();
+    assert!(report.contains("12 restorable"), "{report}");
+
+    world.advance(DAY / 4);
+    world.node().back_up();
+    assert!(files(&world, "disk2", "interim").is_empty());
+    for file in files(&world, "disk2", "log") {
+        fs::remove_file(file).unwrap();
+    }
+    let report = world.offline("restore --dry-run").unwrap();
+    assert!(report.contains("12 restorable"), "{report}");
+}
+
+#[test]
+fn sizes_follow_the_log_without_causing_more_of_it() {
+    let world = with_log();
+    let stored = || [files(&world, "disk1", "last"), files(&world, "disk1", "log")].concat();
+    let before = stored();
+    world.node().back_up();
+    assert_eq!(stored(), before);
+    let bytes: u64 = before.iter().map(|file| file.metadata().unwrap().len()).sum();
+    let view = world.node().view();
+    let holder = BackendId(Position::read(&view).unwrap().holders[0]);
+    // The head file counts once it has been listed.
+    assert!(BackupSizes::read(&view).unwrap().on(holder).abs_diff(bytes) < 50);
+}
+
+/// Restarts without a last backup.
+fn set_reserve(world: &mut World, reserve: &str) {
+    world.config["disk_reserve"] = json!(reserve);
+    world.reload();
+    world.node.take().unwrap().crash();
+    world.start();
+}
+
+#[test]
+fn full_targets_give_up_older_backups_and_then_garbage() {
+    let mut world = with_log();
+    let bucket = world.any_bucket().unwrap();
+    world.change(&format!("PUT /{bucket}/gone"), &[], &vec![7; 100_000]);
+    for _ in 0..2 {
+        world.admin("jobs run backup");
+        world.settle();
+    }
+    let snapshots = files(&world, "disk2", "last");
+    corrupt(snapshots.last().unwrap());
+    // A full disk still takes small log files.
+    let padding = "x".repeat(1_800);
+    for _ in 0..40 {
+        world.change(
+            &format!("PUT /{bucket}/padded"),
+            &[("x-amz-meta-padding", padding.as_str())],
+            b"",
+        );
+    }
+    for key in ["padded", "gone"] {
+        world.change(&format!("DELETE /{bucket}/{key}"), &[], b"");
+    }
+    set_reserve(&mut world, "1000000GiB");
+    for _ in &snapshots {
+        world.node().try_back_up().unwrap_err();
+    }
+    assert_eq!(files(&world, "disk1", "last").len(), 1);
+    assert_eq!(files(&world, "disk2", "last"), &snapshots[snapshots.len() - 2..]);
+
+    let is_incomplete = |world: &World| {
+        let view = world.node().view();
+        let next = Position::read(&view).unwrap().next;
+        BackupOutage::read(&view, next).unwrap().is_backup_incomplete
+    };
+    for job in ["report", "release", "collect"].repeat(2) {
+        world.node().run_job(job);
+    }
+    assert!(is_incomplete(&world));
+
+    set_reserve(&mut world, "1MiB");
+    world.settle();
+    assert!(!is_incomplete(&world));
+    world.offline("restore --dry-run").unwrap();
+    world.check();
 }

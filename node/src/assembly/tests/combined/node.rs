@@ -286,6 +286,10 @@ impl Node {
     }
 
     pub(super) fn back_up(&self) {
+        self.try_back_up().unwrap();
+    }
+
+    pub(super) fn try_back_up(&self) -> Result<(), node_server::lifecycle::AssembleError> {
         for member in &self.members {
             let shipper = member
                 .running
@@ -296,11 +300,12 @@ impl Node {
                 .shipper
                 .clone()
                 .unwrap();
-            member.runtime.block_on(Box::pin(shipper.step())).unwrap();
+            member.runtime.block_on(Box::pin(shipper.step()))?;
             while member.runtime.block_on(shipper.is_scrubbing()) {
-                member.runtime.block_on(Box::pin(shipper.step())).unwrap();
+                member.runtime.block_on(Box::pin(shipper.step()))?;
             }
         }
+        Ok(())
     }
 
     pub(super) fn set_backup_position(&self, position: &Position) {
