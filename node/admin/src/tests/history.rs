@@ -297,6 +297,7 @@ async fn previews_check_quotas_across_pages() {
     assert_refused(restore(&admin, &planned).await, "would reach 20 B");
     set_quota("bucket", 20);
     assert_refused(preview(1).await, "would reach 21 B");
+    assert_refused(preview(1_048_576).await, "a quota of 1048596 bytes");
     preview(0).await.unwrap();
     restore(&admin, &planned).await.unwrap();
 

@@ -121,7 +121,7 @@ impl Gateway {
             let needed = quota.used.saturating_add_signed(growth);
             if needed > quota.limit {
                 return Err(limit_reached(&format!(
-                    "{} The quota is {}, and usage would reach {}.{versions}",
+                    "{} The quota is {}, and usage would reach {}, which needs a quota of {needed} bytes.{versions}",
                     quota.refusal,
                     human::bytes(quota.limit),
                     human::bytes(needed)
