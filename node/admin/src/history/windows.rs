@@ -59,7 +59,8 @@ fn describe(tables: &View, bucket: &UsableBucket, now: MillisUtc) -> Result<Buck
     shown.follows_default = !record.has_own_window;
     shown.earliest_ms = lookup::earliest(&record, now);
     shown.versions = record.versions;
-    shown.bytes = record.bytes;
+    shown.bytes = history::retained_bytes(tables, bucket.id, &record).map_err(fault)?;
+    shown.upload_bytes = shown.bytes - record.bytes;
     shown.shortened_ms = record.shortened.map(|time| time.0);
     shown.schedule = record.schedule.map(snapshots::describe_schedule);
     shown.deleted_ms = record.deleted.map(|deleted| deleted.time.0);

@@ -7,7 +7,7 @@ use api_s3::documents::replication::ReplicationRules;
 use api_s3::documents::{acl_document, canned_acl};
 use api_s3::port::Versioning;
 use node_storage::objects::history::KeyVersions;
-use node_storage::testing::{Options, World, bytes};
+use node_storage::testing::{Options, TestBody, World, bytes};
 use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
@@ -412,5 +412,25 @@ async fn restore_refuses_a_bucket_opened_since_the_plan() {
     let informed = plan(&admin, json!({"snapshot": "s"})).await.unwrap();
     assert!(informed.warnings.concat().contains("public through its ACL"));
     assert_eq!(restore(&admin, &informed).await.unwrap().restored, 1);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn history_counts_the_uploads_of_a_deleted_bucket() {
+    let (world, admin) = with_objects(&["a"]).await;
+    set_window(&admin, 3_600_000).await;
+    let upload = world.create_upload("b", None).await;
+    world
+        .part("b", &upload, 1, TestBody::of(&bytes(2, 500)))
+        .await
+        .unwrap();
+    world.delete("a").await.unwrap();
+    let live = admin.list_history(request(json!({}))).await.unwrap().into_inner();
+    assert_eq!(live.buckets[0].bytes, 10);
+
+    world.delete_bucket().await.unwrap();
+    let deleted = admin.list_history(request(json!({}))).await.unwrap().into_inner();
+    assert_eq!(deleted.buckets[0].bytes, 510);
+    assert_eq!(deleted.buckets[0].upload_bytes, 500);
     world.shutdown().await;
 }

@@ -129,6 +129,9 @@ fn show(all: &HistoryPage) -> String {
                 .shortened_ms
                 .map(|time| format!("shortened for space at {}", moment(time))),
         );
+        if history.upload_bytes > 0 {
+            notes.push(format!("{} in open uploads", bytes(history.upload_bytes)));
+        }
         let origin = if history.follows_default { " (default)" } else { "" };
         rows.add_row([
             history.bucket.clone(),

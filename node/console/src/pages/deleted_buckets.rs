@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_common::human::{bytes, moment};
-use raft_machine::history::records_after;
+use raft_machine::history::{records_after, retained_bytes};
 
 use crate::calls;
 use crate::context::ConsoleContext;
@@ -27,6 +27,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
             && deleted.record.name.as_str().contains(search)
         {
             let name = deleted.record.name.as_str();
+            let retained = retained_bytes(&context.tables(), id, &record).map_err(fault)?;
             let link = url(
                 "restore-past",
                 &[
@@ -40,7 +41,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
                     th scope="row" { (name) }
                     td { (moment(deleted.time.0)) }
                     td { (moment(start)) }
-                    td.number { (bytes(record.bytes)) }
+                    td.number { (bytes(retained)) }
                     td { div.controls { @if context.may::<calls::PlanRestore>() { a.button href=(link) { "Restore" } } } }
                 }
             };

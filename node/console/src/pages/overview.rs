@@ -35,8 +35,8 @@ impl Totals {
             let counters = queries::backend_counters(tables, id)?;
             totals.backend_bytes += counters.stored_bytes + counters.original_bytes;
         }
-        for (_, record) in history::records_after(tables, None, usize::MAX)? {
-            totals.history_bytes += record.bytes;
+        for (id, record) in history::records_after(tables, None, usize::MAX)? {
+            totals.history_bytes += history::retained_bytes(tables, id, &record)?;
         }
         Ok(totals)
     }

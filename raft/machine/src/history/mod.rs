@@ -10,7 +10,7 @@ use raft_types::history::{
     HistoryKey, HistoryRecord, RemovalKey, RemovedVersion, RemovedVersionKey, SnapshotKey, SnapshotName,
     SnapshotRecord, TimeMarkKey, Window,
 };
-use raft_types::keys::{BucketKey, KeyRange};
+use raft_types::keys::{BucketCountersKey, BucketKey, KeyRange};
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
@@ -34,6 +34,20 @@ pub const PRESENT: VersionId = VersionId {
 /// The history of a bucket; the default record if it never had any.
 pub fn record(tables: &impl ReadTables, bucket: BucketId) -> Result<HistoryRecord, Fault> {
     Ok(rows::get(tables, &HistoryKey { bucket })?.unwrap_or_default())
+}
+
+/// The logical bytes that a history retains: its removed versions, and the open uploads of a deleted bucket.
+#[doc(hidden)]
+pub fn retained_bytes(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    history: &HistoryRecord,
+) -> Result<u64, Fault> {
+    if history.deleted.is_none() {
+        return Ok(history.bytes);
+    }
+    let counters = rows::get(tables, &BucketCountersKey { bucket })?.unwrap_or_default();
+    Ok(history.bytes.saturating_add(counters.part_bytes))
 }
 
 /// At most `limit` histories of live and deleted buckets, by id.

@@ -9,8 +9,9 @@ impl Findings<'_> {
     pub(super) fn history(&mut self) -> Result<(), Fault> {
         self.health.history_window_ms = history::default_window(self.view)?.millis;
         for row in rows::histories(self.view) {
-            let (_, record) = row?;
-            self.health.history_bytes = self.health.history_bytes.saturating_add(record.bytes);
+            let (bucket, record) = row?;
+            let retained = history::retained_bytes(self.view, bucket, &record)?;
+            self.health.history_bytes = self.health.history_bytes.saturating_add(retained);
             // A shortened window is no problem: it outlasts its cause, and an operator cannot extend it.
             let start = self.facts.now_ms.saturating_sub(record.window_millis);
             let is_short = record
