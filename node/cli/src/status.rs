@@ -111,6 +111,38 @@ fn history(health: &Health) -> String {
     out
 }
 
+fn spaces(health: &Health) -> String {
+    if health.spaces.is_empty() {
+        return String::new();
+    }
+    let if_known = |size: Option<u64>| size.map_or_else(|| show::UNKNOWN.to_owned(), bytes);
+    let mut rows = table(&[
+        "BACKEND",
+        ">STORED",
+        ">GARBAGE",
+        ">BACKUPS",
+        ">RESERVED",
+        ">FREE",
+        ">OTHER",
+    ]);
+    for space in &health.spaces {
+        rows.add_row([
+            space.backend.clone(),
+            bytes(space.stored_bytes),
+            bytes(space.garbage_bytes),
+            bytes(space.backup_bytes),
+            bytes(space.reserved_bytes),
+            if_known(space.free_bytes),
+            if_known(space.other_bytes),
+        ]);
+    }
+    let mut out = format!("\n{}\n", text(&rows));
+    for advice in &health.space_advice {
+        out += &format!("{advice}\n");
+    }
+    out
+}
+
 fn details(health: &Health) -> String {
     let mut out = String::new();
     for pending in &health.key_destructions {
@@ -153,6 +185,7 @@ fn details(health: &Health) -> String {
         }
         out += &format!("\n{}\n", text(&disks));
     }
+    out += &spaces(health);
     if !health.links.is_empty() {
         out += &format!("\n{}\n", round_trips(&health.links));
     }
@@ -206,5 +239,17 @@ mod tests {
         health.disks.resize_with(1, Default::default);
         health.key_destructions.resize_with(1, Default::default);
         assert!(details(&health).contains("will be destroyed"));
+    }
+
+    #[test]
+    fn space_is_split_if_the_node_reports_it() {
+        let mut health = Health::default();
+        assert_eq!(spaces(&health), "");
+        health.spaces.resize_with(1, Default::default);
+        health.spaces[0].backup_bytes = 2048;
+        health.space_advice.push("advice".to_owned());
+        for words in ["BACKUPS", "2.0 KiB", "advice"] {
+            assert!(details(&health).contains(words), "{words}");
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! Backends with their capacity, budgets and maintenance.
 
 use api_admin::port::{Backend, BackendState, Drain};
-use api_admin::proto::{BackendUsage, BudgetUsage, GetBackendUsageRequest, GetRebalanceRequest, Rebalance};
+use api_admin::proto::{
+    BackendUsage, BudgetUsage, GetBackendUsageRequest, GetRebalanceRequest, Health, Rebalance,
+};
 use maud::{Markup, html};
 use node_common::human::{bytes, day, span};
 use raft::{Clock, SystemClock};
@@ -22,6 +24,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let plan = context
         .call::<calls::GetRebalance>(GetRebalanceRequest {})
         .await?;
+    let (_, health) = context.call::<calls::GetHealth>(()).await?;
     let classes = super::classes::section(context).await?;
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
     let content = html! {
@@ -33,6 +36,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 @for usage in usage.iter().filter(|usage| usage.name == backend.name) { (month(usage)) }
             }
         }
+        @if !health.spaces.is_empty() { (card("Space", spaces(&health))) }
         (classes)
         (card("Rebalance", rebalance(context, &plan)))
     };
@@ -81,6 +85,36 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
             @if backend.quota_bytes > 0 { (bar("Quota used", used, backend.quota_bytes)) }
             span { strong { (bytes(used)) } @if backend.quota_bytes > 0 { " of " (bytes(backend.quota_bytes)) } @else { " stored, no quota" } }
         }
+    }
+}
+
+fn spaces(health: &Health) -> Markup {
+    let titles = [
+        "Backend",
+        ">Stored",
+        ">Garbage",
+        ">Backups",
+        ">Reserved",
+        ">Free",
+        ">Other",
+    ];
+    let rows = html! {
+        @for space in &health.spaces {
+            tr {
+                th scope="row" { (space.backend) }
+                @for size in [space.stored_bytes, space.garbage_bytes, space.backup_bytes, space.reserved_bytes] {
+                    td.number { (bytes(size)) }
+                }
+                @for size in [space.free_bytes, space.other_bytes] {
+                    td.number { @if let Some(size) = size { (bytes(size)) } @else { "–" } }
+                }
+            }
+        }
+    };
+    html! {
+        (table("Space by backend", &titles, rows))
+        p.hint { "Stored includes history and snapshots. Reserved is set aside for writes. Other is the disk reserve and other files." }
+        @for advice in &health.space_advice { p { (prose(advice)) "." } }
     }
 }
 

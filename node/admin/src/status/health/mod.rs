@@ -7,6 +7,7 @@ mod overdue;
 mod policies;
 mod rechecks;
 mod restorable;
+mod split;
 mod topology;
 
 use api_admin::port::Error;
@@ -189,6 +190,7 @@ impl<'a> Findings<'a> {
             .values()
             .filter(|received| is_recent(received.age));
         let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
+        let history = self.history_remedy();
         let mut at_quota = Vec::new();
         let mut below_quota = Vec::new();
         for backend in self
@@ -201,6 +203,7 @@ impl<'a> Findings<'a> {
                 continue;
             }
             let backend = backend.with_reports(nodes.iter().copied());
+            self.add_split(&backend)?;
             let name = backend.row.name.as_str();
             if is_active && backend.is_near_quota(0) {
                 at_quota.push(name.to_owned());
@@ -214,11 +217,6 @@ impl<'a> Findings<'a> {
             if is_active && (is_short || backend.is_disk_low()) {
                 let effect = if is_short {
                     ". Until then, deleted data is freed within a minute while backups succeed, and no backup can restore it"
-                } else {
-                    ""
-                };
-                let history = if self.health.history_bytes > 0 {
-                    ". History keeps deleted objects: see `holdfast admin buckets history show`"
                 } else {
                     ""
                 };
@@ -239,11 +237,12 @@ impl<'a> Findings<'a> {
         if !at_quota.is_empty() && below_quota.len() < self.health.replication_factor as usize {
             self.problems.push(format!(
                 "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it, delete \
-                 objects or add a backend",
+                 objects or add a backend{history}",
                 at_quota.join(", ")
             ));
         }
         self.class_space(&below_quota);
+        self.advise_on_space();
         Ok(())
     }
 

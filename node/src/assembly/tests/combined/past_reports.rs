@@ -280,3 +280,22 @@ fn set_owner_warns_that_the_past_is_readable() {
     let warning = done.metadata().get("holdfast-warning").unwrap();
     assert!(warning.to_str().unwrap().contains("ann can also read"));
 }
+
+#[test]
+fn status_splits_space_and_names_the_command_that_frees_it() {
+    let (mut world, _) = emptied(&[]);
+    world.settle();
+    let status = world.admin("status");
+    let health = &status["health"];
+    let spaces = health["spaces"].as_array().unwrap();
+    assert!(
+        spaces
+            .iter()
+            .any(|space| space["stored_bytes"].as_u64() > Some(0)),
+        "{health}"
+    );
+    assert!(
+        health["space_advice"].to_string().contains("buckets history set"),
+        "{health}"
+    );
+}
