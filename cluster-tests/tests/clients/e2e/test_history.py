@@ -1,6 +1,7 @@
 """Browsing and restoring a bucket's past."""
 
 import re
+import time
 
 import pytest
 from browser import expect
@@ -30,3 +31,22 @@ def test_confirmation_goes_by_the_current_window(ui, cluster, s3, bucket, window
     set_window(cluster, bucket, window)
     ui.page.get_by_role("button", name="Restore", exact=True).click()
     expect(ui.page.locator("body")).to_contain_text(result)
+
+
+def test_partial_restore_returns_what_is_left(ui, cluster, s3, bucket):
+    set_window(cluster, bucket, "off")
+    s3.put_object(Bucket=bucket, Key="a", Body=b"data")
+    time.sleep(1)
+    before = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
+    set_window(cluster, bucket, "1h")
+    s3.delete_object(Bucket=bucket, Key="a")
+    ui.open("backends")
+    expect(ui.page.get_by_role("group", name="Space by backend")).to_contain_text("Backups")
+    expect(ui.page.locator("body")).to_contain_text("buckets history set")
+    ui.open(f"restore-past?bucket={bucket}&time={before}")
+    ui.page.get_by_label("Accept a partial result").check()
+    ui.page.get_by_role("button", name="Preview", exact=True).click()
+    expect(ui.page.locator("body")).to_contain_text("only reaches back to")
+    ui.page.get_by_role("button", name="Restore", exact=True).click()
+    expect(ui.page.locator("body")).to_contain_text("Restore finished")
+    assert s3.get_object(Bucket=bucket, Key="a")["Body"].read() == b"data"

@@ -4,6 +4,7 @@ mod consequences;
 mod copy;
 mod copy_page;
 mod lookup;
+mod partial;
 mod plan;
 mod preview;
 mod purge;

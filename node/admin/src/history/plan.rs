@@ -10,7 +10,7 @@ use raft_types::records::{BucketRecord, NameKind};
 use raft_types::{BucketId, BucketName, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
 use super::shared::{check_name, invalid, missing_owner, other_grantee, parse};
-use super::{consequences, lookup};
+use super::{consequences, lookup, partial};
 use crate::service::{AdminService, fault};
 
 pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
@@ -113,6 +113,9 @@ fn resolve(
         until = until.min(lookup::position(tables, &bucket, time)?);
     }
     plan.until_position = format!("{until}{}", incarnation_suffix(tables)?);
+    if request.partial && request.snapshot.is_none() {
+        partial::pin(tables, &bucket, until, &mut plan)?;
+    }
     plan.request = Some(request);
     scope(tables, &plan)?;
     Ok((plan, bucket))
@@ -142,6 +145,7 @@ pub(super) fn until_position(tables: &View, plan: &RestorePlan) -> Result<Versio
 }
 
 /// Fails once the plan's time has left the window or its snapshot is gone, because versions would be missing.
+/// A partial restore accepts that.
 pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, Error> {
     let request = plan
         .request
@@ -151,6 +155,16 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
     let prefix = request.key.as_ref().unwrap_or(&request.prefix);
     if request.key.is_some() && !request.prefix.is_empty() || prefix.len() > ObjectKey::MAX_LENGTH {
         return Err(invalid("name either a key or a prefix, of at most 1,024 bytes"));
+    }
+    if request.partial && request.snapshot.is_some() {
+        return Err(invalid(
+            "`partial` needs a time, because a snapshot is always complete",
+        ));
+    }
+    if request.partial && request.remove_new {
+        return Err(invalid(
+            "a partial restore cannot tell which keys are new; leave out --remove-new",
+        ));
     }
     let id = BucketId(plan.bucket_id);
     let record = history::live_or_deleted_bucket(tables, id)
@@ -174,7 +188,9 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
             .at
             .position
         }
-        None => lookup::position(tables, &bucket, MillisUtc(plan.at_ms))?,
+        None if request.partial => parse(&plan.partial_position)?,
+        None => lookup::position(tables, &bucket, MillisUtc(plan.at_ms))
+            .map_err(|error| partial::offer(tables, &bucket, error))?,
     };
     let mut target = bucket.clone();
     if queries::bucket(tables, id).map_err(fault)?.is_none() {

@@ -15,7 +15,7 @@ use raft_types::{BucketId, BucketName, ObjectKey};
 
 use super::plan::{check_name_is_free, scope, until_position};
 use super::shared::{check_name, execute, gateway_failed, invalid, key_note, loggable, parse};
-use super::{consequences, lookup, preview};
+use super::{consequences, lookup, partial, preview};
 use crate::service::{AdminService, fault, require};
 
 const FIRST_KEYS: usize = 10;
@@ -79,9 +79,10 @@ pub(super) async fn objects(
         {
             return Err(invalid("`after` must be the `next` of the previous page"));
         }
-        let page = gateway
+        let mut page = gateway
             .scan_restore(tables, &scope, after.as_ref())
             .map_err(gateway_failed)?;
+        page.warnings.extend(partial::check_cut(tables, &plan, &scope)?);
         let mut planned = progress(&plan, &page);
         check_undoable(tables, &scope, &planned)?;
         check_still_private(&gateway, tables, &plan, &scope)?;
@@ -178,7 +179,7 @@ fn progress(plan: &RestorePlan, page: &RestorePage) -> RestoreProgress {
     if expires_at_once {
         progress.warnings.push(consequences::expiry_warning(plan));
     }
-    progress.warnings.extend(page.key_warnings.iter().cloned());
+    progress.warnings.extend(page.warnings.iter().cloned());
     progress
 }
 

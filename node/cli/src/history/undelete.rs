@@ -30,6 +30,9 @@ pub(crate) struct UndeleteArgs {
     /// Also roll back objects that were overwritten.
     #[arg(long)]
     overwrites: bool,
+    /// If the history no longer reaches back to that time, restore what is left.
+    #[arg(long, conflicts_with = "remove_new")]
+    partial: bool,
     /// Bring a deleted bucket back under another name.
     #[arg(long = "as", value_name = "NEWNAME")]
     new_name: Option<String>,
@@ -65,6 +68,7 @@ impl UndeleteArgs {
         request.bucket = self.bucket;
         request.at_ms = Some(self.at);
         request.overwrites = self.overwrites;
+        request.partial = self.partial;
         request.new_name = self.new_name;
         let node = Connection::open(transport).await?;
         if self.bucket_only {
@@ -237,6 +241,7 @@ impl<'a> Restore<'a> {
                 .and_then(Result::ok);
             let mut undo = self.request.clone();
             undo.snapshot = None;
+            undo.partial = false;
             undo.at_ms = Some(start);
             undo.until_ms = Some(end.unwrap_or(estimate));
             undo.overwrites = preview.sum.replaced + tally.sum.replaced > 0;
@@ -308,6 +313,9 @@ fn command_line(bucket: &str, request: &RestoreRequest) -> String {
     }
     if request.remove_new {
         words.push("--remove-new".to_owned());
+    }
+    if request.partial {
+        words.push("--partial".to_owned());
     }
     words.join(" ")
 }

@@ -6,6 +6,11 @@ pub(super) fn for_flags(message: &str) -> String {
     for (flag, label) in [
         ("--as NEWNAME", "“New name”"),
         ("out --as", "out “New name”"),
+        ("add --partial", "check “Accept a partial result”"),
+        (
+            "out --remove-new",
+            "out “Also delete objects that did not exist then”",
+        ),
         ("--expires", "“Keep for”"),
         (
             "undelete with --bucket-only",

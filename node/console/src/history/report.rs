@@ -63,13 +63,18 @@ fn bucket_is_back(run: &Run) -> Markup {
     let bucket = ("bucket", run.plan.bucket.as_str());
     let id = run.plan.bucket_id.to_string();
     let at = time::format(run.plan.at_ms);
+    let is_partial = !run.plan.partial_position.is_empty();
+    let partial = ("partial", if is_partial { "on" } else { "" });
     let objects = url(
         "restore-past",
-        &[bucket, ("id", id.as_str()), ("time", at.as_str())],
+        &[bucket, ("id", id.as_str()), ("time", at.as_str()), partial],
     );
     html! {
         h2 { "The bucket is back" }
-        p { "Check its policy, ACL and lifecycle rules. Then restore its objects, before " (moment(run.plan.at_ms)) " leaves the history window." }
+        p {
+            "Check its policy, ACL and lifecycle rules. Then restore its objects, before "
+            @if is_partial { "more history expires." } @else { (moment(run.plan.at_ms)) " leaves the history window." }
+        }
         div.controls {
             a.button.primary href=(url("browse", &[bucket])) target="_blank" rel="noopener" { "Open the bucket in a new tab" }
             a.button href=(objects) { "Restore its objects" }

@@ -23,6 +23,7 @@ pub(crate) async fn plan(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
     request.key = form.optional("key");
     request.overwrites = form.has("overwrites");
     request.remove_new = form.has("remove_new");
+    request.partial = form.has("partial");
     request.new_name = form.optional("new_name");
     let mut plan = context
         .call::<calls::PlanRestore>(request)

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_common::human::{bytes, moment};
+use raft::{Clock, SystemClock};
 use raft_machine::history::{records_after, retained_bytes};
 
 use crate::calls;
@@ -23,7 +24,8 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
     let mut rows = Vec::new();
     for (id, record) in records.map_err(Problem::internal)?.map_err(fault)? {
         if let Some(deleted) = &record.deleted
-            && let Some(start) = earliest(context, &record).filter(|start| *start <= deleted.time.0)
+            && let Some(start) = earliest(context, &record)
+            && record.expires_before(SystemClock.now()) <= deleted.time
             && deleted.record.name.as_str().contains(search)
         {
             let name = deleted.record.name.as_str();

@@ -57,6 +57,9 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                     (time::field(&time::format(SystemClock.now().0.max(start))))
                     button.primary { "Browse" }
                 }
+                @if context.may::<calls::PlanRestore>() {
+                    p { "For an earlier mistake, " a href=(bucket.url("restore-past", &[("prefix", prefix), ("partial", "on")])) { "bring back what is left" } "." }
+                }
             }))
         } @else {
             (notice("info", "History is off", prose(&format!("An admin can turn it on with `holdfast admin buckets history set {name} --window 24h`."))))

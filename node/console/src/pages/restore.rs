@@ -42,6 +42,9 @@ pub(super) fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
             (checkbox("Also roll back objects that were overwritten", "overwrites", params.has("overwrites")))
             (checkbox("Also delete objects that did not exist then", "remove_new", params.has("remove_new")))
         }
+        @if undone.is_none() && params.get("snapshot").is_empty() {
+            (checkbox("Accept a partial result if the history does not reach back that far", "partial", params.has("partial")))
+        }
     };
     let subtitle = html! { (name(&path)) @if let Some(snapshot) = params.optional("snapshot") { " from snapshot " (name(&snapshot)) } };
     let controls = html! {

@@ -120,6 +120,25 @@ pub fn position_at(
     Ok(Some(PRESENT))
 }
 
+/// The oldest known position from which a history is complete; `None` if it is off. Unlike [`position_at`], it can lie
+/// within the second in which the history was cut.
+#[doc(hidden)]
+pub fn oldest_position(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<VersionId>, Fault> {
+    let start = record(tables, bucket)?.complete_from;
+    // A new delete marker removes nothing, so only the time marks show it.
+    let Some(marked) = position_at(tables, bucket, MillisUtc(start.0.next_multiple_of(1000)))? else {
+        return Ok(None);
+    };
+    let unexpired = KeyRange {
+        lower: RemovalKey::bound(bucket, start),
+        ..KeyRange::under(Table::Removals, &bucket)
+    };
+    let oldest = rows::scan::<_, RemovalKey>(tables, &unexpired)?.peek()?;
+    Ok(Some(
+        oldest.map_or(marked, |(removal, _)| removal.position.min(marked)),
+    ))
+}
+
 /// A snapshot by its name.
 pub fn snapshot(
     tables: &impl ReadTables,

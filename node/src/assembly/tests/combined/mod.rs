@@ -151,6 +151,7 @@ const PAST_ACTIONS: &[Action] = actions! {
     5 past_actions::restore_snapshot,
     5 past_actions::read_earlier,
     4 past_actions::roll_back,
+    3 past_actions::undelete_partially,
     3 past_actions::purge,
     3 past_actions::change_window,
     2 past_actions::change_default_window,

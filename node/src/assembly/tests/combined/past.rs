@@ -4,7 +4,8 @@ use api_admin::proto::history_client::HistoryClient;
 use api_admin::proto::{RestoreObjectsRequest, RestoreProgress, RestoreRequest};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
 use raft_machine::{history, queries};
-use raft_types::history::HistoryRecord;
+use raft_types::current::{Command, Outcome};
+use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord};
 use raft_types::{BucketId, MillisUtc};
 use serde_json::{Value, json};
 
@@ -27,6 +28,19 @@ impl World {
 
     pub(super) fn history_of(&self, bucket: &str) -> HistoryRecord {
         history::record(&self.node().view(), self.bucket_id(bucket)).unwrap()
+    }
+
+    /// Shortens a history as a lack of space does.
+    pub(super) fn cut_history(&mut self, bucket: &str, before: u64) {
+        let change = HistoryChange::Expire(ExpireHistory {
+            before: MillisUtc(before),
+            for_space: true,
+        });
+        let outcome = self
+            .node()
+            .execute(Command::history(self.bucket_id(bucket), change));
+        assert!(matches!(outcome, Outcome::Released(_)), "{outcome:?}");
+        self.past_cut = self.now();
     }
 
     pub(super) fn alias_at(&self, bucket: &str, time: u64) -> String {

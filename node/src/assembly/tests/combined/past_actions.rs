@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use raft_machine::queries;
 use serde_json::{Value, json};
 
 use super::accidents::heal;
@@ -90,6 +91,25 @@ pub(super) fn roll_back(world: &mut World) -> Option<()> {
     return_to(world, &bucket, json!({"at_ms": time}), &contents)
 }
 
+/// Cuts the history, and undeletes to a time before the cut. That must restore the state at the cut, and keep newer keys.
+pub(super) fn undelete_partially(world: &mut World) -> Option<()> {
+    let bucket = own_bucket(world)?;
+    let (time, at_cut) = check_any_time(world, &bucket)?;
+    let cut = time / 1000 * 1000;
+    let earlier = cut - 1000;
+    let record = queries::bucket(&world.node().view(), world.bucket_id(&bucket)).unwrap()?;
+    (record.created.0 < earlier && !world.history_of(&bucket).is_protected).then_some(())?;
+    world.cut_history(&bucket, cut);
+    let mut contents = world.model.buckets[&bucket].contents(CLIENT_KEYS);
+    contents.extend(at_cut);
+    return_to(
+        world,
+        &bucket,
+        json!({"at_ms": earlier, "partial": true}),
+        &contents,
+    )
+}
+
 /// Reads an earlier time through its alias. Returns it with its contents, if it is within the window.
 fn check_any_time(world: &mut World, bucket: &str) -> Option<(u64, Contents)> {
     heal(world);
@@ -120,7 +140,7 @@ fn return_to(world: &mut World, bucket: &str, mut request: Value, contents: &Con
     request["bucket"] = json!(bucket);
     request["prefix"] = json!(CLIENT_KEYS);
     request["overwrites"] = json!(true);
-    request["remove_new"] = json!(true);
+    request["remove_new"] = json!(request["partial"].is_null());
     let done = world.restore_objects(request).unwrap();
     let seen = world.observe();
     assert_eq!(seen.buckets[bucket].contents(CLIENT_KEYS), *contents, "{done:?}");

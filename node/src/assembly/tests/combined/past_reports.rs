@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use api_admin::proto::history_client::HistoryClient;
 use api_admin::proto::tenants_client::TenantsClient;
 use api_admin::proto::websites_client::WebsitesClient;
-use api_admin::proto::{BucketOwner, PublishWebsiteRequest};
+use api_admin::proto::{BucketOwner, PublishWebsiteRequest, RestoreObjectsRequest, RestoreRequest};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -298,4 +299,49 @@ fn status_splits_space_and_names_the_command_that_frees_it() {
         health["space_advice"].to_string().contains("buckets history set"),
         "{health}"
     );
+}
+
+#[test]
+fn partial_undelete_returns_what_cuts_within_one_second_leave() {
+    let mut world = World::new(PAST);
+    world.send("PUT /team", &[], b"").ok();
+    let keys = ["a", "b", "c"];
+    for key in keys {
+        world.send(&format!("PUT /team/{key}"), &[], b"data").ok();
+    }
+    world.advance(Duration::from_millis(2000 - world.now() % 1000));
+    let start = world.now();
+    for key in keys {
+        world.send(&format!("DELETE /team/{key}"), &[], b"").ok();
+        world.advance(Duration::from_millis(100));
+    }
+    world.cut_history("team", start + 50);
+
+    let at = Timestamp::from_millisecond(start.cast_signed()).unwrap();
+    let preview = format!("undelete team --at {at} --dry-run");
+    let refusal = crate::cli::captured::run(&world.admin_line(&preview)).unwrap_err();
+    assert!(refusal.contains("add --partial"), "{refusal}");
+    let report = world.admin(&format!("{preview} --partial"));
+    assert_eq!(report["restored"], 2);
+    assert!(warns(&report, "only reaches back") && !warns(&report, "fewer objects"));
+
+    let request = json!({"bucket": "team", "at_ms": start, "partial": true});
+    let mut request: RestoreRequest = serde_json::from_value(request).unwrap();
+    let mut page = RestoreObjectsRequest::default();
+    page.plan = world.call_admin(async |node| {
+        let mut client = HistoryClient::new(node.channel());
+        let plan = client.plan_restore(request.clone()).await.unwrap();
+        request.remove_new = true;
+        let refusal = client.plan_restore(request).await.unwrap_err();
+        assert!(refusal.message().contains("--remove-new"), "{refusal}");
+        Some(plan.into_inner())
+    });
+    world.cut_history("team", start + 150);
+    let done = world.call_admin(async |node| {
+        let mut client = HistoryClient::new(node.channel());
+        client.restore_objects(page).await.unwrap().into_inner()
+    });
+    assert_eq!(done.restored, 1);
+    assert!(done.warnings.concat().contains("fewer objects"));
+    assert_eq!(world.get("/team/c").text(), "data");
 }

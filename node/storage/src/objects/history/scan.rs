@@ -49,8 +49,8 @@ pub struct RestorePage {
     pub next: Option<ObjectKey>,
     /// Versions that were noncurrent at the earlier position and have been removed since.
     pub noncurrent_left_out: u64,
-    /// See [`key_warnings`].
-    pub key_warnings: BTreeSet<String>,
+    /// For the operator, such as those of [`key_warnings`].
+    pub warnings: BTreeSet<String>,
     added_bytes: u64,
     freed_bytes: u64,
 }
@@ -201,7 +201,7 @@ impl Scan<'_> {
             .is_ok_and(|grants| grants.iter().any(AclGrant::is_public));
         let warnings = key_warnings(self.tables, &self.scope.target, object)?;
         let is_key_unusable = !warnings.is_empty();
-        page.key_warnings.extend(warnings);
+        page.warnings.extend(warnings);
         let now = SystemClock.now().0;
         let rules = self.documents.lifecycle.as_ref();
         let expiry = rules.and_then(|rules| rules.expiry(key.as_str(), object.size, object.tags(), now));
