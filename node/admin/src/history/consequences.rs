@@ -25,7 +25,7 @@ pub(super) fn of_restore(
     let public = public_through(gateway, tables, bucket, &plan.bucket)?;
     plan.is_public = Some(public.is_some());
     if let Some(cause) = public {
-        let warning = public_warning(cause, &plan.bucket, plan.is_deleted);
+        let warning = public_warning(cause, &plan.bucket, returns_with_objects(plan));
         plan.warnings.push(warning);
     }
     if plan.is_deleted {
@@ -66,23 +66,28 @@ pub(super) fn public_through(
     })
 }
 
-fn public_warning(cause: &str, name: &str, is_deleted: bool) -> String {
+fn public_warning(cause: &str, name: &str, needs_bucket: bool) -> String {
     format!(
         "bucket {name} is public through its {cause}, also for objects that were private at that time; {}",
-        keep_private(name, is_deleted)
+        keep_private(name, needs_bucket)
     )
 }
 
-fn keep_private(name: &str, is_deleted: bool) -> String {
+fn keep_private(name: &str, needs_bucket: bool) -> String {
     format!(
         "to keep them private, {} run `holdfast admin buckets block-public-access {name}`",
-        first(is_deleted)
+        first(needs_bucket)
     )
+}
+
+/// Whether a deleted bucket and its objects return in one run, which leaves no time to change the bucket.
+fn returns_with_objects(plan: &RestorePlan) -> bool {
+    plan.is_deleted && plan.request.as_ref().is_none_or(|request| !request.bucket_only)
 }
 
 /// Starts a remedy that changes the bucket, which must exist for that.
-fn first(is_deleted: bool) -> &'static str {
-    if is_deleted {
+fn first(needs_bucket: bool) -> &'static str {
+    if needs_bucket {
         "first undelete with --bucket-only, and"
     } else {
         "first"
@@ -92,14 +97,14 @@ fn first(is_deleted: bool) -> &'static str {
 pub(super) fn public_acl_warning(plan: &RestorePlan) -> String {
     format!(
         "some objects return with a public ACL, which may have been set after that time; {}",
-        keep_private(&plan.bucket, plan.is_deleted)
+        keep_private(&plan.bucket, returns_with_objects(plan))
     )
 }
 
 pub(super) fn expiry_warning(plan: &RestorePlan) -> String {
     format!(
         "a lifecycle rule whose date has passed will delete restored objects at once; to keep them, {} remove the rule",
-        first(plan.is_deleted)
+        first(returns_with_objects(plan))
     )
 }
 
@@ -119,9 +124,14 @@ fn add_returning_rules(
     rules.lifecycle = text(DocumentKind::Lifecycle);
     plan.rules = Some(rules);
     if !documents.stored.is_empty() {
-        let warning = "the bucket's configuration is that of its deletion, and an attacker may have changed \
-                       it; to correct it before any object returns, undelete with --bucket-only";
-        plan.warnings.push(warning.to_owned());
+        let advice = if returns_with_objects(plan) {
+            "; to correct it before any object returns, undelete with --bucket-only"
+        } else {
+            ""
+        };
+        plan.warnings.push(format!(
+            "the bucket's configuration is that of its deletion, and an attacker may have changed it{advice}"
+        ));
     }
     if bucket.record.name.as_str() != plan.bucket {
         let warning = "under a new name the bucket has no policy, and none of the grants or settings of its old \

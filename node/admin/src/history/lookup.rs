@@ -7,7 +7,7 @@ use raft::{Clock, SystemClock, View};
 use raft_machine::{history, queries};
 use raft_types::current::Feature;
 use raft_types::history::{HistoryRecord, SnapshotName, SnapshotRecord};
-use raft_types::{BucketName, MillisUtc, VersionId};
+use raft_types::{BucketId, BucketName, MillisUtc, VersionId};
 
 use super::shared::parse;
 use crate::service::{fault, require};
@@ -39,11 +39,17 @@ pub(super) fn all_named(tables: &View, name: &str) -> Result<Vec<UsableBucket>, 
     Ok(all)
 }
 
-/// The bucket that had a name at a time.
-pub(super) fn named_at(tables: &View, name: &str, time: MillisUtc) -> Result<UsableBucket, Error> {
+/// The bucket that had a name at a time. After an undelete under another name, several can qualify.
+pub(super) fn named_at(
+    tables: &View,
+    name: &str,
+    time: MillisUtc,
+    preferred: Option<BucketId>,
+) -> Result<UsableBucket, Error> {
     let mut all = all_named(tables, name)?;
     // The live bucket comes last, because an undelete may have given it the name only later.
     all.rotate_left(usize::from(find(tables, name)?.is_some()));
+    all.sort_by_key(|bucket| Some(bucket.id) != preferred);
     let mut created_later = None;
     let mut deleted_earlier = None;
     for bucket in all {
@@ -61,7 +67,7 @@ pub(super) fn named_at(tables: &View, name: &str, time: MillisUtc) -> Result<Usa
 
 /// Adds the way back to an error about the live bucket `name`, if a deleted bucket had that name at `time`.
 pub(super) fn point_to_undelete(tables: &View, name: &str, time: MillisUtc, error: Error) -> Error {
-    let Ok(earlier) = named_at(tables, name, time) else {
+    let Ok(earlier) = named_at(tables, name, time, None) else {
         return error;
     };
     let advice = |option: &str| {

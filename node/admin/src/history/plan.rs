@@ -68,7 +68,8 @@ fn resolve(
         (Some(millis), None) => {
             let time = lookup::past_second(tables, millis)?;
             plan.at_ms = time.0;
-            lookup::named_at(tables, &request.bucket, time).map_err(|error| {
+            let preferred = request.preferred_bucket_id.map(BucketId);
+            lookup::named_at(tables, &request.bucket, time, preferred).map_err(|error| {
                 match (error, &request.new_name) {
                     (Error::NotFound(why), Some(name)) => Error::NotFound(format!(
                         "{why}. If it is already back as {name}, undelete {name} without --as"

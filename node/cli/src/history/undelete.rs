@@ -39,6 +39,9 @@ pub(crate) struct UndeleteArgs {
     /// Bring a deleted bucket back empty, so that you can correct its policy, ACL and lifecycle rules first.
     #[arg(long, conflicts_with_all = ["overwrites", "prefix", "remove_new", "until"])]
     bucket_only: bool,
+    /// Choose among buckets that have had this name, by the `bucket_id` in `buckets history show --json`.
+    #[arg(long, value_name = "ID")]
+    bucket_id: Option<u64>,
     #[command(flatten)]
     options: RestoreOptions,
 }
@@ -70,6 +73,8 @@ impl UndeleteArgs {
         request.overwrites = self.overwrites;
         request.partial = self.partial;
         request.new_name = self.new_name;
+        request.bucket_only = self.bucket_only;
+        request.preferred_bucket_id = self.bucket_id;
         let node = Connection::open(transport).await?;
         if self.bucket_only {
             return Box::pin(self.options.run_bucket_only(node, request, form)).await;
@@ -142,13 +147,14 @@ impl<'a> Restore<'a> {
     /// Gets the plan, and reports its consequences through `tally`.
     async fn plan(
         mut node: Connection<'a>,
-        request: RestoreRequest,
+        mut request: RestoreRequest,
         tally: &mut Tally,
     ) -> Result<Self, AdminError> {
         let planned_ms = raft_time::timestamp().as_millisecond().unsigned_abs();
         let mut plan = node
             .call(async |client| client.plan_restore(request.clone()).await)
             .await?;
+        pin_bucket(&plan, &mut request)?;
         eprintln!(
             "holdfast: comparing bucket {} with its state at {}",
             request.bucket,
@@ -287,6 +293,20 @@ impl<'a> Restore<'a> {
     }
 }
 
+/// Keeps the printed commands on the plan's bucket. Once that is back, a deleted bucket of its name could take precedence.
+fn pin_bucket(plan: &RestorePlan, request: &mut RestoreRequest) -> Result<(), AdminError> {
+    if let Some(id) = request.preferred_bucket_id.filter(|id| *id != plan.bucket_id) {
+        return Err(AdminError::Other(format!(
+            "the bucket named {} at that time has the id {}, not {id}; check --at and --bucket-id",
+            request.bucket, plan.bucket_id
+        )));
+    }
+    if plan.is_deleted {
+        request.preferred_bucket_id = Some(plan.bucket_id);
+    }
+    Ok(())
+}
+
 /// The command that finishes a restore, and spares what clients have written since it was planned.
 fn continuation(plan: &RestorePlan, mut request: RestoreRequest, planned_ms: u64) -> String {
     // `--until` needs a window. Without one, a restore replaces and removes nothing.
@@ -305,6 +325,7 @@ fn command_line(bucket: &str, request: &RestoreRequest) -> String {
     }];
     words.extend(request.at_ms.map(|time| format!("--at {}", argument(time))));
     words.extend(request.until_ms.map(|time| format!("--until {}", argument(time))));
+    words.extend(request.preferred_bucket_id.map(|id| format!("--bucket-id {id}")));
     if !request.prefix.is_empty() {
         words.push(format!("--prefix={}", shell_word(&request.prefix)));
     }
@@ -359,6 +380,22 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn printed_command_stays_on_the_undeleted_bucket() {
+        let mut plan = RestorePlan::default();
+        plan.bucket_id = 7;
+        plan.is_deleted = true;
+        let mut request = RestoreRequest::default();
+        request.partial = true;
+        assert!(pin_bucket(&plan, &mut request).is_ok());
+        assert_eq!(
+            command_line("b", &request),
+            "holdfast admin undelete b --bucket-id 7 --partial"
+        );
+        plan.bucket_id = 8;
+        assert!(pin_bucket(&plan, &mut request).is_err());
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub(crate) async fn plan(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
     request.overwrites = form.has("overwrites");
     request.remove_new = form.has("remove_new");
     request.partial = form.has("partial");
+    request.bucket_only = form.has("bucket_only");
+    request.preferred_bucket_id = form.get("id").parse().ok();
     request.new_name = form.optional("new_name");
     let mut plan = context
         .call::<calls::PlanRestore>(request)

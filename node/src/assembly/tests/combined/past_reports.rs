@@ -345,3 +345,27 @@ fn partial_undelete_returns_what_cuts_within_one_second_leave() {
     assert!(done.warnings.concat().contains("fewer objects"));
     assert_eq!(world.get("/team/c").text(), "data");
 }
+
+#[test]
+fn bucket_only_continues_under_the_name_of_another_deleted_bucket() {
+    let mut world = World::new(PAST);
+    for line in ["PUT /team", "PUT /other", "PUT /other/unrelated"] {
+        world.send(line, &[], b"").ok();
+    }
+    let id = world.bucket_id("team").0;
+    open_key(&world);
+    world.put_and_delete("team", &[], b"secret");
+    let at = Timestamp::from_millisecond(world.now().cast_signed()).unwrap();
+    for line in ["DELETE /other/unrelated", "DELETE /other", "DELETE /team"] {
+        world.send(line, &[], b"").ok();
+    }
+    for options in ["--dry-run", "--as other --yes"] {
+        let report = world.admin(&format!("undelete team --at {at} --bucket-only {options}"));
+        assert!(
+            warns(&report, "attacker") && !warns(&report, "--bucket-only"),
+            "{report}"
+        );
+    }
+    let report = world.admin(&format!("undelete other --at {at} --bucket-id {id} --dry-run"));
+    assert_eq!(report["first_keys"][0]["key"], "key");
+}
