@@ -37,7 +37,7 @@ fn describe(
         .pop();
     // A removed backend has no view.
     let counters = match &view {
-        Some(view) => view.counters,
+        Some(view) => view.counters.clone(),
         None => queries::backend_counters(tables, id).map_err(fault)?,
     };
     let mut backend = Backend {
