@@ -272,11 +272,12 @@ impl Node {
     }
 
     pub(super) fn commit(&self, command: Command) {
+        assert_eq!(self.execute(command), Outcome::Done);
+    }
+
+    pub(super) fn execute(&self, command: Command) -> Outcome {
         let Member { runtime, running, .. } = self.own();
-        assert_eq!(
-            runtime.block_on(running.metadata.execute(command)),
-            Ok(Outcome::Done)
-        );
+        runtime.block_on(running.metadata.execute(command)).unwrap()
     }
 
     /// Serves the other site until the node stops.
