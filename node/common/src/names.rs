@@ -694,7 +694,7 @@ pub const CATALOGUE: &[Metric] = &[
     gauge(
         HISTORY_BYTES,
         &[],
-        "The size of the removed versions that history and snapshots keep, before replication.",
+        "The size of the removed versions and deleted buckets' uploads that history and snapshots keep, before replication.",
     ),
     gauge(
         HISTORY_SHORTENED,

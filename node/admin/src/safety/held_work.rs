@@ -292,7 +292,8 @@ impl<'a> Count<'a> {
             if record.versions > 0 || record.deleted.is_some() {
                 let action =
                     format!("expire the history of bucket {name} as it leaves its window and snapshots");
-                self.add(&action, record.versions, record.bytes);
+                let retained = history::retained_bytes(self.view, id, &record)?;
+                self.add(&action, record.versions, retained);
             }
             for change in due_history_changes(self.view, id, &record, self.now)? {
                 if let HistoryChange::DeleteSnapshot(_) = change {
