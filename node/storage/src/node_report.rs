@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use raft_types::BackendId;
+use raft_types::{BackendId, BucketId};
 
 /// A node that has reported within this time must hold a master key before the key is used.
 pub const LIVE_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
@@ -88,7 +88,7 @@ pub struct About {
     /// Whether it has `cluster.settings_file`.
     #[prost(bool, tag = "20")]
     pub is_managed: bool,
-    /// Its recent client writes that lacked space, or nearly did.
+    /// Its client writes that wait for space or were refused, for a leader of release 0.4.0.
     #[prost(message, repeated, tag = "21")]
     pub space_demands: Vec<SpaceDemand>,
     /// What its jobs have done since it leads; nothing of a follower.
@@ -107,12 +107,70 @@ pub struct SpaceDemand {
     /// How many of them it needs.
     #[prost(uint32, tag = "3")]
     pub missing: u32,
-    /// Its size if it was refused; 0 if it only left too little for later writes.
+    /// Its size if a replica did not fit; 0 if it only left too little for later writes.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
     /// Whether `bytes` is only the length that the client declared. Nothing is deleted for that.
     #[prost(bool, tag = "5")]
     pub is_unsent: bool,
+}
+
+impl SpaceDemand {
+    /// A demand without backends is for the data directories.
+    pub(crate) fn for_metadata(bucket: BucketId, bytes: u64) -> Self {
+        Self {
+            bucket: bucket.0,
+            backends: Vec::new(),
+            missing: 1,
+            bytes,
+            is_unsent: false,
+        }
+    }
+
+    pub(crate) fn is_for_metadata(&self) -> bool {
+        self.backends.is_empty()
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct Demand {
+    #[prost(message, required, tag = "1")]
+    pub(crate) space: SpaceDemand,
+    /// The log index when the body arrived. The demand never costs a version that was removed later.
+    #[prost(uint64, tag = "2")]
+    pub(crate) fence: u64,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_waiting: bool,
+}
+
+/// Follows the encoded [`NodeReport`], which is released and cannot gain fields.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct SpaceReport {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) demands: Vec<Demand>,
+    /// The bytes of the bodies that arrived in the last minute.
+    #[prost(btree_map = "uint64, uint64", tag = "2")]
+    pub(crate) received_by_bucket: BTreeMap<u64, u64>,
+}
+
+/// Shares its tags with [`Wire`].
+#[derive(Clone, PartialEq, Message)]
+struct SpaceWire {
+    #[prost(message, optional, tag = "150")]
+    space: Option<SpaceReport>,
+}
+
+impl SpaceReport {
+    pub(crate) fn encode_after(self, report: &NodeReport) -> Bytes {
+        let mut content = report.encode().to_vec();
+        content.extend(SpaceWire { space: Some(self) }.encode_to_vec());
+        content.into()
+    }
+
+    /// `None` in a report of release 0.4.0.
+    pub(crate) fn within(content: Bytes) -> Option<Self> {
+        SpaceWire::decode(content).ok()?.space
+    }
 }
 
 /// The space of a directory backend, in bytes.
@@ -135,7 +193,11 @@ pub struct DiskSpace {
 impl About {
     /// Whether three quarters of the reserve on the data directory's file system are used up.
     pub fn is_metadata_full(&self) -> bool {
-        self.disk_free < self.disk_reserve / 4
+        self.metadata_shortfall() > 0
+    }
+
+    pub(crate) fn metadata_shortfall(&self) -> u64 {
+        (self.disk_reserve / 4).saturating_sub(self.disk_free)
     }
 }
 
@@ -313,6 +375,10 @@ mod tests {
             },
         };
         assert_eq!(NodeReport::decode(report.encode()), report);
+        assert_eq!(SpaceReport::within(report.encode()), None);
+        let extended = SpaceReport::default().encode_after(&report);
+        assert_eq!(NodeReport::decode(extended.clone()), report);
+        assert_eq!(SpaceReport::within(extended), Some(SpaceReport::default()));
         assert_eq!(
             NodeReport::decode(Bytes::from_static(b"\xff\xff")),
             NodeReport::default()

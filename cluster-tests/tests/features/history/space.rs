@@ -2,6 +2,7 @@
 
 use cluster_tests::machine::{PATIENCE, grown_with};
 use cluster_tests::{Client, wait};
+use cluster_tests_kit::data::random_bytes;
 use http::Method;
 use serde_json::json;
 
@@ -56,6 +57,33 @@ async fn only_writes_shorten_a_window_and_never_a_protected_one() {
     assert!(bucket_history(&machine)["shortened_ms"].is_u64());
     let refusal = machine.admin(&undelete).expect(1).words;
     assert!(refusal.contains("does not reach back"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_steadily_overwrites_is_never_refused() {
+    const OBJECTS: u64 = 18;
+    let ([first, second, _third], key) =
+        grown_with(|first| first.configure("garbage: {", "garbage: {min_age: 0s, ")).await;
+    first
+        .change_settings(|settings| {
+            for backend in settings["backends"].as_array_mut().unwrap() {
+                backend["quota_bytes"] = json!(QUOTA);
+            }
+        })
+        .expect(0);
+    first.until_healthy().await;
+    let s3 = second.client(&key);
+    // With two replicas, the objects take 60 % of the three quotas.
+    let body = |number| random_bytes(number, QUOTA as usize / 20);
+    let path = |number: u64| format!("/bucket/{}", number % OBJECTS);
+    for number in 0..3 * OBJECTS {
+        s3.put(&path(number), body(number)).await.expect(200);
+    }
+    for number in 2 * OBJECTS..3 * OBJECTS {
+        assert!(s3.get(&path(number)).await.expect(200).body == body(number));
+    }
+    assert!(bucket_history(&first)["shortened_ms"].is_u64());
+    first.until_status("can survive 1 node failure").await;
 }
 
 /// Repeats a PUT until it has this status. A refusal can close the connection before the body is sent.

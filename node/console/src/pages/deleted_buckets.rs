@@ -25,7 +25,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
     for (id, record) in records.map_err(Problem::internal)?.map_err(fault)? {
         if let Some(deleted) = &record.deleted
             && let Some(start) = earliest(context, &record)
-            && record.expires_before(SystemClock.now()) <= deleted.time
+            && record.expires_before(context.expiry_now()) <= deleted.time
             && deleted.record.name.as_str().contains(search)
         {
             let name = deleted.record.name.as_str();

@@ -119,7 +119,7 @@ pub enum Hold {
     Recovery,
     /// Its row is full of replaced files, which await garbage collection.
     AwaitsCollection,
-    /// Encoding or decoding it would take the free capacity that is kept for clients.
+    /// Copying, encoding or decoding it would take the free capacity that is kept for clients.
     Headroom,
     /// The off-site backend cannot take its copy.
     Offsite,
@@ -151,7 +151,7 @@ impl fmt::Display for Hold {
                 "stays replicated until its replaced files are collected; see `holdfast admin backends garbage`"
             }
             Self::Headroom => {
-                "encoding or decoding would take the free space that is kept for clients; raise a quota, add storage, \
+                "copying, encoding or decoding would take the free space that is kept for clients; raise a quota, add storage, \
                  or see what `holdfast admin backends garbage` waits for"
             }
             Self::Budget => {

@@ -26,7 +26,12 @@ impl Shared {
             return Ok(false);
         }
         let rows = queries::backend_counters(&self.metadata.local(), backend)?.garbage;
-        let rest = Duration::from_millis(rows).max(self.times.tick * TICKS_BETWEEN_SCANS);
+        let ticks = if self.shortage.is_urgent() {
+            0
+        } else {
+            TICKS_BETWEEN_SCANS
+        };
+        let rest = Duration::from_millis(rows).max(self.times.tick * ticks);
         let mut scans = self.full_scans.0.lock();
         let is_due = rows > CONFIRM_ROWS as u64 && scans.get(&backend).is_none_or(|at| at.age() >= rest);
         if is_due {
@@ -45,6 +50,8 @@ impl Shared {
         let not_backed_up = self
             .backups
             .as_ref()
+            // While clients need space, the collector writes the backup itself.
+            .filter(|_| !self.shortage.is_urgent())
             .map_or(Ok(u64::MAX), |backups| backups.next_index(&view))?;
         let page = queries::garbage(
             &view,

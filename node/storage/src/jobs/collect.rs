@@ -43,6 +43,10 @@ impl Job for Reclaim {
     /// The garbage that it queues dates from the deletion, so `collect` holds it.
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
+    async fn wait(&mut self, shared: &Shared) {
+        shared.next_collection().await;
+    }
+
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         shared.reclaim_due(stopped).await;
         shared.expire_due(stopped).await;
@@ -57,6 +61,10 @@ pub(super) struct Collect;
 impl Job for Collect {
     const SCOPE: Scope = Scope::Controlled(JobId::Collect);
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
+
+    async fn wait(&mut self, shared: &Shared) {
+        shared.next_collection().await;
+    }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let holds_garbage = |row: &BackendRecord| row.state != BackendState::Removed && !row.is_abandoned();

@@ -52,6 +52,7 @@ mod rotate_masters;
 mod runner;
 mod schedule;
 mod scrub;
+mod shortage;
 mod skip_unreachable;
 mod status_registry;
 #[cfg(any(test, feature = "testing"))]
@@ -283,6 +284,7 @@ struct Shared {
     times: JobTimes,
     ages: Arc<EntryAges>,
     stuck: Arc<Stuck>,
+    shortage: Arc<shortage::Shortage>,
     full_scans: Arc<backdated::FullScans>,
     backups: Option<Arc<dyn Backups>>,
     imports: Arc<backup_hold::ImportHistory>,
@@ -305,6 +307,7 @@ impl Shared {
             times: parts.times,
             ages: Arc::default(),
             stuck: Arc::default(),
+            shortage: Arc::default(),
             full_scans: Arc::default(),
             backups: None,
             imports: Arc::default(),
@@ -321,6 +324,9 @@ impl Jobs {
     pub fn start_with(parts: JobParts, backups: Option<Arc<dyn Backups>>, schedule: Schedule) -> Self {
         let (mut shared, discards, suspicions) = Shared::new(parts);
         shared.backups = backups;
+        if schedule == Schedule::Timed {
+            shared.backends.demands.start_serving();
+        }
         let (lost, session_lost) = watch::channel(None);
         let (stop, stopped) = watch::channel(false);
         let (work_queue, incoming) = mpsc::channel(WAITING_STREAMS);

@@ -34,7 +34,9 @@ impl Job for SendReports {
             .metadata
             .handle()
             .set_serving(serving.map(|(session, _)| session).collect());
-        let failure = shared.metadata.report(&own).await.err();
+        let content = shared.backends.demands.report().encode_after(&own);
+        let session = shared.metadata.session().id();
+        let failure = shared.metadata.handle().report(session, content).await.err();
         // Log once per cause, because every node fails to report while there is no leader.
         if let Some(error) = failure.as_ref().filter(|_| failure != self.logged) {
             tracing::info!(%error, "failed to send the node report to the leader");
@@ -54,7 +56,7 @@ impl Shared {
             failing: self.backends.failing(),
             about: About {
                 activity: self.backends.usage().clients.activity.report(),
-                space_demands: self.backends.demands.report(),
+                space_demands: self.backends.demands.unfenced(),
                 master_keys: self.keys.masters.ids(),
                 primary_key: self.keys.masters.primary().unwrap_or_default(),
                 ..self

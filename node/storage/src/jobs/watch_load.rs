@@ -31,8 +31,10 @@ impl Shared {
             };
             capacity.record(id, disk, &queries::backend_counters(&view, id)?);
         }
-        let full = nodes.iter().filter(|node| node.is_metadata_full()).count();
-        capacity.is_metadata_full = full > 0 && 2 * full >= nodes.len();
+        let mut shortfalls: Vec<_> = nodes.iter().map(About::metadata_shortfall).collect();
+        shortfalls.sort_unstable();
+        // The median is above zero once half of the nodes are full.
+        capacity.metadata_shortfall = shortfalls.get(nodes.len() / 2).copied().unwrap_or(0);
         self.backends.capacity.store(Arc::new(capacity));
         Ok(())
     }

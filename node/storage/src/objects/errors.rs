@@ -64,6 +64,7 @@ pub(crate) fn place_failed(error: PlaceError) -> Error {
         PlaceError::NoCapacity { .. } => no_space(&error, BACKEND_QUOTA),
         PlaceError::DisksFull => no_space(&error, BACKENDS_FULL),
         PlaceError::MetadataFull => no_space(&error, METADATA_FULL),
+        PlaceError::AvailableFull => available_backends_full(),
         PlaceError::OverBudget => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)),
         PlaceError::TooFew { .. } | PlaceError::TooNarrow => {
             tracing::warn!(%error, "write rejected");
@@ -88,6 +89,34 @@ const METADATA_FULL: &str =
 /// 507 with the cause in its message.
 pub(super) fn limit_reached(message: &str) -> Error {
     Error::refused(ErrorCode::QuotaExceeded, message)
+}
+
+/// Whether a write was refused because backends or data directories are full.
+pub(super) fn is_full(error: &Error) -> bool {
+    let messages = [BACKEND_QUOTA, BACKENDS_FULL, METADATA_FULL];
+    matches!(error, Error::Refused(refusal) if messages.contains(&refusal.message.as_str()))
+}
+
+/// Adds the cause without the bucket, which may be another tenant's.
+pub(super) fn with_protected_history(mut error: Error) -> Error {
+    if let Error::Refused(refusal) = &mut error {
+        refusal.message.push_str(
+            " Protected history or snapshots keep deleted data; `holdfast admin status` names them.",
+        );
+    }
+    error
+}
+
+pub(super) fn freeing_space() -> Error {
+    let message =
+        "The storage is full of deleted data and history, which are being freed. Retry the request.";
+    Error::refused(ErrorCode::SlowDown, message)
+}
+
+pub(super) fn available_backends_full() -> Error {
+    let message = "Some backends are full, and the others are down or in too few machines or zones. Delete objects, add \
+                   storage, or retry later.";
+    Error::refused(ErrorCode::ServiceUnavailable, message)
 }
 
 fn no_space(error: &dyn std::error::Error, message: &str) -> Error {

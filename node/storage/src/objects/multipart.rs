@@ -17,10 +17,11 @@ use super::attributes::check_algorithm;
 use super::buckets::writer;
 use super::complete::Listed;
 use super::customer_key::{self, Layered};
-use super::errors::{execute_failed, rejected, state_fault, unexpected};
+use super::errors::{execute_failed, place_failed, rejected, state_fault, unexpected};
 use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::list::{bytes_of, text};
+use super::no_space::ClientWrite;
 use super::put::{BodyOf, decide_early};
 use super::{kms, sealed, translate, upload_id};
 use crate::metadata::RequestView;
@@ -67,9 +68,9 @@ impl Gateway {
                     check_algorithm(view.tables(), request.checksum.map(|(algorithm, _)| algorithm))?;
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
                     let class = gateway.choose_class(caller, &bucket.record.name)?;
-                    let backends = gateway
-                        .place(view.tables(), &bucket, class.placement, 0)?
-                        .first_choice();
+                    let route = gateway.place(view.tables(), &bucket, class.placement, 0)?;
+                    route.check().map_err(place_failed)?;
+                    let backends = route.first_choice();
                     Ok((bucket, class, backends, attributes, kms))
                 },
             )
@@ -143,27 +144,13 @@ impl Gateway {
                     gateway.check_upload_key(view.tables(), caller, open.bucket.id, &open.record.metadata)?;
                     check_algorithm(view.tables(), *algorithm)?;
                     gateway.check_bucket_quota(view.tables(), caller, &open.bucket, None, *length)?;
-                    let route = gateway.place(view.tables(), &open.bucket, open.record.placement, *length);
+                    let route = gateway.place(view.tables(), &open.bucket, open.record.placement, *length)?;
                     let late =
                         super::standby::late_order(view.tables(), caller, open.bucket.id, &open.target.key)?;
                     Ok((open, route, late))
                 },
             )
             .await?;
-        let route = match route {
-            Ok(route) => route.pinned_to(&open.record.backends),
-            Err(refusal) => {
-                Box::pin(self.request_space(
-                    view,
-                    &open.bucket,
-                    open.record.placement,
-                    body,
-                    source_memory > 0,
-                ))
-                .await?;
-                return Err(refusal);
-            }
-        };
         let wanted = open.record.algorithm.map(translate::port_algorithm);
         let computed = match (wanted, body.declared_checksum()) {
             (Some(wanted), Some(declared)) if wanted != declared => return Err(Error::ChecksumKindMismatch),
@@ -191,7 +178,11 @@ impl Gateway {
         let number = raft_types::PartNumber::new(request.number.get()).ok_or(Error::Internal)?;
         let order = late.unwrap_or_else(|| self.order(view.read_index()));
         drop(view);
-        let OpenUpload { bucket, target, .. } = open;
+        let OpenUpload {
+            bucket,
+            target,
+            record,
+        } = open;
         let facts = BodyOf {
             bucket: bucket.id,
             record: &bucket.record,
@@ -206,7 +197,15 @@ impl Gateway {
             computed,
             source_memory,
         };
-        let (written, _) = self.write_body(caller.user(), facts, body, route).await?;
+        let write = ClientWrite {
+            gateway: self,
+            user: caller.user(),
+            of: facts,
+            length: body.length(),
+            class: record.placement,
+            pinned: Some(record.backends.as_slice()),
+        };
+        let (written, _) = write.store(body, route).await?;
         let WrittenBody {
             written,
             digests,

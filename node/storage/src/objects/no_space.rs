@@ -1,73 +1,286 @@
-//! Receives the body of a write that was refused for space, because a declared length alone must not cost history.
+//! Writes a client's body, and lets it wait while the leader frees space (ADR 67).
+//!
+//! A demand is raised only once the body has arrived, because a declared length alone must not cost history. A waiting
+//! write holds no view, claim or attempt, since those would keep space from being freed.
 
-use api_s3::port::{Error, VerifiedBody};
-use raft::View;
-use raft_machine::{Fault, queries};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_s3::port::{Encryption, Error, VerifiedBody};
+use node_backend::Taken;
+use raft_types::BackendId;
 use raft_types::records::StorageClass;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::access::UsableBucket;
-use super::errors::state_fault;
+use super::buffered::{BufferedBody, discard};
+use super::errors::{
+    available_backends_full, freeing_space, is_full, place_failed, state_fault, with_protected_history,
+};
 use super::gateway::Gateway;
-use crate::metadata::RequestView;
+use super::outlook::{FreeSpace, Outlook};
+use super::put::BodyOf;
 use crate::node_report::SpaceDemand;
-use crate::replicas::{ClientWrite, Route};
-use crate::rows;
+use crate::replicas::{Route, Waiter, WrittenBody};
 
-impl Gateway {
-    /// Discards the body and requests space for a retry, unless that is futile. The source of a copy is not read,
-    /// because its bytes are known to exist.
-    pub(super) async fn request_space(
+/// Longer than garbage must age on a full backend, and shorter than the usual client timeout of a minute.
+const LONGEST_WAIT: Duration = Duration::from_secs(45);
+const LARGEST_BUFFER: u64 = 16 << 20;
+const POLL: Duration = Duration::from_millis(100);
+const OUTLOOK_LASTS: Duration = Duration::from_secs(1);
+/// How long a write waits with no other prospect than [`FreeSpace::Unsettled`].
+const SETTLES_WITHIN: Duration = Duration::from_secs(6);
+/// The pause after a backend has refused a body that seemed to fit. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// A backend that seems to have space for more bodies than this was not filled by concurrent writes.
+const CONCURRENT_WRITES: u64 = 32;
+
+type Stored = (WrittenBody, Encryption);
+
+/// A PUT, an uploaded part or a copy.
+pub(super) struct ClientWrite<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) user: &'a Arc<str>,
+    pub(super) of: BodyOf<'a>,
+    pub(super) length: u64,
+    pub(super) class: StorageClass,
+    /// The backends of a part's upload.
+    pub(super) pinned: Option<&'a [BackendId]>,
+}
+
+impl ClientWrite<'_> {
+    /// Takes a [draft](Route::draft) of the route.
+    pub(super) async fn store(&self, body: impl VerifiedBody, route: Route) -> Result<Stored, Error> {
+        let demands = &self.gateway.parts.backends.demands;
+        let may_wait = self.length > 0 && demands.are_served();
+        let is_tight = route.is_metadata_full || route.lack_of_headroom(self.of.bucket, 1).is_some();
+        if may_wait && is_tight {
+            let must_wait = self
+                .prospect(&route, self.applied(), FreeSpace::Unsettled)
+                .await?
+                .is_some();
+            let can_succeed = must_wait || route.lack(self.of.bucket).is_none();
+            if can_succeed && let Some(memory) = self.buffer_memory(&route) {
+                let body = Box::pin(BufferedBody::receive(body)).await.map_err(Error::Body)?;
+                return Box::pin(self.store_buffered(body, Arc::new(memory))).await;
+            }
+            if must_wait && !route.has_space() {
+                Box::pin(self.prepare_retry(body)).await?;
+                return Err(freeing_space());
+            }
+        }
+        match self.attempt(body, route, None, None).await {
+            Ok(stored) => {
+                demands.count_received(self.of.bucket, self.length);
+                Ok(stored)
+            }
+            Err(refusal) if may_wait && is_full(&refusal) => {
+                self.after_refusal(refusal, self.applied()).await?;
+                Err(freeing_space())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The memory to buffer the body and then to write it. Waiting writes leave half of the budget to other requests.
+    fn buffer_memory(&self, route: &Route) -> Option<Taken> {
+        if self.length > LARGEST_BUFFER {
+            return None;
+        }
+        let parts = &self.gateway.parts;
+        let writing = parts.writer.memory_for(self.length, route.factor());
+        let replay = parts.writer.prepaid_replay(self.length);
+        parts
+            .budget
+            .take_spare(self.user, self.length + writing + replay + self.of.source_memory)
+    }
+
+    async fn store_buffered(&self, body: BufferedBody, memory: Arc<Taken>) -> Result<Stored, Error> {
+        let waiter = self.arrive();
+        let deadline = Instant::now() + LONGEST_WAIT;
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let route = self.wait(&waiter, deadline).await?;
+            let attempt = self.attempt(body.clone(), route, Some(Arc::clone(&memory)), Some(waiter.fence));
+            let refusal = match attempt.await {
+                Err(error) if is_full(&error) => error,
+                outcome => return outcome,
+            };
+            waiter.demand(self.after_refusal(refusal, waiter.fence).await?);
+            if Instant::now() >= deadline {
+                return Err(freeing_space());
+            }
+            sleep_until(deadline.min(Instant::now() + pause)).await;
+            pause *= 2;
+        }
+    }
+
+    /// Waits for space for a body that cannot be kept. The source of a copy is not read: its bytes are known to exist.
+    async fn prepare_retry(&self, body: impl VerifiedBody) -> Result<(), Error> {
+        if self.of.source_memory > 0 {
+            drop(body);
+        } else {
+            discard(body).await.map_err(Error::Body)?;
+        }
+        let waiter = self.arrive();
+        let route = self.wait(&waiter, Instant::now() + LONGEST_WAIT).await?;
+        route.check().map_err(place_failed)
+    }
+
+    fn arrive(&self) -> Waiter<'_> {
+        let demands = &self.gateway.parts.backends.demands;
+        demands.count_received(self.of.bucket, self.length);
+        demands.waiter(self.applied())
+    }
+
+    /// Returns a route once waiting cannot improve it, or at the deadline if the policy accepts it.
+    async fn wait(&self, waiter: &Waiter<'_>, deadline: Instant) -> Result<Route, Error> {
+        let mut next_outlook = Instant::now();
+        let mut settled_at = Instant::now() + SETTLES_WITHIN;
+        loop {
+            let route = self.draft()?;
+            let now = Instant::now();
+            if route.lack(self.of.bucket).is_none() {
+                return Ok(route);
+            }
+            if now >= deadline {
+                return if route.has_space() {
+                    Ok(route)
+                } else {
+                    Err(freeing_space())
+                };
+            }
+            if now >= next_outlook {
+                next_outlook = now + OUTLOOK_LASTS;
+                let mut prospect = self.prospect(&route, waiter.fence, FreeSpace::Settled).await?;
+                if prospect.is_some() {
+                    settled_at = now + SETTLES_WITHIN;
+                } else if now < settled_at {
+                    prospect = self.prospect(&route, waiter.fence, FreeSpace::Unsettled).await?;
+                }
+                let Some(demand) = prospect else {
+                    return self.draft();
+                };
+                waiter.demand(demand);
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// The demand that is worth waiting for, if any.
+    async fn prospect(
         &self,
-        view: RequestView,
-        bucket: &UsableBucket,
-        class: StorageClass,
-        mut body: impl VerifiedBody,
-        is_copy: bool,
-    ) -> Result<(), Error> {
-        let backends = &self.parts.backends;
-        let length = body.length();
-        let Some(demand) = backends.demands.unsent(bucket.id, class, length) else {
-            return Ok(());
+        route: &Route,
+        fence: u64,
+        free: FreeSpace,
+    ) -> Result<Option<SpaceDemand>, Error> {
+        let Some(mut demand) = route.lack(self.of.bucket) else {
+            return Ok(None);
         };
-        let (_, may_fit) = view
-            .decide_on_disk((self.clone(), demand), |view, (gateway, demand)| {
-                gateway.may_free(view.tables(), demand).map_err(state_fault)
-            })
-            .await?;
-        drop(view);
-        if !may_fit {
-            return Ok(());
+        let outlook = self.outlook(demand.clone(), fence, free).await?;
+        if demand.is_for_metadata() {
+            return Ok(outlook.frees_metadata.then_some(demand));
         }
-        let mut received = 0;
-        while !is_copy && let Some(piece) = body.next().await.map_err(Error::Body)? {
-            received += piece.len() as u64;
-        }
-        let write = ClientWrite {
-            bucket: bucket.id,
-            is_received: is_copy || received == length,
-        };
-        // Planning records the demand. The route is of no use without the body.
-        let tables = self.parts.metadata.local();
-        let _ = Route::plan_for(Some(write), backends, &tables, &bucket.record.name, class, length);
-        Ok(())
+        demand.backends = outlook.backends.iter().map(|backend| backend.0).collect();
+        demand.missing = demand.missing.min(demand.backends.len() as u32);
+        Ok(route.gains_from(&outlook.backends).then_some(demand))
     }
 
-    /// Whether enough backends are large enough, and history or the garbage that it leaves may take their space.
-    fn may_free(&self, tables: &View, demand: &SpaceDemand) -> Result<bool, Fault> {
-        let mut large_enough = 0;
-        let mut has_garbage = false;
-        for candidate in self.parts.backends.candidates(tables)? {
-            if demand.backends.contains(&candidate.backend.0) && candidate.quota >= Some(demand.bytes) {
-                large_enough += 1;
-                has_garbage |= queries::backend_counters(tables, candidate.backend)?.garbage_bytes > 0;
-            }
+    /// Returns the demand with which another attempt may succeed, or else the refusal with its cause.
+    async fn after_refusal(&self, refusal: Error, fence: u64) -> Result<SpaceDemand, Error> {
+        let route = self.draft()?;
+        if let Some(demand) = self.prospect(&route, fence, FreeSpace::Settled).await? {
+            return Ok(demand);
         }
-        for row in rows::histories(tables) {
-            let (_, history) = row?;
-            if history.bytes > 0 && !history.is_protected || has_garbage && history.window_millis > 0 {
-                return Ok(large_enough >= demand.missing);
-            }
+        let bucket = self.of.bucket;
+        let lack = route.lack(bucket);
+        let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
+            return Err(refusal);
+        };
+        demand.bytes = route.stored_bytes();
+        let outlook = self.outlook(demand.clone(), fence, FreeSpace::Exhausted).await?;
+        if route.has_space() && !outlook.backends.is_empty() {
+            return Ok(demand);
         }
-        Ok(false)
+        if !outlook.has_protected_history {
+            return Err(refusal);
+        }
+        // This evicts nothing, and lets status name the bucket.
+        demand.is_unsent = true;
+        self.gateway.parts.backends.demands.record(demand, fence);
+        Err(with_protected_history(refusal))
     }
+
+    /// Writes the body. On nearly full backends, it then demands headroom, and space for the replicas that it lacks.
+    async fn attempt(
+        &self,
+        body: impl VerifiedBody,
+        mut route: Route,
+        memory: Option<Arc<Taken>>,
+        fence: Option<u64>,
+    ) -> Result<Stored, Error> {
+        route.check().map_err(place_failed)?;
+        let headroom = route.lack_of_headroom(self.of.bucket, 1);
+        let possible = route.possible_replicas();
+        let bytes = route.stored_bytes();
+        if let Some(pinned) = self.pinned {
+            route = route.pinned_to(pinned);
+        }
+        let is_last_resort = route.lacks_only_space() && route.first_choice().is_empty();
+        let stored = match Box::pin(self.gateway.write_body(self.user, &self.of, body, route, memory)).await {
+            Err(Error::Unavailable { .. }) if is_last_resort => return Err(available_backends_full()),
+            outcome => outcome?,
+        };
+        if let Some(mut demand) = headroom.filter(|_| self.length > 0) {
+            let demands = &self.gateway.parts.backends.demands;
+            let fence = fence.unwrap_or_else(|| self.applied());
+            demands.record(demand.clone(), fence);
+            let holders = holders(&stored.0);
+            demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
+            demand.missing = possible.saturating_sub(holders.len()).min(demand.backends.len()) as u32;
+            demand.bytes = bytes;
+            if demand.missing > 0 {
+                demands.record(demand, fence);
+            }
+        }
+        Ok(stored)
+    }
+
+    async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<Outlook, Error> {
+        let parts = Arc::clone(&self.gateway.parts);
+        let outlook = tokio::task::spawn_blocking(move || Outlook::of(&parts, &demand, fence, free));
+        outlook.await.map_err(|_| Error::Internal)?.map_err(state_fault)
+    }
+
+    fn draft(&self) -> Result<Route, Error> {
+        let parts = &self.gateway.parts;
+        let tables = parts.metadata.local();
+        Route::draft(
+            &parts.backends,
+            &tables,
+            &self.of.record.name,
+            self.class,
+            self.length,
+        )
+        .map_err(place_failed)
+    }
+
+    fn applied(&self) -> u64 {
+        self.gateway.parts.metadata.local().applied_index()
+    }
+}
+
+/// The backends that have the last blob of a body, or are still receiving it.
+fn holders(body: &WrittenBody) -> Vec<BackendId> {
+    let Some(last) = body.written.blobs.last() else {
+        return Vec::new();
+    };
+    let running = body
+        .written
+        .running
+        .iter()
+        .filter(|attempt| attempt.blob == last.blob);
+    let verified = last.replicas.iter().map(|replica| replica.backend);
+    verified
+        .chain(running.map(|attempt| attempt.address.backend))
+        .collect()
 }

@@ -6,6 +6,7 @@ use api_s3::port::{
     Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, KmsEncryption, PutObject, ReadVerdict,
     StoredObject, UnixMillis, VerifiedBody, WriteConditions,
 };
+use node_backend::Taken;
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::View;
 use raft_machine::{ReadTables, queries};
@@ -25,10 +26,11 @@ use super::errors::{
 };
 use super::footer::WriteFacts;
 use super::gateway::Gateway;
+use super::no_space::ClientWrite;
 use super::storage_class::ChosenClass;
 use super::translate;
 use crate::metadata::RequestView;
-use crate::replicas::{BodyFacts, ClientWrite, Route, WrittenBody};
+use crate::replicas::{BodyFacts, Route, WrittenBody};
 
 /// Whose bytes a body is.
 pub(super) struct BodyOf<'a> {
@@ -50,7 +52,7 @@ struct AcceptedPut {
     bucket: UsableBucket,
     key: ObjectKey,
     class: ChosenClass,
-    route: Result<Route, Error>,
+    route: Route,
     attributes: ObjectAttributes,
     kms: Option<KmsEncryption>,
 }
@@ -93,13 +95,6 @@ impl Gateway {
             kms,
         } = accepted;
         request.metadata.set_kms(kms.as_ref());
-        let route = match route {
-            Ok(route) => route,
-            Err(refusal) => {
-                Box::pin(self.request_space(view, &bucket, class.placement, body, source_memory > 0)).await?;
-                return Err(refusal);
-            }
-        };
         let body = Layered::new(body, customer_key::unlock(Some(&attributes), &caller)?.as_ref())?;
         if self
             .prepare_write(&view, &bucket, &request.key, &request.conditions)
@@ -133,7 +128,15 @@ impl Gateway {
             computed: None,
             source_memory,
         };
-        let (written, encryption) = self.write_body(caller.user(), facts, body, route).await?;
+        let write = ClientWrite {
+            gateway: self,
+            user: caller.user(),
+            of: facts,
+            length: body.length(),
+            class: class.placement,
+            pinned: None,
+        };
+        let (written, encryption) = write.store(body, route).await?;
         let WrittenBody {
             written,
             digests,
@@ -200,7 +203,7 @@ impl Gateway {
         decide_early(view.tables(), &bucket, &key, &request.conditions)?;
         self.check_bucket_quota(view.tables(), caller, &bucket, Some(&key), length)?;
         let class = self.choose_class(caller, &bucket.record.name)?;
-        let route = self.place(view.tables(), &bucket, class.placement, length);
+        let route = self.place(view.tables(), &bucket, class.placement, length)?;
         Ok(AcceptedPut {
             bucket,
             key,
@@ -211,21 +214,22 @@ impl Gateway {
         })
     }
 
-    /// Writes a user's body under its named key or the bucket's key.
+    /// Writes a user's body under its named key or the bucket's key. A buffered body brings its memory.
     pub(super) async fn write_body<B: VerifiedBody>(
         &self,
         user: &Arc<str>,
-        of: BodyOf<'_>,
+        of: &BodyOf<'_>,
         body: B,
         mut route: Route,
+        prepaid: Option<Arc<Taken>>,
     ) -> Result<(WrittenBody, Encryption), Error> {
-        let encryption = self.body_encryption(&of).await?;
+        let encryption = self.body_encryption(of).await?;
         let shown = match &encryption {
             node_crypto::Encryption::Enabled(_) => Encryption::ServerManaged,
             node_crypto::Encryption::Disabled(_) => Encryption::None,
         };
         let mut facts = BodyFacts {
-            footer: self.footer(&of),
+            footer: self.footer(of),
             bucket: of.bucket,
             computed: of.computed,
             frames: None,
@@ -237,14 +241,16 @@ impl Gateway {
         let needed = writer.memory_for(length, route.width()) + of.source_memory;
         let plentiful = writer.retry_memory(length, &route);
         let memory;
-        (memory, route.replay_bytes) =
-            match plentiful.and_then(|replay| budget.take_spare(user, needed + replay).zip(plentiful)) {
-                Some(taken) => taken,
-                None => {
-                    let replay = writer.replay_memory(length, &route);
-                    (budget.of(user).take(needed + replay).await?, replay)
-                }
-            };
+        (memory, route.replay_bytes) = if let Some(prepaid) = prepaid {
+            (prepaid, writer.prepaid_replay(length))
+        } else if let Some(replay) = plentiful
+            && let Some(taken) = budget.take_spare(user, needed + replay)
+        {
+            (Arc::new(taken), replay)
+        } else {
+            let replay = writer.replay_memory(length, &route);
+            (Arc::new(budget.of(user).take(needed + replay).await?), replay)
+        };
         let mut body = FramedBody::new(body);
         if let Some(settings) = route.compression {
             // SSE-C bodies arrive as ciphertext, which never shrinks.
@@ -283,7 +289,7 @@ impl Gateway {
         }
     }
 
-    /// Where a new body of `length` bytes goes.
+    /// A [draft](Route::draft) of the route of a new body of `length` bytes.
     pub(super) fn place(
         &self,
         tables: &View,
@@ -291,18 +297,7 @@ impl Gateway {
         class: StorageClass,
         length: u64,
     ) -> Result<Route, Error> {
-        Route::plan_for(
-            Some(ClientWrite {
-                bucket: bucket.id,
-                is_received: false,
-            }),
-            &self.parts.backends,
-            tables,
-            &bucket.record.name,
-            class,
-            length,
-        )
-        .map_err(place_failed)
+        Route::draft(&self.parts.backends, tables, &bucket.record.name, class, length).map_err(place_failed)
     }
 
     pub(super) fn check_size(&self, size: u64) -> Result<(), Error> {

@@ -234,6 +234,7 @@ impl Gateway {
                 | PlaceError::TooNarrow
                 | PlaceError::NoCapacity { .. }
                 | PlaceError::DisksFull
+                | PlaceError::AvailableFull
                 | PlaceError::MetadataFull,
             ) => return Err(NO_BACKENDS),
             Err(PlaceError::TooLarge) => return Err(TOO_LARGE),
@@ -267,7 +268,7 @@ impl Gateway {
             computed: None,
             source_memory: source_memory(body.length()) + extra_memory,
         };
-        let written = self.write_body(&USER.into(), facts, body, route).await;
+        let written = self.write_body(&USER.into(), &facts, body, route, None).await;
         let (body, _) = written.map_err(|error| match error {
             Error::Unavailable { .. } => NO_BACKENDS,
             Error::Refused(refusal) if refusal.code == api_s3::s3::ErrorCode::QuotaExceeded => NO_BACKENDS,

@@ -23,7 +23,8 @@ impl Disk {
     /// The reported space, less what may have been written since. A long body cannot move to another backend once it
     /// has hit a full disk.
     fn space(&self, used: u64) -> DiskSpace {
-        let written = used.saturating_sub(self.used[0]);
+        // Deletions since the oldest report must not hide later writes.
+        let written = used - self.used.into_iter().fold(used, u64::min);
         DiskSpace {
             usable: self.reported.usable.saturating_sub(written),
             ..self.reported
@@ -36,8 +37,8 @@ pub(crate) struct Capacity {
     disks: BTreeMap<BackendId, Disk>,
     /// When each disk was last short of space.
     short_at: BTreeMap<BackendId, Instant>,
-    /// Whether more metadata could cost the cluster its quorum.
-    pub(crate) is_metadata_full: bool,
+    /// The bytes that the data directories lack, if more metadata could cost the cluster its quorum. Otherwise 0.
+    pub(crate) metadata_shortfall: u64,
 }
 
 impl Capacity {
@@ -59,6 +60,14 @@ impl Capacity {
 
     pub(super) fn space(&self, backend: BackendId, used: u64) -> Option<DiskSpace> {
         Some(self.disks.get(&backend)?.space(used))
+    }
+
+    /// The bytes written to or deleted from a disk during its last reports. Its space may be larger by that much.
+    pub(crate) fn recent_change(&self, backend: BackendId, used: u64) -> u64 {
+        self.disks.get(&backend).map_or(0, |disk| {
+            let [first, second, third] = disk.used;
+            first.abs_diff(second) + second.abs_diff(third) + third.abs_diff(used)
+        })
     }
 
     /// Whether garbage on the backend is deleted early.

@@ -1,5 +1,6 @@
 //! Selects the backends for one body's replicas and decides when enough replicas are written.
 
+mod lack;
 mod widen;
 
 use std::collections::BTreeMap;
@@ -17,12 +18,10 @@ use raft_types::{BackendId, BlobId, BucketName};
 use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
 use super::classes::spans_domains;
-use super::demand::{ClientWrite, headroom};
 use super::destination::{BeginError, Destination};
 use super::epoch::Epochs;
 use super::size_limit::largest_replica;
 use super::writer::REPLAY;
-use crate::node_report::SpaceDemand;
 
 /// Why a body is refused before its first byte.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +44,9 @@ pub(crate) enum PlaceError {
     /// The remaining space for metadata is kept for deletes.
     #[error("the disks of the data directories are full")]
     MetadataFull,
+    /// The backends with space are down, or in too few machines or zones.
+    #[error("too few of the available backends have free capacity")]
+    AvailableFull,
     #[error("too few machines or zones accept writes for replication.min_machines and min_zones")]
     TooNarrow,
     #[error("the body exceeds the max_object_size of too many backends")]
@@ -87,6 +89,12 @@ pub struct Route {
     to_come: u64,
     /// Quota claimed for those blobs.
     claims: Vec<Claim>,
+    pub(crate) is_metadata_full: bool,
+    /// The number of active backends that were left out for their budgets.
+    over_budget: usize,
+    full_disks: Vec<BackendId>,
+    /// Quota that nodes have reserved and do not give back.
+    stranded: Vec<(BackendId, u64)>,
 }
 
 /// [`Domain::zone`] or [`Domain::machine`].
@@ -127,21 +135,19 @@ impl Route {
         class: StorageClass,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
-        Self::plan_for(None, backends, tables, bucket, class, bytes)
+        let route = Self::draft(backends, tables, bucket, class, bytes)?;
+        route.check()?;
+        Ok(route)
     }
 
-    /// Like [`plan`](Self::plan). For a client's write, it also reports a lack of space.
-    pub(crate) fn plan_for(
-        writer: Option<ClientWrite>,
+    /// Like [`plan`](Self::plan), but the route may lack backends. [`check`](Self::check) it before writing.
+    pub(crate) fn draft(
         backends: &Arc<Backends>,
         tables: &View,
         bucket: &BucketName,
         class: StorageClass,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
-        if backends.capacity.load().is_metadata_full {
-            return Err(PlaceError::MetadataFull);
-        }
         let policy = backends.policy();
         let own = policy.buckets.get(bucket);
         let placement = policy
@@ -197,6 +203,12 @@ impl Route {
         if compression.is_some() && !queries::has_feature(tables, Feature::Compression)? {
             compression = None;
         }
+        let mut stranded = Vec::new();
+        for view in &survey {
+            let reserved = super::space::stranded(view, tables, bytes)?;
+            stranded.extend((reserved > 0).then_some((view.id, reserved)));
+        }
+        let full_disks = survey.iter().filter(|view| view.disk_lacks(bytes));
         let route = Self {
             backends: Arc::clone(backends),
             candidates,
@@ -215,72 +227,59 @@ impl Route {
             longest_put: 0,
             to_come: 0,
             claims: Vec::new(),
+            is_metadata_full: backends.capacity.load().metadata_shortfall > 0,
+            over_budget,
+            full_disks: full_disks.map(|view| view.id).collect(),
+            stranded,
         };
         if size_prevents(route.fewest()) {
             return Err(PlaceError::TooLarge);
         }
-        if let Some(writer) = writer {
-            backends
-                .demands
-                .record(writer.bucket, class, bytes, route.demand(writer));
+        Ok(route)
+    }
+
+    /// Fails if too few backends can store the body.
+    pub(crate) fn check(&self) -> Result<(), PlaceError> {
+        if self.is_metadata_full {
+            return Err(PlaceError::MetadataFull);
         }
-        let needed = route.fewest();
-        let usable = route.usable();
-        if usable >= needed || (needed == 1 && route.last_resort().is_some()) {
-            return route.with_spread();
+        let bytes = self.bytes;
+        let needed = self.fewest();
+        let usable = self.usable();
+        if usable >= needed || (needed == 1 && self.last_resort().is_some()) {
+            return self.check_spread();
         }
-        let with_room = route
+        let with_room = self
             .active()
             .filter(|candidate| candidate.has_room(bytes))
             .count();
-        if with_room < needed && with_room + over_budget >= needed {
+        if with_room < needed && with_room + self.over_budget >= needed {
             return Err(PlaceError::OverBudget);
         }
-        if with_room < needed && route.active().count() >= needed {
-            let mut full = survey.iter().filter(|view| view.disk_lacks(bytes));
-            if full.any(|view| route.active().any(|candidate| candidate.backend == view.id)) {
+        if with_room < needed && self.active().count() >= needed {
+            if self.active().any(|one| self.full_disks.contains(&one.backend)) {
                 return Err(PlaceError::DisksFull);
             }
             return Err(PlaceError::NoCapacity { bytes });
         }
+        if self.lacks_only_space() {
+            return Err(PlaceError::AvailableFull);
+        }
         Err(PlaceError::TooFew { usable, needed })
     }
 
-    /// The space that this write lacks, or leaves later writes without. A backend that is down counts as a place to go.
-    fn demand(&self, write: ClientWrite) -> Option<SpaceDemand> {
-        let suffice = |fits: &dyn Fn(&Candidate) -> bool| {
-            self.active().filter(|one| fits(one)).count() >= self.fewest()
-                && self.is_spread(|id| self.active().any(|one| one.backend == id && fits(one)))
-        };
-        let is_roomy =
-            |one: &Candidate| one.has_room(self.bytes.saturating_add(one.quota.map_or(0, headroom)));
-        if suffice(&is_roomy) || !suffice(&|_| true) {
-            return None;
-        }
-        let (roomy, mut full): (Vec<&Candidate>, Vec<_>) = self.active().partition(|one| is_roomy(one));
-        let missing = self.fewest().saturating_sub(roomy.len()).max(1);
-        let completes = |added: &&Candidate| suffice(&|one| is_roomy(one) || one.backend == added.backend);
-        if full.iter().any(completes) {
-            full.retain(completes);
-        }
-        let is_accepted = suffice(&|one| one.has_room(self.bytes));
-        Some(SpaceDemand {
-            bucket: write.bucket.0,
-            backends: full.iter().map(|one| one.backend.0).collect(),
-            missing: missing as u32,
-            bytes: if is_accepted { 0 } else { self.bytes },
-            is_unsent: !is_accepted && !write.is_received && self.bytes > 0,
-        })
-    }
-
-    fn with_spread(self) -> Result<Self, PlaceError> {
+    fn check_spread(&self) -> Result<(), PlaceError> {
         if self.requires_spread() {
             let chosen = self.first_choice();
             if !self.is_spread(|id| chosen.contains(&id)) {
-                return Err(PlaceError::TooNarrow);
+                return Err(if self.lacks_only_space() {
+                    PlaceError::AvailableFull
+                } else {
+                    PlaceError::TooNarrow
+                });
             }
         }
-        Ok(self)
+        Ok(())
     }
 
     fn requires_spread(&self) -> bool {
@@ -357,7 +356,7 @@ impl Route {
     }
 
     /// The replication factor.
-    pub(super) fn factor(&self) -> usize {
+    pub(crate) fn factor(&self) -> usize {
         self.replication.factor as usize
     }
 

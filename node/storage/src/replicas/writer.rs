@@ -163,6 +163,14 @@ impl BlobWriter {
         applies.then(|| kept + budget::streamed_put(self.chunk.bytes() as u64))
     }
 
+    /// The replay buffer for a buffered body, whose memory is reserved before its route is known. It holds all of it.
+    pub(crate) fn prepaid_replay(&self, length: u64) -> u64 {
+        if self.is_sealed_in_memory(length) {
+            return 0;
+        }
+        length + length / 64 + budget::streamed_put(self.chunk.bytes() as u64)
+    }
+
     fn is_sealed_in_memory(&self, length: u64) -> bool {
         length <= IN_MEMORY.min(self.blob_bytes)
     }
@@ -179,10 +187,9 @@ impl BlobWriter {
         mut body: B,
         encryption: &Encryption,
         mut route: Route,
-        memory: Taken,
+        memory: Arc<Taken>,
     ) -> Result<WrittenBody, WriteError> {
         let length = body.length();
-        let memory = Arc::new(memory);
         let replay = route.replay_bytes;
         let algorithms: Vec<FooterAlgorithm> = body
             .declared_checksum()

@@ -111,3 +111,32 @@ fn conversion_fails_while_a_deleted_bucket_has_plaintext() {
         .unwrap_err();
     assert!(refusal.contains("deleted buckets"), "{refusal}");
 }
+
+#[test]
+fn full_backends_evict_only_what_was_removed_before_a_write() {
+    let mut world = World::new(PAST);
+    world.config["buckets"] = json!([{"name": "small"}]);
+    for backend in world.backends() {
+        backend["quota_bytes"] = json!(200_000);
+    }
+    world.reload();
+    let second = std::time::Duration::from_secs(1);
+    let body = node_storage::testing::bytes(1, 8_000);
+    let early = world.put_and_delete("small", &[], &body);
+    world.advance(second);
+    world.send("PUT /small/late", &[], &body).ok();
+    let is_full = (0..200).any(|_| {
+        world.advance(second / 100);
+        world.send("PUT /small/cache", &[], &body).status == 507
+    });
+    assert!(is_full);
+    world.advance(second);
+    world.send("DELETE /small/late", &[], b"").ok();
+    let late = json!({"bucket": "small", "at_ms": world.now()});
+    world.advance(second);
+    world.node().run_job("history");
+
+    world.restore_objects(early).unwrap_err();
+    world.restore_objects(late).unwrap();
+    assert_eq!(world.get("/small/late").ok().body, body.to_vec());
+}

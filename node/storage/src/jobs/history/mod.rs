@@ -2,8 +2,10 @@
 //!
 //! A periodic scan queues the buckets that have work. They then take turns, one step of expiry each.
 
+mod demands;
 mod due;
-mod eviction;
+mod notice;
+mod plan;
 mod snapshots;
 mod space;
 
@@ -51,33 +53,38 @@ impl Job for History {
     }
 
     async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        *self = Self::default();
+        self.reset();
         turn.shared.local_status.set_problem(PROBLEM, None);
-        turn.shared.local_status.set_problem(space::PROBLEM, None);
-        Ok(())
+        self.space.step(&turn.shared, &turn.stopped, None).await
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let outcome = self.work(turn).await;
         if outcome.is_err() {
-            *self = Self::default();
+            self.reset();
         }
         outcome
     }
 }
 
 impl History {
+    fn reset(&mut self) {
+        *self = Self {
+            space: std::mem::take(&mut self.space),
+            ..Self::default()
+        };
+    }
+
     async fn work(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let shared = &turn.shared;
         let pass = shared.begin_pass(JobId::History, None);
         copy_default(shared).await?;
+        self.space.step(shared, &turn.stopped, Some(&pass)).await?;
         if !shared.has_used_history()? {
             return Ok(());
         }
         let may_delete = shared.recovery_hold(JobId::History.name())?.is_none();
-        if may_delete {
-            self.space.step(shared, &turn.stopped, &pass).await?;
-        } else {
+        if !may_delete {
             pass.hold(HELD_AFTER_RECOVERY, 0);
         }
         if turn.requested {

@@ -1,26 +1,26 @@
-//! Shortens windows for client writes that lack space.
+//! Frees space for client writes, repairs and drains: garbage first, then history (ADR 67).
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use node_common::{audit, human};
-use raft::View;
 use raft_machine::{Fault, history, queries};
 use raft_time::Age as _;
 use raft_types::current::{Command, Outcome};
 use raft_types::history::{ExpireHistory, HistoryChange};
-use raft_types::{BackendId, BucketId, MillisUtc};
+use raft_types::{BackendId, BlobId, BucketId, MillisUtc};
 use tokio::sync::watch;
 
-use super::eviction::{Cuts, Eviction};
-use crate::jobs::{JobError, JobId, Pass, Shared};
-use crate::metadata::Metadata;
-use crate::node_report::{LIVE_WITHIN, SpaceDemand};
-use crate::replicas::{Capacity, headroom};
-use crate::rows;
+use super::demands::ClusterDemands;
+use super::notice::Notice;
+use super::plan::Planner;
+use crate::jobs::{JobError, JobId, Pass, Shared, goals};
+use crate::node_report::Demand;
+use crate::replicas::{Capacity, Cuts, Eviction, Space};
 
-pub(super) const PROBLEM: &str = "space of history";
+const WRITE_PROBLEM: &str = "space of history";
+const REPAIR_PROBLEM: &str = "space for repair";
 
 /// Deleted garbage leaves the counters before its disk reports the space, so a capacity can seem lower for this long.
 const REPORT_LAG: Duration = Duration::from_secs(10);
@@ -28,208 +28,202 @@ const REPORT_LAG: Duration = Duration::from_secs(10);
 /// After a plan without effect, planning rests for this multiple of the time that it took.
 const REST_FACTOR: u32 = 9;
 
+/// Evictions for one waiting write, whose space others may take. Any other demand gets one. Without a limit, deletions
+/// that free nothing, as within a pack's blocks, would consume all history.
+const ROUNDS: usize = 3;
+
 #[derive(Default)]
 pub(super) struct Relief {
+    cluster: ClusterDemands,
     /// The highest recent capacity of each backend.
     capacities: BTreeMap<BackendId, (u64, Instant)>,
+    /// Each demand, once for every eviction that it has caused.
+    served: Vec<Demand>,
+    /// The fence and the blobs of the last eviction for repair.
+    served_repair: (u64, Vec<BlobId>),
+    notice: Notice,
     /// Releases up to this log index must finish before more history goes, because no counter has their bytes.
     awaited: Option<u64>,
     next_plan: Option<Instant>,
-}
-
-struct Space {
-    backend: BackendId,
-    capacity: u64,
-    /// The used bytes that are not garbage.
-    kept: u64,
-    garbage: u64,
-}
-
-#[derive(Default)]
-struct Plan {
-    cuts: Cuts,
-    /// The backends whose garbage the writes wait for.
-    backends: Vec<BackendId>,
-    problem: Option<String>,
+    next_repair_plan: Option<Instant>,
 }
 
 impl Relief {
+    /// Without a pass, because the job is paused, only garbage is freed.
     pub(super) async fn step(
         &mut self,
         shared: &Shared,
         stopped: &watch::Receiver<bool>,
-        pass: &Pass,
+        pass: Option<&Pass>,
     ) -> Result<(), JobError> {
-        let demands = demands(shared);
-        if demands.is_empty() {
+        if !shared.metadata.leads() {
             *self = Self::default();
-            shared.local_status.set_problem(PROBLEM, None);
+            self.rest(shared);
             return Ok(());
         }
-        let view = shared.metadata.local();
-        let spaces = self.spaces(shared, &view)?;
+        self.cluster.refresh(shared);
+        if self.cluster.demands.is_empty() && !shared.shortage.has_unplaced() {
+            self.rest(shared);
+            return Ok(());
+        }
         let began = raft_time::monotonic();
         if self.next_plan.is_some_and(|at| began < at) {
             return Ok(());
         }
-        let stuck = shared.stuck.releases();
-        let awaited = *self.awaited.get_or_insert(view.applied_index());
-        let releases = queries::release(&view, awaited, stuck.len() + 1)?;
-        let is_releasing = releases.iter().any(|(row, _)| !stuck.contains(row));
+        let mut relief = std::mem::take(self);
+        let context = shared.clone();
         let stop = stopped.clone();
-        let metadata = shared.metadata.clone();
-        let plan =
-            tokio::task::spawn_blocking(move || plan_all(&metadata, view, &demands, &spaces, stop)).await??;
-        shared.backends.capacity.rcu(|capacity| {
-            let mut capacity = Capacity::clone(capacity);
-            for backend in &plan.backends {
-                capacity.put_under_pressure(*backend);
-            }
-            capacity
-        });
-        shared.local_status.set_problem(PROBLEM, plan.problem);
-        if is_releasing || plan.cuts.is_empty() {
-            self.awaited = is_releasing.then_some(awaited);
+        let (cuts, relief) =
+            tokio::task::spawn_blocking(move || (relief.plan(&context, stop), relief)).await?;
+        *self = relief;
+        let cuts = cuts?;
+        let Some(pass) = pass.filter(|_| !cuts.is_empty()) else {
             self.next_plan = Some(raft_time::monotonic() + began.age() * REST_FACTOR);
             return Ok(());
-        }
-        self.awaited = None;
-        for (bucket, before) in plan.cuts {
+        };
+        for (bucket, before) in cuts {
             shorten(shared, bucket, before, stopped, pass).await?;
         }
         Ok(())
     }
 
-    /// The usable backends, those with the most space first.
-    fn spaces(&mut self, shared: &Shared, view: &View) -> Result<Vec<Space>, Fault> {
+    fn rest(&mut self, shared: &Shared) {
+        self.awaited = None;
+        self.notice.withdraw();
+        shared.shortage.headroom.lock().clear();
+        shared.local_status.set_problem(WRITE_PROBLEM, None);
+        shared.local_status.set_problem(REPAIR_PROBLEM, None);
+    }
+
+    /// Puts backends under pressure, and returns the history that must go too.
+    fn plan(&mut self, shared: &Shared, stopped: watch::Receiver<bool>) -> Result<Cuts, Fault> {
+        let planner = self.planner(shared, stopped)?;
+        let demands = self.cluster.demands.iter().cloned();
+        let (refused, sent): (Vec<Demand>, Vec<Demand>) = demands.partition(|demand| demand.space.is_unsent);
+        let refusal = planner.refusal()?.filter(|_| !refused.is_empty());
+        shared.local_status.set_problem(WRITE_PROBLEM, refusal);
+        *shared.shortage.headroom.lock() = planner.kept_free(&sent);
+        for backend in planner.short_backends(&sent) {
+            put_under_pressure(shared, backend);
+            *shared.shortage.urgent_at.lock() = Some(raft_time::monotonic());
+        }
+
+        let view = &planner.eviction.view;
+        let stuck = shared.stuck.releases();
+        let awaited = self.awaited.unwrap_or_else(|| view.applied_index());
+        let releases = queries::release(view, awaited, stuck.len() + 1)?;
+        let is_releasing = releases.iter().any(|(row, _)| !stuck.contains(row));
+        self.awaited = is_releasing.then_some(awaited);
+        let cuts = if is_releasing {
+            Cuts::new()
+        } else {
+            self.plan_writes(&planner, sent)?
+        };
+        if cuts.is_empty() {
+            return self.plan_repair(shared, &planner);
+        }
+        Ok(cuts)
+    }
+
+    fn plan_writes(&mut self, planner: &Planner, mut demands: Vec<Demand>) -> Result<Cuts, Fault> {
+        self.served
+            .retain(|served| demands.iter().any(|demand| is_same_write(demand, served)));
+        demands.retain(|demand| {
+            let rounds = self.served.iter().filter(|served| is_same_write(demand, served));
+            rounds.count() < if demand.is_waiting { ROUNDS } else { 1 }
+        });
+        let Some((first, cuts)) = planner.for_writes(&demands)? else {
+            return Ok(Cuts::new());
+        };
+        let oldest = &demands[first];
+        self.served.push(oldest.clone());
+        // Once repair has used this space, the replicas that other finished writes lacked must not count again.
+        let included = demands[first + 1..].iter().filter(|later| {
+            !later.is_waiting && later.space.bytes > 0 && later.space.backends == oldest.space.backends
+        });
+        self.served.extend(included.cloned());
+        Ok(cuts)
+    }
+
+    fn plan_repair(&mut self, shared: &Shared, planner: &Planner) -> Result<Cuts, Fault> {
+        let now = raft_time::monotonic();
+        if self.next_repair_plan.is_some_and(|at| now < at) {
+            return Ok(Cuts::new());
+        }
+        self.next_repair_plan = Some(now + shared.times.tick);
+        let view = &planner.eviction.view;
+        let goals = goals(&shared.backends, view, &shared.backends.policy())?;
+        let unplaced = shared.shortage.unplaced(view, &goals)?;
+        for space in &planner.spaces {
+            if unplaced
+                .iter()
+                .any(|file| file.backends.contains(&space.backend.0))
+            {
+                put_under_pressure(shared, space.backend);
+            }
+        }
+        let is_repairing = shared.may_run(JobId::Repair) && shared.may_run(JobId::Replicate);
+        let mut cuts = Cuts::new();
+        if !is_repairing || planner.for_repair(&unplaced, view.applied_index())?.is_empty() {
+            self.notice.withdraw();
+        } else if let Some(fence) = self.notice.give(now, view.applied_index()) {
+            let demand: (u64, Vec<BlobId>) = (fence, unplaced.iter().map(|file| file.blob).collect());
+            if self.awaited.is_none() && demand != self.served_repair {
+                self.served_repair = demand;
+                cuts = planner.for_repair(&unplaced, fence)?;
+            }
+        }
+        shared
+            .local_status
+            .set_problem(REPAIR_PROBLEM, self.notice.warning(now));
+        Ok(cuts)
+    }
+
+    fn planner(&mut self, shared: &Shared, stopped: watch::Receiver<bool>) -> Result<Planner, Fault> {
+        let mut eviction = Eviction::new(&shared.metadata, shared.incarnation.counter, Some(stopped))?;
+        eviction.writers = self.cluster.heavy_writers();
+        let survey = shared.backends.survey(&eviction.view)?;
         let mut spaces = Vec::new();
-        for surveyed in shared.backends.survey(view)? {
-            let backend = surveyed.id;
-            let seen = (surveyed.capacity().unwrap_or(u64::MAX), raft_time::monotonic());
-            let peak = self.capacities.entry(backend).or_insert(seen);
+        for backend in survey.iter().filter(|one| one.condition.is_reachable()) {
+            let mut space = Space::of(backend, &eviction.view)?;
+            let seen = (space.capacity, raft_time::monotonic());
+            let peak = self.capacities.entry(backend.id).or_insert(seen);
             if seen.0 >= peak.0 || peak.1.age() > REPORT_LAG {
                 *peak = seen;
             }
-            if surveyed.condition.is_reachable() {
-                spaces.push(Space {
-                    backend,
-                    capacity: peak.0,
-                    kept: surveyed.kept(),
-                    garbage: surveyed.reclaimable(),
-                });
-            }
+            space.capacity = peak.0;
+            spaces.push(space);
         }
-        spaces.sort_by_key(|space| Reverse(space.capacity.saturating_sub(space.kept)));
-        Ok(spaces)
+        spaces.sort_by_key(|space| Reverse(space.free().saturating_add(space.garbage)));
+        Ok(Planner {
+            eviction,
+            survey,
+            spaces,
+            received: self.cluster.received(),
+            metadata_shortfall: shared.backends.capacity.load().metadata_shortfall,
+        })
     }
 }
 
-/// The demands of all running nodes.
-fn demands(shared: &Shared) -> Vec<SpaceDemand> {
-    let mut others = shared.metadata.reported_within(LIVE_WITHIN);
-    others.remove(&shared.metadata.session().id());
-    let reports = shared
-        .metadata
-        .reports()
-        .into_iter()
-        .filter(|(session, _)| others.contains(session));
-    let mut demands = shared.backends.demands.report();
-    demands.extend(reports.flat_map(|(_, report)| report.about.space_demands));
-    demands
-}
-
-/// Plans up to the first demand that costs history, because its cuts may serve the others too.
-fn plan_all(
-    metadata: &Metadata,
-    view: View,
-    demands: &[SpaceDemand],
-    spaces: &[Space],
-    stopped: watch::Receiver<bool>,
-) -> Result<Plan, Fault> {
-    let histories = rows::histories(&view)
-        .filter(|row| !matches!(row, Ok((_, record)) if record.bytes == 0))
-        .collect::<Result<_, _>>()?;
-    let writers = demands
-        .iter()
-        .filter(|demand| !demand.is_unsent)
-        .map(|demand| BucketId(demand.bucket))
-        .collect();
-    let latest = metadata.agreed_now().max(queries::clock(&view)?);
-    let eviction = Eviction {
-        view,
-        histories,
-        writers,
-        now: metadata.expiry_now(),
-        latest,
-        stopped,
-    };
-    let mut plan = Plan::default();
-    let mut seen = BTreeSet::new();
-    for demand in demands {
-        if plan.cuts.is_empty()
-            && seen.insert((&demand.backends, demand.missing, demand.bytes, demand.is_unsent))
-        {
-            plan.add(&eviction, demand, spaces)?;
-        }
-    }
-    Ok(plan)
-}
-
-impl Plan {
-    /// Adds what a demand needs, unless the write would fail even then.
-    fn add(&mut self, eviction: &Eviction, demand: &SpaceDemand, spaces: &[Space]) -> Result<(), Fault> {
-        let missing = demand.missing as usize;
-        let could_fit =
-            |space: &&Space| demand.backends.contains(&space.backend.0) && demand.bytes <= space.capacity;
-        let spaces: Vec<_> = spaces.iter().filter(could_fit).collect();
-        if spaces.len() < missing {
-            return Ok(());
-        }
-        let mut chosen = Vec::new();
-        for space in spaces {
-            let needed = space.kept.saturating_add(demand.bytes);
-            let excess = |more: u64| needed.saturating_add(more).saturating_sub(space.capacity);
-            let headroom = headroom(space.capacity);
-            if chosen.len() < missing
-                && let Some(cuts) = eviction.plan(space.backend, excess(0), excess(headroom))?
-            {
-                let unsent = if demand.is_unsent { demand.bytes } else { 0 };
-                let needs_garbage = excess(headroom + space.garbage) > unsent;
-                chosen.push((needs_garbage.then_some(space.backend), cuts));
-            }
-        }
-        if chosen.len() < missing {
-            self.problem = refusal(eviction)?;
-            return Ok(());
-        }
-        for (backend, cuts) in chosen {
-            self.backends.extend(backend);
-            for (bucket, before) in cuts.into_iter().filter(|_| !demand.is_unsent) {
-                let cut = self.cuts.entry(bucket).or_default();
-                *cut = before.max(*cut);
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Names the largest history that is never shortened, if there is any.
-fn refusal(eviction: &Eviction) -> Result<Option<String>, Fault> {
-    let kept = eviction
-        .histories
-        .iter()
-        .filter(|(_, record)| record.is_protected || record.newest_snapshot.is_some());
-    let Some((bucket, record)) = kept.max_by_key(|(_, record)| record.bytes) else {
-        return Ok(None);
-    };
-    Ok(history::live_or_deleted_bucket(&eviction.view, *bucket)?.map(|bucket| {
-        format!(
-            "writes are refused for lack of space, and protected history and snapshots are never shortened: bucket {} \
-             keeps {}; add space, or use `holdfast admin buckets history set` or `snapshots delete`",
-            bucket.name,
-            human::bytes(record.bytes)
+/// Ignores the backends, which change while a write waits.
+fn is_same_write(one: &Demand, other: &Demand) -> bool {
+    let write = |demand: &Demand| {
+        (
+            demand.fence,
+            demand.is_waiting,
+            demand.space.bucket,
+            demand.space.bytes,
         )
-    }))
+    };
+    write(one) == write(other)
+}
+
+fn put_under_pressure(shared: &Shared, backend: BackendId) {
+    shared.backends.capacity.rcu(|capacity| {
+        let mut capacity = Capacity::clone(capacity);
+        capacity.put_under_pressure(backend);
+        capacity
+    });
 }
 
 async fn shorten(
@@ -265,7 +259,7 @@ async fn shorten(
         };
         // The first step moves the start of the history, and the others only expire what is before it.
         if std::mem::take(&mut for_space) {
-            audit!(WARN, "history.shortened", bucket = %row.name, from = %human::moment(before.0), "shortened the history of a bucket because writes lack space");
+            audit!(WARN, "history.shortened", bucket = %row.name, from = %human::moment(before.0), "shortened the history of a bucket for lack of space");
         }
         pass.advance(1, step.after);
         if step.finished {

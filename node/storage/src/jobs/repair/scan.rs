@@ -63,7 +63,9 @@ impl Scan {
             let began = raft_time::monotonic();
             let view = context.shared.metadata.local();
             let policies = context.policies(&view)?;
-            plan_batch(&view, &policies, lane, after, limit).map(|page| (page, policies, began.age()))
+            let page = plan_batch(&view, &policies, lane, after, limit)?;
+            let noted = context.shared.shortage.note_page(&view, &policies, &page);
+            noted.map(|()| (page, policies, began.age()))
         });
         let (page, policies, took) = read.await??;
         if lane == Lane::Walk && page.next.is_some() {

@@ -1,9 +1,11 @@
 //! The `history` job follows the settings, and shortens a window only as far as a write needs it. Its garbage is
 //! backdated.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use api_s3::port::WriteConditions;
+use node_backend::BodyMemory;
 use raft_machine::{history, queries};
 use raft_types::BucketId;
 use raft_types::current::{Command, Outcome};
@@ -14,7 +16,9 @@ use tokio::sync::watch;
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
 use crate::jobs::runner::{Job, Turn};
-use crate::testing::{Options, TestBody, World, bytes};
+use crate::node_report::About;
+use crate::objects::BodyBudget;
+use crate::testing::{Options, TestBody, World, bytes, hit_limit};
 
 fn bucket(world: &World) -> BucketId {
     queries::buckets_after(&world.metadata.local(), None, 1).unwrap()[0].0
@@ -80,15 +84,8 @@ async fn a_lagging_expiry_clock_keeps_only_protected_history_from_writes() {
 
 #[tokio::test]
 async fn only_a_sent_write_that_can_fit_shortens_an_unprotected_window() {
-    let world = World::new().await;
-    set_window(&world, false).await;
-    for seed in 0..4 {
-        step(&world).await;
-        world.put("k", &bytes(seed, 10_000)).await.unwrap();
-    }
-    let name = world.attached.policy().backends[0].name.clone();
-    let used = world.attached.candidates(&world.metadata.local()).unwrap()[0].used;
-    world.attached.quotas().adopt(0, [(name, used)].into());
+    let world = with_history(Options::default(), 3).await;
+    leave_free(&world, 0);
     assert_eq!(step(&world).await.versions, 3);
     for size in [39_000, 100_000] {
         world.put("large", &bytes(0, size)).await.unwrap_err();
@@ -109,16 +106,19 @@ async fn only_a_sent_write_that_can_fit_shortens_an_unprotected_window() {
     }
 
     set_window(&world, true).await;
-    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
+    let refused = world.put("small", &bytes(0, 5_000)).await;
+    assert!(hit_limit(&refused, "Protected history"), "{refused:?}");
     assert_eq!(step(&world).await.versions, 3);
     let problems = world.jobs.shared.own_report().about.problems;
     assert!(problems.concat().contains("protected history"), "{problems:?}");
 
     set_window(&world, false).await;
-    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
+    served(&world, world.put("small", &bytes(0, 5_000)))
+        .await
+        .unwrap();
     assert!(step(&world).await.shortened.is_some());
-    // The garbage of the first step counts as space.
-    assert_eq!(step(&world).await.versions, 2);
+    // One version went for the write, and one for the headroom.
+    assert_eq!(step(&world).await.versions, 1);
     world.finish().await;
 }
 
@@ -154,4 +154,148 @@ async fn backdated_garbage_is_collected_behind_a_page_of_young_rows() {
     assert_eq!(world.attempts_on(0), young);
     world.jobs.set_times(Options::default().times);
     world.finish().await;
+}
+
+/// A world whose writes wait for space, with one object and `removed` earlier versions of 10,000 bytes.
+async fn with_history(options: Options, removed: u64) -> World {
+    let world = World::with(options).await;
+    world.attached.demands.start_serving();
+    set_window(&world, false).await;
+    for seed in 0..=removed {
+        step(&world).await;
+        world.put("k", &bytes(seed, 10_000)).await.unwrap();
+    }
+    world
+}
+
+/// Sets a quota on the first backend.
+fn leave_free(world: &World, free: u64) {
+    let name = world.attached.policy().backends[0].name.clone();
+    let used = world.attached.candidates(&world.metadata.local()).unwrap()[0].used;
+    world.attached.quotas().adopt(0, [(name, used + free)].into());
+}
+
+/// Runs the jobs that free space until a request has ended.
+async fn served<T>(world: &World, request: impl Future<Output = T>) -> T {
+    let has_ended = Cell::new(false);
+    let request = async {
+        let response = request.await;
+        has_ended.set(true);
+        response
+    };
+    let jobs = async {
+        while !has_ended.get() {
+            step(world).await;
+            world.jobs.release().await;
+            world.jobs.collect().await;
+        }
+    };
+    tokio::join!(Box::pin(request), Box::pin(jobs)).0
+}
+
+#[tokio::test]
+async fn a_write_waits_for_its_second_replica() {
+    let world = with_history(Options::two_copies(), 3).await;
+    leave_free(&world, 0);
+    let body = bytes(9, 5_000);
+    served(&world, world.put("new", &body)).await.unwrap();
+    assert_eq!(world.blob(world.blobs_of("new")[0]).replicas.len(), 2);
+    assert_eq!(world.get("new").await.unwrap(), body);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn space_on_a_backend_that_is_down_does_not_count() {
+    let world = with_history(Options::two_copies(), 3).await;
+    leave_free(&world, 0);
+    world.take_down(1).await;
+    let body = TestBody::of(&bytes(9, 5_000));
+    let put = world.begin_put("new", body, WriteConditions::default()).await;
+    served(&world, put).await.unwrap().unwrap();
+    assert!(step(&world).await.shortened.is_some());
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_part_waits_for_garbage_without_any_history() {
+    let world = World::new().await;
+    world.attached.demands.start_serving();
+    let upload = world.create_upload("new", None).await;
+    world.put("k", &bytes(0, 20_000)).await.unwrap();
+    world.delete("k").await.unwrap();
+    leave_free(&world, 0);
+    let part = world
+        .begin_part("new", &upload, 1, TestBody::of(&bytes(1, 5_000)))
+        .await;
+    while !world.attached.capacity.load().has_pressure() {
+        assert!(!part.is_finished());
+        step(&world).await;
+    }
+    served(&world, part).await.unwrap().unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_body_that_cannot_be_buffered_fits_on_its_retry() {
+    let options = Options {
+        budget: BodyBudget::new(BodyMemory::new(25_000)),
+        ..Options::default()
+    };
+    let world = with_history(options, 3).await;
+    leave_free(&world, 0);
+    let body = bytes(9, 5_000);
+    let refusal = served(&world, world.put("new", &body)).await.unwrap_err();
+    assert!(refusal.to_string().contains("being freed"), "{refusal}");
+    world.put("new", &body).await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn headroom_is_freed_early_but_costs_no_later_removal() {
+    let world = with_history(Options::default(), 1).await;
+    leave_free(&world, 307_000);
+    world.put("large", &bytes(9, 300_000)).await.unwrap();
+    assert_eq!(step(&world).await.versions, 0);
+    // The demand remains, and is not met.
+    world.delete("large").await.unwrap();
+    assert_eq!(step(&world).await.versions, 1);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_full_metadata_disk_shortens_history() {
+    let world = with_history(Options::default(), 3).await;
+    let report = |disk_free| {
+        let node = About {
+            disk_free,
+            disk_reserve: 4_000,
+            ..About::default()
+        };
+        world.jobs.shared.follow_load(&[node]).unwrap();
+    };
+    report(900);
+    let body = TestBody::of(&bytes(9, 100));
+    let put = world.begin_put("new", body, WriteConditions::default()).await;
+    while step(&world).await.versions == 3 {
+        assert!(!put.is_finished());
+    }
+    report(4_000);
+    put.await.unwrap().unwrap();
+    assert_eq!(step(&world).await.versions, 2);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn repair_takes_garbage_and_only_announces_an_eviction() {
+    let world = with_history(Options::two_copies(), 3).await;
+    world.take_down(0).await;
+    world.put("short", &bytes(9, 5_000)).await.unwrap();
+    world.bring_up(0).await;
+    leave_free(&world, 0);
+    world.jobs.repair().await;
+    assert_eq!(step(&world).await.versions, 3);
+    assert!(world.attached.capacity.load().has_pressure());
+    let problems = world.jobs.shared.own_report().about.problems.concat();
+    assert!(problems.contains("will be shortened in 6h"), "{problems}");
+    world.shutdown().await;
 }

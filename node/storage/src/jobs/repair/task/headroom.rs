@@ -1,6 +1,6 @@
-//! Keeps encoding and decoding from taking the capacity that client writes need.
+//! Keeps background copies, encoding and decoding from taking the capacity that client writes need.
 
-use node_planner::repair::{Action, Policy, Step};
+use node_planner::repair::{Action, Lane, Policy, Step};
 use raft_machine::{Fault, queries};
 use raft_types::BackendId;
 use raft_types::records::{BlobRecord, ReplicaState};
@@ -10,8 +10,29 @@ use super::RepairTask;
 /// The share of a quota that decoding leaves free, and encoding at most.
 const HEADROOM_PERCENT: u64 = 20;
 
-/// A backend that a change of form would leave with too little free capacity. A blob that survives no further failure
-/// may use all of it.
+/// A backend on which the action would take the space that was freed for clients. Replicas that a write could not store,
+/// and replacements of damaged ones, may take it.
+fn needed_by_clients(
+    task: &RepairTask,
+    policy: &Policy,
+    action: &Action,
+    record: &BlobRecord,
+) -> Option<BackendId> {
+    if task.lane != Lane::Walk {
+        return None;
+    }
+    let shortage = &task.context.shared.shortage;
+    let (target, _) = action.writes(record).into_iter().find(|&(target, bytes)| {
+        let headroom = shortage.headroom_on(target);
+        let candidate = policy.backends.iter().find(|one| one.backend == target);
+        headroom > 0 && candidate.is_some_and(|one| !one.has_room(bytes + headroom))
+    })?;
+    shortage.note_unplaced(task.blob);
+    Some(target)
+}
+
+/// A backend that the action would leave with too little free capacity. A blob that survives no further failure may be
+/// decoded into all that clients do not need now.
 pub(super) fn crowded_target(
     task: &RepairTask,
     policy: &Policy,
@@ -19,6 +40,9 @@ pub(super) fn crowded_target(
     record: &BlobRecord,
     is_optional: bool,
 ) -> Result<Option<BackendId>, Fault> {
+    if let Some(target) = needed_by_clients(task, policy, action, record) {
+        return Ok(Some(target));
+    }
     let has_shards = record
         .replicas
         .iter()

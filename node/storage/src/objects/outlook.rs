@@ -1,0 +1,69 @@
+//! Estimates whether the leader can free the space that a write lacks.
+
+use raft_machine::{Fault, queries};
+use raft_types::BackendId;
+
+use super::gateway::GatewayParts;
+use crate::node_report::SpaceDemand;
+use crate::replicas::{Eviction, Need, Space};
+
+/// What is known of the free space of a demand's backends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FreeSpace {
+    /// It may grow by itself, once disks have reported and deleted uploads are reclaimed.
+    Unsettled,
+    Settled,
+    /// A backend has refused the write, whatever the figures show.
+    Exhausted,
+}
+
+pub(super) struct Outlook {
+    /// The backends on which a replica would fit.
+    pub(super) backends: Vec<BackendId>,
+    pub(super) frees_metadata: bool,
+    /// Whether a protected window or a snapshot keeps deleted data.
+    pub(super) has_protected_history: bool,
+}
+
+impl Outlook {
+    /// Reads many rows.
+    pub(super) fn of(
+        parts: &GatewayParts,
+        demand: &SpaceDemand,
+        fence: u64,
+        free: FreeSpace,
+    ) -> Result<Self, Fault> {
+        let eviction = Eviction::new(&parts.metadata, parts.incarnation, None)?;
+        let view = &eviction.view;
+        let survey = parts.backends.survey(view)?;
+        let capacity = parts.backends.capacity.load_full();
+        let mut outlook = Self {
+            backends: Vec::new(),
+            frees_metadata: false,
+            has_protected_history: eviction.largest_protected().is_some(),
+        };
+        if demand.is_for_metadata() {
+            let need = Need::for_metadata(&survey, capacity.metadata_shortfall, fence);
+            outlook.frees_metadata = eviction.can_free(&need)?;
+            return Ok(outlook);
+        }
+        let is_releasing = free == FreeSpace::Unsettled && !queries::release(view, u64::MAX, 1)?.is_empty();
+        for backend in survey.iter().filter(|one| demand.backends.contains(&one.id.0)) {
+            let mut space = Space::of(backend, view)?;
+            space.capacity = match free {
+                FreeSpace::Unsettled => {
+                    let unreported = capacity.recent_change(backend.id, space.used);
+                    let settled = space.capacity.saturating_add(unreported);
+                    settled.min(backend.quota.unwrap_or(u64::MAX))
+                }
+                FreeSpace::Settled => space.capacity,
+                FreeSpace::Exhausted => space.capacity.min(space.used),
+            };
+            let need = Need::on(&space, demand.bytes, 0, fence);
+            if demand.bytes <= space.capacity && (is_releasing || eviction.can_free(&need)?) {
+                outlook.backends.push(backend.id);
+            }
+        }
+        Ok(outlook)
+    }
+}
