@@ -1829,6 +1829,12 @@ pub struct Health {
     pub recovery_kit: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "7")]
     pub disks: ::prost::alloc::vec::Vec<DiskUsage>,
+    /// Of active and draining backends. Empty without a leader, and from releases before 0.5.0.
+    #[prost(message, repeated, tag = "17")]
+    pub spaces: ::prost::alloc::vec::Vec<BackendSpace>,
+    /// How to free each kind of space that is in use.
+    #[prost(string, repeated, tag = "18")]
+    pub space_advice: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Unset while there is no automatic backup.
     #[prost(message, optional, tag = "8")]
     pub restorable: ::core::option::Option<RestorableSpan>,
@@ -1847,7 +1853,7 @@ pub struct Health {
     /// The default history window; 0 if there is none.
     #[prost(uint64, tag = "13")]
     pub history_window_ms: u64,
-    /// The size of the removed versions that history and snapshots keep, before replication.
+    /// The size of the removed versions and deleted buckets' uploads that history and snapshots keep, before replication.
     #[prost(uint64, tag = "14")]
     pub history_bytes: u64,
     /// Buckets whose history is shorter than their window because writes lacked space.
@@ -1855,6 +1861,25 @@ pub struct Health {
     pub shortened_histories: u64,
     #[prost(message, repeated, tag = "16")]
     pub key_destructions: ::prost::alloc::vec::Vec<KeyDestruction>,
+    #[prost(message, repeated, tag = "19")]
+    pub budget_forecasts: ::prost::alloc::vec::Vec<BudgetForecast>,
+}
+/// A budget that is not spent yet, but runs out before its month ends at the month's average rate.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BudgetForecast {
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub budget: ::prost::alloc::string::String,
+    /// When it runs out, in milliseconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub exhausted_ms: u64,
+    /// When its next month starts.
+    #[prost(uint64, tag = "4")]
+    pub reset_ms: u64,
 }
 /// A named key in its waiting period.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -2034,6 +2059,32 @@ pub struct VersionLock {
     /// The retention or legal hold in words. Ignored in a request.
     #[prost(string, tag = "4")]
     pub lock: ::prost::alloc::string::String,
+}
+/// What takes up a backend's space.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackendSpace {
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    /// Replicas, including those of history, snapshots and open uploads, and the originals of imports.
+    #[prost(uint64, tag = "2")]
+    pub stored_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub garbage_bytes: u64,
+    /// The automatic backups, as last counted. They do not count against the quota.
+    #[prost(uint64, tag = "4")]
+    pub backup_bytes: u64,
+    /// Set aside for writes.
+    #[prost(uint64, tag = "5")]
+    pub reserved_bytes: u64,
+    /// Unset if there is neither a quota nor a report of its disk.
+    #[prost(uint64, optional, tag = "6")]
+    pub free_bytes: ::core::option::Option<u64>,
+    /// Other files on its file system, and the disk reserve. Unset if the size of the file system is unknown.
+    #[prost(uint64, optional, tag = "7")]
+    pub other_bytes: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod cluster_client {
@@ -3574,9 +3625,10 @@ pub struct BucketHistory {
     /// The earliest time that can be restored.
     #[prost(uint64, optional, tag = "6")]
     pub earliest_ms: ::core::option::Option<u64>,
-    /// Deleted and overwritten versions that the window or a snapshot keeps, and their logical size.
+    /// Deleted and overwritten versions that the window or a snapshot keeps.
     #[prost(uint64, tag = "7")]
     pub versions: u64,
+    /// Their logical size, plus `upload_bytes`.
     #[prost(uint64, tag = "8")]
     pub bytes: u64,
     /// When the window was last shortened for lack of space.
@@ -3589,6 +3641,9 @@ pub struct BucketHistory {
     pub snapshots: ::prost::alloc::vec::Vec<BucketSnapshot>,
     #[prost(message, optional, tag = "12")]
     pub schedule: ::core::option::Option<SnapshotSchedule>,
+    /// The parts of the uploads that were open when the bucket was deleted.
+    #[prost(uint64, tag = "13")]
+    pub upload_bytes: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -3722,6 +3777,16 @@ pub struct RestoreRequest {
     /// Another name for a deleted bucket.
     #[prost(string, optional, tag = "9")]
     pub new_name: ::core::option::Option<::prost::alloc::string::String>,
+    /// If the history no longer reaches back to `at_ms`, restores the oldest state that it has. Excludes `snapshot` and
+    /// `remove_new`.
+    #[prost(bool, tag = "10")]
+    pub partial: bool,
+    /// The caller will only call RestoreBucket, so the warnings do not advise that.
+    #[prost(bool, tag = "11")]
+    pub bucket_only: bool,
+    /// Decides between buckets of this name that existed at `at_ms`. Compare it with the plan's `bucket_id`.
+    #[prost(uint64, optional, tag = "12")]
+    pub preferred_bucket_id: ::core::option::Option<u64>,
 }
 /// Pass it on unchanged.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -3758,6 +3823,9 @@ pub struct RestorePlan {
     /// Set for a deleted bucket. Later calls do not need it.
     #[prost(message, optional, tag = "11")]
     pub rules: ::core::option::Option<RulesAtDeletion>,
+    /// The position that a partial restore returns to.
+    #[prost(string, tag = "12")]
+    pub partial_position: ::prost::alloc::string::String,
 }
 /// Documents in the form of the S3 API; empty if the bucket had none.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -9827,6 +9895,35 @@ pub struct RedundancyEffect {
     #[prost(message, optional, tag = "2")]
     pub moves: ::core::option::Option<MovePreview>,
 }
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmTimeRequest {
+    /// The right time, in milliseconds since 1970. It must be within ten minutes of the nodes' time. Unset for a preview.
+    #[prost(uint64, optional, tag = "1")]
+    pub confirmed_ms: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TimeConfirmation {
+    /// The time on which the nodes agree.
+    #[prost(uint64, tag = "1")]
+    pub agreed_ms: u64,
+    /// The expiry clock before this call.
+    #[prost(uint64, tag = "2")]
+    pub expiry_ms: u64,
+    /// The jobs that have history, snapshots, versions, uploads or keys to end at the agreed time. Only in a preview.
+    #[prost(message, repeated, tag = "3")]
+    pub due: ::prost::alloc::vec::Vec<HeldJob>,
+    #[prost(bool, tag = "4")]
+    pub applied: bool,
+    /// How far the clock of Object Lock goes back. If the agreed time is slow, retentions end this much later.
+    #[prost(uint64, tag = "5")]
+    pub lock_rewind_ms: u64,
+}
 /// Generated client implementations.
 pub mod safety_client {
     #![allow(
@@ -9978,6 +10075,32 @@ pub mod safety_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Sets the expiry clock to the time on which the nodes agree, or shows what would expire then. Refused while their
+        /// clocks disagree. It never advances the clock of Object Lock.
+        pub async fn confirm_time(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfirmTimeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TimeConfirmation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Safety/ConfirmTime",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Safety", "ConfirmTime"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -10013,6 +10136,17 @@ pub mod safety_server {
             request: tonic::Request<super::RedundancyChange>,
         ) -> std::result::Result<
             tonic::Response<super::RedundancyEffect>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Sets the expiry clock to the time on which the nodes agree, or shows what would expire then. Refused while their
+        /// clocks disagree. It never advances the clock of Object Lock.
+        async fn confirm_time(
+            &self,
+            request: tonic::Request<super::ConfirmTimeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TimeConfirmation>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -10210,6 +10344,51 @@ pub mod safety_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreviewRedundancySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Safety/ConfirmTime" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfirmTimeSvc<T: Safety>(pub Arc<T>);
+                    impl<
+                        T: Safety,
+                    > tonic::server::UnaryService<super::ConfirmTimeRequest>
+                    for ConfirmTimeSvc<T> {
+                        type Response = super::TimeConfirmation;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConfirmTimeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Safety>::confirm_time(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfirmTimeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -17,7 +17,7 @@ use raft_types::current::Feature;
 use super::archive::{Kind, Name};
 use super::holder::delete_files;
 use super::position::Position;
-use super::shipper::{Shipper};
+use super::shipper::Shipper;
 use super::tail::Tail;
 use super::targets::Written;
 

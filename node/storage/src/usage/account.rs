@@ -188,7 +188,7 @@ impl Account {
     }
 
     /// The time that selects the billing month: agreed time, once the node has metadata.
-    fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         let agreed = self.metadata.get().map(Metadata::agreed_now);
         agreed.unwrap_or_else(|| SystemClock.now()).0
     }
@@ -240,7 +240,7 @@ impl Account {
         if settings.budgets.is_empty() {
             return false;
         }
-        let usage = self.cached_usage(&settings, SystemClock.now().0);
+        let usage = self.cached_usage(&settings, self.now_ms());
         spent(&settings, Budget::ordinary, &usage.committed, &cost).is_some()
     }
 

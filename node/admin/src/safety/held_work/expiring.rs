@@ -23,7 +23,12 @@ impl AdminService {
         let backends = Arc::clone(&self.backends);
         self.query(move |view| {
             let mut jobs = Vec::new();
-            for name in [KEY_DESTRUCTION, JobId::History.name(), JobId::Lifecycle.name(), UPLOAD_EXPIRY] {
+            for name in [
+                KEY_DESTRUCTION,
+                JobId::History.name(),
+                JobId::Lifecycle.name(),
+                UPLOAD_EXPIRY,
+            ] {
                 let count = Count::new(view, &backends, &policy, now);
                 jobs.push(count.expiring(name).map_err(fault)?);
             }
@@ -76,17 +81,26 @@ impl Count<'_> {
             };
             for change in due_history_changes(self.view, id, &record, self.now)? {
                 if let HistoryChange::DeleteSnapshot(snapshot) = change {
-                    self.add(&format!("delete snapshot {} of bucket {name}", snapshot.name), 1, 0);
+                    self.add(
+                        &format!("delete snapshot {} of bucket {name}", snapshot.name),
+                        1,
+                        0,
+                    );
                 }
             }
             let before = record.expires_before(self.now);
-            if record.deleted.as_ref().is_some_and(|deleted| deleted.time < before) {
+            if record
+                .deleted
+                .as_ref()
+                .is_some_and(|deleted| deleted.time < before)
+            {
                 self.add(&format!("erase the deleted bucket {name}"), 1, 0);
             }
             let versions = history::pending_removals(self.view, id, &record, before, MAX_REMOVALS)?.len();
             has_more |= versions >= MAX_REMOVALS;
             if versions > 0 {
-                let action = format!("expire removed versions of bucket {name}, unless a snapshot holds them");
+                let action =
+                    format!("expire removed versions of bucket {name}, unless a snapshot holds them");
                 self.add(&action, versions as u64, 0);
             }
         }
