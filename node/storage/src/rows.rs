@@ -10,8 +10,10 @@ use raft_types::history::{
     HistoryRecord, Point, RemovedVersion, RemovedVersionKey, SnapshotName, SnapshotRecord,
 };
 use raft_types::keys::{GarbageKey, KeyRange, OriginKey};
-use raft_types::records::{BlobRecord, Content, GarbageRecord, ObjectRecord, OriginRecord, VersionEntry};
-use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId};
+use raft_types::records::{
+    BlobRecord, Content, GarbageRecord, ObjectRecord, OriginRecord, PartRecord, VersionEntry,
+};
+use raft_types::{BackendId, BlobId, BucketId, ObjectKey, PartNumber, UploadId};
 
 const PAGE: usize = 100;
 
@@ -137,6 +139,13 @@ pub fn removed_objects_in(
         history::removed_versions(view, &range, after.as_ref(), PAGE)
     })
     .filter_map(|row| row.map(RemovedObject::of).transpose())
+}
+
+pub(crate) fn parts(
+    view: &View,
+    upload: UploadId,
+) -> impl Iterator<Item = Result<(PartNumber, PartRecord), Fault>> {
+    by_key(move |after| queries::list_parts(view, upload, after, PAGE))
 }
 
 pub fn uploads(view: &View, bucket: BucketId) -> impl Iterator<Item = Result<(ObjectKey, UploadId), Fault>> {

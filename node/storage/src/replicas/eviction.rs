@@ -37,8 +37,8 @@ enum Tier {
     Other,
 }
 
-/// The next removal of each bucket.
-type Heads = BTreeMap<(Tier, MillisUtc, BucketId), (RemovalKey, ObjectKey, HistoryRecord)>;
+/// The next removal of each bucket. `None` is the deletion of the bucket itself, which keeps its open uploads.
+type Heads = BTreeMap<(Tier, MillisUtc, BucketId), Option<(RemovalKey, ObjectKey, HistoryRecord)>>;
 
 /// The bytes to gain from history.
 pub(crate) struct Need {
@@ -90,7 +90,7 @@ pub(crate) struct Eviction {
     pub(crate) view: View,
     /// The buckets whose history goes first.
     pub(crate) writers: BTreeSet<BucketId>,
-    /// Those with any versions.
+    /// Those that retain anything. Their `bytes` include the uploads of a deleted bucket.
     histories: Vec<(BucketId, HistoryRecord)>,
     /// False while a job is paused, or held since a recovery.
     is_allowed: bool,
@@ -110,9 +110,14 @@ impl Eviction {
         stopped: Option<watch::Receiver<bool>>,
     ) -> Result<Self, Fault> {
         let view = metadata.local();
-        let histories = rows::histories(&view)
-            .filter(|row| !matches!(row, Ok((_, record)) if record.versions == 0))
-            .collect::<Result<_, _>>()?;
+        let mut histories = Vec::new();
+        for row in rows::histories(&view) {
+            let (bucket, mut record) = row?;
+            record.bytes = history::retained_bytes(&view, bucket, &record)?;
+            if record.versions > 0 || record.bytes > 0 {
+                histories.push((bucket, record));
+            }
+        }
         let is_allowed = collects(&view)?
             && !queries::job(&view, HISTORY_JOB)?.paused
             && RecoveryHold::on(&view, HISTORY_JOB)?.is_none();
@@ -170,27 +175,59 @@ impl Eviction {
         let mut has_cut_writers = false;
         while evicted.bytes < need.wanted
             && self.may_continue(&evicted, need)
-            && let Some(((tier, time, bucket), (removal, key, mut record))) = heads.pop_first()
+            && let Some(((tier, time, bucket), head)) = heads.pop_first()
         {
             if tier == Tier::Other && has_cut_writers && evicted.bytes >= need.required {
                 break;
             }
             evicted.examined += 1;
-            if !self.is_in_snapshot(&record, &removal)? {
-                let mut bytes = need.row_bytes;
-                if let Some(backend) = need.backend {
-                    bytes += dropped.add(&self.view, &removal, &key, backend)?;
+            let earlier_bytes = evicted.bytes;
+            if let Some((removal, key, mut record)) = head {
+                if !self.is_in_snapshot(&record, &removal)? {
+                    evicted.bytes += need.row_bytes;
+                    if let Some(backend) = need.backend {
+                        evicted.bytes += dropped.add(&self.view, &removal, &key, backend)?;
+                    }
                 }
-                if bytes > 0 {
-                    evicted.bytes += bytes;
-                    evicted.cuts.insert(bucket, time.plus_millis(1));
-                    has_cut_writers |= tier == Tier::Writing;
-                }
+                record.cursor = [&removal.encode_key()[..], &[0]].concat().into();
+                self.push_next(&mut heads, bucket, record, need.fence)?;
+            } else {
+                self.count_uploads(bucket, need, &mut dropped, &mut evicted)?;
             }
-            record.cursor = [&removal.encode_key()[..], &[0]].concat().into();
-            self.push_next(&mut heads, bucket, record, need.fence)?;
+            if evicted.bytes > earlier_bytes {
+                let cut = evicted.cuts.entry(bucket).or_default();
+                *cut = time.plus_millis(1).max(*cut);
+                has_cut_writers |= tier == Tier::Writing;
+            }
         }
         Ok(evicted)
+    }
+
+    /// Adds the bytes of a deleted bucket's open uploads. They all go together, so counting can stop early.
+    fn count_uploads(
+        &self,
+        bucket: BucketId,
+        need: &Need,
+        dropped: &mut DroppedReferences,
+        evicted: &mut Evicted,
+    ) -> Result<(), Fault> {
+        for row in rows::uploads(&self.view, bucket) {
+            let (_, upload) = row?;
+            for row in rows::parts(&self.view, upload) {
+                let (_, part) = row?;
+                evicted.examined += 1;
+                evicted.bytes += need.row_bytes;
+                if let Some(backend) = need.backend {
+                    for piece in &part.pieces {
+                        evicted.bytes += dropped.add_blob(&self.view, piece.blob, backend)?;
+                    }
+                }
+                if evicted.bytes >= need.wanted || !self.may_continue(evicted, need) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     fn may_continue(&self, evicted: &Evicted, need: &Need) -> bool {
@@ -207,21 +244,26 @@ impl Eviction {
         record: HistoryRecord,
         fence: u64,
     ) -> Result<(), Fault> {
-        let Some((removal, key)) =
-            history::pending_removals(&self.view, bucket, &record, self.latest, 1)?.pop()
-        else {
-            return Ok(());
+        let next = history::pending_removals(&self.view, bucket, &record, self.latest, 1)?.pop();
+        let (time, is_fenced) = match (&next, &record.deleted) {
+            (Some((removal, _)), _) => (removal.time, self.is_fenced(removal, fence)?),
+            // A deletion has no log index, but every version of the bucket has passed the fence.
+            (None, Some(deleted)) if deleted.time < self.latest => (deleted.time, false),
+            (None, _) => return Ok(()),
         };
-        let tier = if removal.time < record.expires_before(self.now) {
+        let tier = if time < record.expires_before(self.now) {
             Tier::Expired
-        } else if record.is_protected || self.is_fenced(&removal, fence)? {
+        } else if record.is_protected || is_fenced {
             return Ok(());
         } else if self.writers.contains(&bucket) {
             Tier::Writing
         } else {
             Tier::Other
         };
-        heads.insert((tier, removal.time, bucket), (removal, key, record));
+        heads.insert(
+            (tier, time, bucket),
+            next.map(|(removal, key)| (removal, key, record)),
+        );
         Ok(())
     }
 
@@ -278,18 +320,23 @@ impl DroppedReferences {
         }
         let mut freed = 0;
         for span in queries::resolve(view, &object.content, object.size, 0..object.size, usize::MAX)? {
-            if let Some(blob) = queries::blob(view, span.blob)?
-                && let Some(content) = &blob.content
-                && drop_one(&mut self.blobs, span.blob, blob.references)
-            {
-                let files = blob
-                    .replicas
-                    .iter()
-                    .filter(|file| file.backend == backend && file.state != ReplicaState::Removing);
-                freed += files.map(|file| file.stored(content)).sum::<u64>();
-            }
+            freed += self.add_blob(view, span.blob, backend)?;
         }
         Ok(freed)
+    }
+
+    fn add_blob(&mut self, view: &View, id: BlobId, backend: BackendId) -> Result<u64, Fault> {
+        if let Some(blob) = queries::blob(view, id)?
+            && let Some(content) = &blob.content
+            && drop_one(&mut self.blobs, id, blob.references)
+        {
+            let files = blob
+                .replicas
+                .iter()
+                .filter(|file| file.backend == backend && file.state != ReplicaState::Removing);
+            return Ok(files.map(|file| file.stored(content)).sum());
+        }
+        Ok(0)
     }
 }
 

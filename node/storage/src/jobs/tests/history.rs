@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
 use crate::jobs::runner::{Job, Turn};
-use crate::node_report::About;
+use crate::node_report::{About, SpaceDemand};
 use crate::objects::BodyBudget;
 use crate::testing::{Options, TestBody, World, bytes, hit_limit};
 
@@ -25,12 +25,34 @@ fn bucket(world: &World) -> BucketId {
 }
 
 /// Runs the job in a later millisecond than the last command.
-async fn step(world: &World) -> HistoryRecord {
+async fn run(world: &World, job: &mut History) {
     tokio::time::sleep(Duration::from_millis(2)).await;
     let (_stop, stopped) = watch::channel(false);
     let mut turn = Turn::new(world.jobs.shared.clone(), stopped);
-    History::default().step(&mut turn).await.unwrap();
-    history::record(&world.metadata.local(), bucket(world)).unwrap()
+    job.step(&mut turn).await.unwrap();
+}
+
+async fn step(world: &World) -> HistoryRecord {
+    run(world, &mut History::default()).await;
+    record(world, bucket(world))
+}
+
+fn record(world: &World, bucket: BucketId) -> HistoryRecord {
+    history::record(&world.metadata.local(), bucket).unwrap()
+}
+
+/// Demands space on the first backend, as a write that lacks a replica does.
+fn demand(world: &World, bucket: BucketId, bytes: u64) {
+    let view = world.metadata.local();
+    let backend = world.attached.candidates(&view).unwrap()[0].backend;
+    let space = SpaceDemand {
+        bucket: bucket.0,
+        backends: vec![backend.0],
+        missing: 1,
+        bytes,
+        is_unsent: false,
+    };
+    world.attached.demands.record(space, view.applied_index());
 }
 
 async fn set_window(world: &World, is_protected: bool) {
@@ -70,14 +92,11 @@ async fn a_lagging_expiry_clock_keeps_only_protected_history_from_writes() {
         world.put("k", &bytes(seed, 10_000)).await.unwrap();
     }
     world.clock.set_ahead(Duration::from_hours(2000));
-    let name = world.attached.policy().backends[0].name.clone();
-    let used = world.attached.candidates(&world.metadata.local()).unwrap()[0].used;
-    world.attached.quotas().adopt(0, [(name, used)].into());
-    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
+    leave_free(&world, 0);
+    demand(&world, bucket(&world), 5_000);
     assert_eq!(step(&world).await.versions, 3);
 
     set_window(&world, false).await;
-    world.put("small", &bytes(0, 5_000)).await.unwrap_err();
     assert!(step(&world).await.versions < 3);
     world.shutdown().await;
 }
@@ -298,4 +317,23 @@ async fn repair_takes_garbage_and_only_announces_an_eviction() {
     let problems = world.jobs.shared.own_report().about.problems.concat();
     assert!(problems.contains("will be shortened in 6h"), "{problems}");
     world.shutdown().await;
+}
+
+#[tokio::test]
+async fn uploads_of_a_deleted_bucket_give_way_unless_protected() {
+    for is_protected in [false, true] {
+        let world = with_history(Options::default(), 0).await;
+        set_window(&world, is_protected).await;
+        let id = bucket(&world);
+        let upload = world.create_upload("open", None).await;
+        let body = TestBody::of(&bytes(1, 50_000));
+        world.part("open", &upload, 1, body).await.unwrap();
+        world.delete("k").await.unwrap();
+        world.delete_bucket().await.unwrap();
+        leave_free(&world, 0);
+        demand(&world, id, 30_000);
+        run(&world, &mut History::default()).await;
+        assert_eq!(record(&world, id).deleted.is_some(), is_protected);
+        world.shutdown().await;
+    }
 }
