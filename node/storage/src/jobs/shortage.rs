@@ -13,6 +13,7 @@ use raft_types::records::{BackendState, ReplicaState};
 use raft_types::{BackendId, BlobId};
 
 use super::{Shared, next_tick};
+use crate::replicas::Backends;
 
 const URGENCY_LASTS: Duration = Duration::from_secs(10);
 
@@ -52,11 +53,17 @@ impl Shortage {
         }
     }
 
-    pub(super) fn note_page(&self, view: &View, goals: &Goals, page: &Batch) -> Result<(), Fault> {
+    pub(super) fn note_page(
+        &self,
+        attached: &Backends,
+        view: &View,
+        goals: &Goals,
+        page: &Batch,
+    ) -> Result<(), Fault> {
         if page.held.contains_key(&Hold::Obstacle(Obstacle::NoTarget)) {
             let vacant = SAMPLE.saturating_sub(self.unplaced.lock().len());
             for blob in page.waiting.iter().take(vacant) {
-                if self.examine(view, goals, *blob)?.is_some() {
+                if self.examine(attached, view, goals, *blob)?.is_some() {
                     self.note_unplaced(*blob);
                 }
             }
@@ -69,11 +76,16 @@ impl Shortage {
     }
 
     /// The noted blobs that still lack space. Forgets the others.
-    pub(super) fn unplaced(&self, view: &View, goals: &Goals) -> Result<Vec<Unplaced>, Fault> {
+    pub(super) fn unplaced(
+        &self,
+        attached: &Backends,
+        view: &View,
+        goals: &Goals,
+    ) -> Result<Vec<Unplaced>, Fault> {
         let noted = self.unplaced.lock().clone();
         let mut found = Vec::new();
         for blob in noted {
-            if let Some(unplaced) = self.examine(view, goals, blob)? {
+            if let Some(unplaced) = self.examine(attached, view, goals, blob)? {
                 found.push(unplaced);
             } else {
                 self.unplaced.lock().remove(&blob);
@@ -83,7 +95,13 @@ impl Shortage {
     }
 
     /// `None` also for a blob that only awaits rebalancing or encoding.
-    fn examine(&self, view: &View, goals: &Goals, blob: BlobId) -> Result<Option<Unplaced>, Fault> {
+    fn examine(
+        &self,
+        attached: &Backends,
+        view: &View,
+        goals: &Goals,
+        blob: BlobId,
+    ) -> Result<Option<Unplaced>, Fault> {
         let Some(record) = queries::blob(view, blob)?.filter(|record| record.is_live()) else {
             return Ok(None);
         };
@@ -104,6 +122,7 @@ impl Shortage {
         let bytes = source.stored(content);
         let is_target = |one: &&Candidate| {
             Candidate { quota: None, ..**one }.takes(bytes)
+                && attached.accepts_size(one.backend, bytes)
                 && files.iter().all(|file| file.backend != one.backend)
         };
         let (roomy, full): (Vec<&Candidate>, Vec<_>) = goal

@@ -153,7 +153,7 @@ impl Relief {
         self.next_repair_plan = Some(now + shared.times.tick);
         let view = &planner.eviction.view;
         let goals = goals(&shared.backends, view, &shared.backends.policy())?;
-        let unplaced = shared.shortage.unplaced(view, &goals)?;
+        let unplaced = shared.shortage.unplaced(&shared.backends, view, &goals)?;
         for space in &planner.spaces {
             if unplaced
                 .iter()

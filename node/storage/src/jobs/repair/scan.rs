@@ -64,7 +64,10 @@ impl Scan {
             let view = context.shared.metadata.local();
             let policies = context.policies(&view)?;
             let page = plan_batch(&view, &policies, lane, after, limit)?;
-            let noted = context.shared.shortage.note_page(&view, &policies, &page);
+            let shared = &context.shared;
+            let noted = shared
+                .shortage
+                .note_page(&shared.backends, &view, &policies, &page);
             noted.map(|()| (page, policies, began.age()))
         });
         let (page, policies, took) = read.await??;

@@ -337,3 +337,29 @@ async fn uploads_of_a_deleted_bucket_give_way_unless_protected() {
         world.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn repair_frees_nothing_on_a_backend_that_refuses_the_size() {
+    let world = with_blocked_repair().await;
+    world.change_policy(|policy| {
+        let name = policy.backends[0].name.clone();
+        policy.size_limits.insert(name, 1_000);
+    });
+    assert!(world.jobs.shared.shortage.has_unplaced());
+    step(&world).await;
+    assert!(!world.jobs.shared.shortage.has_unplaced());
+    world.shutdown().await;
+}
+
+/// The first backend is full, and its one removed version makes space for only some of the replicas that it lacks.
+async fn with_blocked_repair() -> World {
+    let world = with_history(Options::two_copies(), 1).await;
+    world.take_down(0).await;
+    for key in ["a", "b", "c", "d"] {
+        world.put(key, &bytes(9, 4_000)).await.unwrap();
+    }
+    world.bring_up(0).await;
+    leave_free(&world, 0);
+    world.jobs.repair().await;
+    world
+}
