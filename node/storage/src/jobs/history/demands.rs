@@ -7,7 +7,7 @@ use raft_time::Age as _;
 use raft_types::BucketId;
 
 use crate::jobs::Shared;
-use crate::node_report::{Demand, LIVE_WITHIN, NodeReport, SpaceReport};
+use crate::node_report::{Demand, LIVE_WITHIN, NodeReport, SpaceDemand, SpaceReport};
 
 /// Release 0.4.0 reports a demand for 30 seconds, so one that lasts longer has been raised again.
 const UNFENCED_LASTS: Duration = Duration::from_secs(45);
@@ -41,23 +41,27 @@ impl ClusterDemands {
                 continue;
             }
             for space in NodeReport::decode(report.content).about.space_demands {
-                let known = earlier
-                    .iter()
-                    .find(|(at, known)| known.space == space && at.age() < UNFENCED_LASTS);
-                if !space.is_unsent {
-                    *self.received.entry(space.bucket).or_default() += space.bytes.max(UNREPORTED_BYTES);
-                }
-                let demand = Demand {
-                    space,
-                    fence: known.map_or(shared.metadata.applied_index(), |(_, known)| known.fence),
-                    is_waiting: false,
-                };
-                let first_seen = known.map_or_else(raft_time::monotonic, |(at, _)| *at);
-                self.unfenced.push((first_seen, demand.clone()));
-                self.demands.push(demand);
+                self.add_unfenced(space, &earlier, shared.metadata.applied_index());
             }
         }
         self.demands.sort_by_key(|demand| demand.fence);
+    }
+
+    fn add_unfenced(&mut self, space: SpaceDemand, earlier: &[(Instant, Demand)], applied: u64) {
+        let known = earlier
+            .iter()
+            .find(|(at, known)| known.space == space && at.age() < UNFENCED_LASTS);
+        if !space.is_unsent {
+            *self.received.entry(space.bucket).or_default() += space.bytes.max(UNREPORTED_BYTES);
+        }
+        let demand = Demand {
+            space,
+            fence: known.map_or(applied, |(_, known)| known.fence),
+            is_waiting: false,
+        };
+        let first_seen = known.map_or_else(raft_time::monotonic, |(at, _)| *at);
+        self.unfenced.push((first_seen, demand.clone()));
+        self.demands.push(demand);
     }
 
     fn add(&mut self, report: SpaceReport) {
@@ -82,6 +86,18 @@ impl ClusterDemands {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unfenced_demand_keeps_its_first_fence_until_it_is_raised_again() {
+        let mut earlier: Vec<(Instant, Demand)> = Vec::new();
+        for (applied, fence) in [(1, 1), (2, 1), (3, 3)] {
+            let mut cluster = ClusterDemands::default();
+            cluster.add_unfenced(SpaceDemand::default(), &earlier, applied);
+            assert_eq!(cluster.demands[0].fence, fence);
+            earlier = cluster.unfenced;
+            earlier[0].0 -= UNFENCED_LASTS / 2;
+        }
+    }
 
     #[test]
     fn heavy_writers_are_measured_over_all_nodes() {

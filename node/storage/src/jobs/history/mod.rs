@@ -68,6 +68,12 @@ impl Job for History {
 }
 
 impl History {
+    /// Lets the six hours of the running warning pass.
+    #[cfg(test)]
+    pub(super) fn skip_notice(&mut self) {
+        self.space.notice.skip();
+    }
+
     fn reset(&mut self) {
         *self = Self {
             space: std::mem::take(&mut self.space),

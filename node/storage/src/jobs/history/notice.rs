@@ -29,6 +29,11 @@ impl Notice {
         Some(*fence)
     }
 
+    #[cfg(test)]
+    pub(super) fn skip(&mut self) {
+        self.running.as_mut().unwrap().0 -= NOTICE;
+    }
+
     pub(super) fn withdraw(&mut self) {
         self.running = None;
     }

@@ -41,7 +41,7 @@ pub(super) struct Relief {
     served: Vec<Demand>,
     /// The fence and the blobs of the last eviction for repair.
     served_repair: (u64, Vec<BlobId>),
-    notice: Notice,
+    pub(super) notice: Notice,
     /// Releases up to this log index must finish before more history goes, because no counter has their bytes.
     awaited: Option<u64>,
     next_plan: Option<Instant>,
@@ -125,13 +125,18 @@ impl Relief {
         Ok(cuts)
     }
 
-    fn plan_writes(&mut self, planner: &Planner, mut demands: Vec<Demand>) -> Result<Cuts, Fault> {
+    /// Drops the demands that have had all their evictions.
+    fn drop_exhausted(&mut self, demands: &mut Vec<Demand>) {
         self.served
             .retain(|served| demands.iter().any(|demand| is_same_write(demand, served)));
         demands.retain(|demand| {
             let rounds = self.served.iter().filter(|served| is_same_write(demand, served));
             rounds.count() < if demand.is_waiting { ROUNDS } else { 1 }
         });
+    }
+
+    fn plan_writes(&mut self, planner: &Planner, mut demands: Vec<Demand>) -> Result<Cuts, Fault> {
+        self.drop_exhausted(&mut demands);
         let Some((first, cuts)) = planner.for_writes(&demands)? else {
             return Ok(Cuts::new());
         };
@@ -267,4 +272,33 @@ async fn shorten(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_demand_causes_a_limited_number_of_evictions() {
+        for (is_waiting, limit) in [(false, 1), (true, ROUNDS)] {
+            let mut relief = Relief::default();
+            let mut demand = Demand {
+                is_waiting,
+                ..Demand::default()
+            };
+            for backend in 0..10 {
+                demand.space.backends = vec![backend];
+                let mut open = vec![demand.clone()];
+                relief.drop_exhausted(&mut open);
+                relief.served.extend(open);
+            }
+            assert_eq!(relief.served.len(), limit);
+
+            demand.fence += 1;
+            let mut later = vec![demand];
+            relief.drop_exhausted(&mut later);
+            assert_eq!(later.len(), 1);
+            assert!(relief.served.is_empty());
+        }
+    }
 }

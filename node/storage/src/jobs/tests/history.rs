@@ -305,17 +305,27 @@ async fn a_full_metadata_disk_shortens_history() {
 }
 
 #[tokio::test]
-async fn repair_takes_garbage_and_only_announces_an_eviction() {
-    let world = with_history(Options::two_copies(), 3).await;
-    world.take_down(0).await;
-    world.put("short", &bytes(9, 5_000)).await.unwrap();
-    world.bring_up(0).await;
-    leave_free(&world, 0);
-    world.jobs.repair().await;
-    assert_eq!(step(&world).await.versions, 3);
+async fn repair_takes_garbage_at_once_and_only_announced_history() {
+    let world = with_blocked_repair().await;
+    let versions = || record(&world, bucket(&world)).versions;
+    let mut job = History::default();
+    run(&world, &mut job).await;
+    assert_eq!(versions(), 1);
     assert!(world.attached.capacity.load().has_pressure());
     let problems = world.jobs.shared.own_report().about.problems.concat();
     assert!(problems.contains("will be shortened in 6h"), "{problems}");
+
+    world.delete("k").await.unwrap();
+    job.skip_notice();
+    let eviction = async {
+        while versions() == 2 {
+            run(&world, &mut job).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), Box::pin(eviction))
+        .await
+        .unwrap();
+    assert_eq!(versions(), 1);
     world.shutdown().await;
 }
 
