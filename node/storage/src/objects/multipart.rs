@@ -17,11 +17,11 @@ use super::attributes::check_algorithm;
 use super::buckets::writer;
 use super::complete::Listed;
 use super::customer_key::{self, Layered};
-use super::errors::{execute_failed, place_failed, rejected, state_fault, unexpected};
+use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::list::{bytes_of, text};
-use super::no_space::ClientWrite;
+use super::no_space::{ClientWrite, WantedSpace};
 use super::put::{BodyOf, decide_early};
 use super::{kms, sealed, translate, upload_id};
 use crate::metadata::RequestView;
@@ -56,7 +56,7 @@ impl Gateway {
         request: CreateUpload,
     ) -> Result<CreatedUpload, Error> {
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
-        let ((_, caller, mut request), (bucket, class, backends, attributes, kms)) = view
+        let ((_, caller, mut request), (bucket, class, route, attributes, kms)) = view
             .decide(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
@@ -69,9 +69,7 @@ impl Gateway {
                     gateway.check_uploads(view.tables(), &bucket, 1)?;
                     let class = gateway.choose_class(caller, &bucket.record.name)?;
                     let route = gateway.place(view.tables(), &bucket, class.placement, 0)?;
-                    route.check().map_err(place_failed)?;
-                    let backends = route.first_choice();
-                    Ok((bucket, class, backends, attributes, kms))
+                    Ok((bucket, class, route, attributes, kms))
                 },
             )
             .await?;
@@ -79,6 +77,14 @@ impl Gateway {
         caller.context().kms_report.set(request.metadata.kms());
         let UsableBucket { id, record } = &bucket;
         drop(view);
+        let space = WantedSpace {
+            gateway: self,
+            bucket: *id,
+            name: &record.name,
+            length: 0,
+            class: class.placement,
+        };
+        let backends = space.admit(route).await?.first_choice();
         let upload = upload_id::generate(raft_time::wall()).map_err(|error| {
             tracing::error!(%error, "failed to generate a random upload id");
             Error::Internal

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use api_s3::port::{Encryption, Error, VerifiedBody};
 use node_backend::Taken;
-use raft_types::BackendId;
 use raft_types::records::StorageClass;
+use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::buffered::{BufferedBody, discard};
@@ -51,11 +51,13 @@ impl ClientWrite<'_> {
     /// Takes a [draft](Route::draft) of the route.
     pub(super) async fn store(&self, body: impl VerifiedBody, route: Route) -> Result<Stored, Error> {
         let demands = &self.gateway.parts.backends.demands;
-        let may_wait = self.length > 0 && demands.are_served();
+        let space = self.space();
+        // Some clients write empty directory markers while they delete, so those cost history only to avoid a refusal.
+        let may_wait = demands.are_served() && (self.length > 0 || !route.has_space());
         let is_tight = route.is_metadata_full || route.lack_of_headroom(self.of.bucket, 1).is_some();
         if may_wait && is_tight {
-            let must_wait = self
-                .prospect(&route, self.applied(), FreeSpace::Unsettled)
+            let must_wait = space
+                .prospect(&route, space.applied(), FreeSpace::Unsettled)
                 .await?
                 .is_some();
             let can_succeed = must_wait || route.lack(self.of.bucket).is_none();
@@ -74,7 +76,7 @@ impl ClientWrite<'_> {
                 Ok(stored)
             }
             Err(refusal) if may_wait && is_full(&refusal) => {
-                self.after_refusal(refusal, self.applied()).await?;
+                space.after_refusal(refusal, space.applied()).await?;
                 Err(freeing_space())
             }
             Err(error) => Err(error),
@@ -95,17 +97,18 @@ impl ClientWrite<'_> {
     }
 
     async fn store_buffered(&self, body: BufferedBody, memory: Arc<Taken>) -> Result<Stored, Error> {
-        let waiter = self.arrive();
+        let space = self.space();
+        let waiter = space.arrive();
         let deadline = Instant::now() + LONGEST_WAIT;
         let mut pause = FIRST_PAUSE;
         loop {
-            let route = self.wait(&waiter, deadline).await?;
+            let route = space.wait(&waiter, deadline).await?;
             let attempt = self.attempt(body.clone(), route, Some(Arc::clone(&memory)), Some(waiter.fence));
             let refusal = match attempt.await {
                 Err(error) if is_full(&error) => error,
                 outcome => return outcome,
             };
-            waiter.demand(self.after_refusal(refusal, waiter.fence).await?);
+            waiter.demand(space.after_refusal(refusal, waiter.fence).await?);
             if Instant::now() >= deadline {
                 return Err(freeing_space());
             }
@@ -121,14 +124,85 @@ impl ClientWrite<'_> {
         } else {
             discard(body).await.map_err(Error::Body)?;
         }
+        self.space().route().await.map(drop)
+    }
+
+    /// Writes the body. On nearly full backends, it then demands headroom, and space for the replicas that it lacks.
+    async fn attempt(
+        &self,
+        body: impl VerifiedBody,
+        mut route: Route,
+        memory: Option<Arc<Taken>>,
+        fence: Option<u64>,
+    ) -> Result<Stored, Error> {
+        route.check().map_err(place_failed)?;
+        let headroom = route.lack_of_headroom(self.of.bucket, 1);
+        let possible = route.possible_replicas();
+        let bytes = route.stored_bytes();
+        if let Some(pinned) = self.pinned {
+            route = route.pinned_to(pinned);
+        }
+        let is_last_resort = route.lacks_only_space() && route.first_choice().is_empty();
+        let stored = match Box::pin(self.gateway.write_body(self.user, &self.of, body, route, memory)).await {
+            Err(Error::Unavailable { .. }) if is_last_resort => return Err(available_backends_full()),
+            outcome => outcome?,
+        };
+        if let Some(mut demand) = headroom.filter(|_| self.length > 0) {
+            let demands = &self.gateway.parts.backends.demands;
+            let fence = fence.unwrap_or_else(|| self.space().applied());
+            demands.record(demand.clone(), fence);
+            let holders = holders(&stored.0);
+            demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
+            demand.missing = possible.saturating_sub(holders.len()).min(demand.backends.len()) as u32;
+            demand.bytes = bytes;
+            if demand.missing > 0 {
+                demands.record(demand, fence);
+            }
+        }
+        Ok(stored)
+    }
+
+    fn space(&self) -> WantedSpace<'_> {
+        WantedSpace {
+            gateway: self.gateway,
+            bucket: self.of.bucket,
+            name: &self.of.record.name,
+            length: self.length,
+            class: self.class,
+        }
+    }
+}
+
+/// The space that a request needs.
+pub(super) struct WantedSpace<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) bucket: BucketId,
+    pub(super) name: &'a BucketName,
+    pub(super) length: u64,
+    pub(super) class: StorageClass,
+}
+
+impl WantedSpace<'_> {
+    /// Checks the draft of a request without a body, which demands space only to avoid a refusal.
+    pub(super) async fn admit(&self, draft: Route) -> Result<Route, Error> {
+        if draft.check().is_err() && self.gateway.parts.backends.demands.are_served() {
+            return Box::pin(self.route()).await;
+        }
+        draft.check().map_err(place_failed)?;
+        Ok(draft)
+    }
+
+    /// Demands the space, waits for it, and returns a checked route.
+    async fn route(&self) -> Result<Route, Error> {
         let waiter = self.arrive();
         let route = self.wait(&waiter, Instant::now() + LONGEST_WAIT).await?;
-        route.check().map_err(place_failed)
+        route.check().map_err(place_failed)?;
+        Ok(route)
     }
 
     fn arrive(&self) -> Waiter<'_> {
         let demands = &self.gateway.parts.backends.demands;
-        demands.count_received(self.of.bucket, self.length);
+        demands.count_received(self.bucket, self.length);
         demands.waiter(self.applied())
     }
 
@@ -139,7 +213,7 @@ impl ClientWrite<'_> {
         loop {
             let route = self.draft()?;
             let now = Instant::now();
-            if route.lack(self.of.bucket).is_none() {
+            if route.lack(self.bucket).is_none() {
                 return Ok(route);
             }
             if now >= deadline {
@@ -173,7 +247,7 @@ impl ClientWrite<'_> {
         fence: u64,
         free: FreeSpace,
     ) -> Result<Option<SpaceDemand>, Error> {
-        let Some(mut demand) = route.lack(self.of.bucket) else {
+        let Some(mut demand) = route.lack(self.bucket) else {
             return Ok(None);
         };
         let outlook = self.outlook(demand.clone(), fence, free).await?;
@@ -191,7 +265,7 @@ impl ClientWrite<'_> {
         if let Some(demand) = self.prospect(&route, fence, FreeSpace::Settled).await? {
             return Ok(demand);
         }
-        let bucket = self.of.bucket;
+        let bucket = self.bucket;
         let lack = route.lack(bucket);
         let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
             return Err(refusal);
@@ -210,41 +284,6 @@ impl ClientWrite<'_> {
         Err(with_protected_history(refusal))
     }
 
-    /// Writes the body. On nearly full backends, it then demands headroom, and space for the replicas that it lacks.
-    async fn attempt(
-        &self,
-        body: impl VerifiedBody,
-        mut route: Route,
-        memory: Option<Arc<Taken>>,
-        fence: Option<u64>,
-    ) -> Result<Stored, Error> {
-        route.check().map_err(place_failed)?;
-        let headroom = route.lack_of_headroom(self.of.bucket, 1);
-        let possible = route.possible_replicas();
-        let bytes = route.stored_bytes();
-        if let Some(pinned) = self.pinned {
-            route = route.pinned_to(pinned);
-        }
-        let is_last_resort = route.lacks_only_space() && route.first_choice().is_empty();
-        let stored = match Box::pin(self.gateway.write_body(self.user, &self.of, body, route, memory)).await {
-            Err(Error::Unavailable { .. }) if is_last_resort => return Err(available_backends_full()),
-            outcome => outcome?,
-        };
-        if let Some(mut demand) = headroom.filter(|_| self.length > 0) {
-            let demands = &self.gateway.parts.backends.demands;
-            let fence = fence.unwrap_or_else(|| self.applied());
-            demands.record(demand.clone(), fence);
-            let holders = holders(&stored.0);
-            demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
-            demand.missing = possible.saturating_sub(holders.len()).min(demand.backends.len()) as u32;
-            demand.bytes = bytes;
-            if demand.missing > 0 {
-                demands.record(demand, fence);
-            }
-        }
-        Ok(stored)
-    }
-
     async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<Outlook, Error> {
         let parts = Arc::clone(&self.gateway.parts);
         let outlook = tokio::task::spawn_blocking(move || Outlook::of(&parts, &demand, fence, free));
@@ -254,14 +293,7 @@ impl ClientWrite<'_> {
     fn draft(&self) -> Result<Route, Error> {
         let parts = &self.gateway.parts;
         let tables = parts.metadata.local();
-        Route::draft(
-            &parts.backends,
-            &tables,
-            &self.of.record.name,
-            self.class,
-            self.length,
-        )
-        .map_err(place_failed)
+        Route::draft(&parts.backends, &tables, self.name, self.class, self.length).map_err(place_failed)
     }
 
     fn applied(&self) -> u64 {

@@ -373,3 +373,21 @@ async fn with_blocked_repair() -> World {
     world.jobs.repair().await;
     world
 }
+
+#[tokio::test]
+async fn an_empty_put_waits_for_space() {
+    let world = with_history(Options::default(), 3).await;
+    leave_free(&world, 0);
+    served(&world, world.put("marker/", &bytes(0, 0))).await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_new_upload_waits_while_history_exceeds_the_quota() {
+    let world = with_history(Options::default(), 3).await;
+    let name = world.attached.policy().backends[0].name.clone();
+    world.attached.quotas().adopt(0, [(name, 35_000)].into());
+    served(&world, world.create_upload("new", None)).await;
+    assert!(step(&world).await.shortened.is_some());
+    world.finish().await;
+}
