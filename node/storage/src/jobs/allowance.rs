@@ -10,7 +10,6 @@ use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::Command;
 use raft_types::records::{Counts, Limit, Resource};
 
-use super::now;
 use crate::replicas::Backends;
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -76,7 +75,7 @@ impl Allowance {
             Some(spending) => spending.clone(),
             None => Spending::decode(queries::job(tables, &self.row(backend))?.cursor).unwrap_or_default(),
         };
-        let month = settings.billing.month_at(now().0);
+        let month = settings.billing.month_at(account.now_ms());
         if spending.month != month {
             spending.month = month;
             spending.by_resource.clear();

@@ -11,7 +11,7 @@ use raft_types::current::Command;
 use raft_types::keys::GarbageKey;
 use raft_types::records::{DeathCause, GarbageRecord};
 
-use super::{JobError, Pass, Shared, now};
+use super::{JobError, Pass, Shared};
 use crate::replicas::Capacity;
 
 const ROW: &str = "backup-outage";
@@ -130,7 +130,7 @@ impl Shared {
             *batch = exempt;
             return Ok(());
         }
-        outage.charged_ms = now().0;
+        outage.charged_ms = self.metadata.agreed_now().0;
         let from = queries::job(&view, ROW)?.cursor;
         let to = outage.encode_to_vec().into();
         let command = Command::ControlJob(ControlJob {
@@ -147,7 +147,8 @@ impl Shared {
     /// If a deletion has ended the outage, the backend is full, whatever its quota says. Its other garbage then goes too.
     pub(super) fn end_backup_outage(&self, backend: BackendId, next: u64) -> Result<(), Fault> {
         let outage = BackupOutage::last(&self.metadata.local())?;
-        if outage.next < next && now().0.abs_diff(outage.charged_ms) < PROMPT_MS {
+        let now = self.metadata.agreed_now();
+        if outage.next < next && now.0.abs_diff(outage.charged_ms) < PROMPT_MS {
             self.backends.capacity.rcu(|capacity| {
                 let mut capacity = Capacity::clone(capacity);
                 capacity.put_under_pressure(backend);
