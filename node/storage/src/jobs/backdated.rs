@@ -1,5 +1,5 @@
 //! Lets the collector look past young garbage. Garbage from history dates from the version's removal, so it can be due
-//! long before the rows ahead of it.
+//! long before the rows ahead of it. So can garbage behind rows that a backup outage must keep.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ pub(super) struct FullScans(Mutex<BTreeMap<BackendId, Instant>>);
 impl Shared {
     /// Whether this pass reads all garbage of the backend. Such passes are at least a millisecond per row apart.
     pub(super) fn begin_full_scan(&self, backend: BackendId) -> Result<bool, Fault> {
-        if !self.has_used_history()? {
+        if !self.has_used_history()? && !self.refusing_backups().contains(&backend) {
             return Ok(false);
         }
         let rows = queries::backend_counters(&self.metadata.local(), backend)?.garbage;
@@ -52,6 +52,7 @@ impl Shared {
             .as_ref()
             // While clients need space, the collector writes the backup itself.
             .filter(|_| !self.shortage.is_urgent())
+            .filter(|backups| !backups.refusing_targets().contains(&backend))
             .map_or(Ok(u64::MAX), |backups| backups.next_index(&view))?;
         let page = queries::garbage(
             &view,

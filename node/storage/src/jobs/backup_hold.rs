@@ -112,11 +112,13 @@ fn writes_need(policy: &StoragePolicy, backend: &BackendName, with_space: &[Back
 }
 
 impl Shared {
-    /// Leaves in `batch` only what may be deleted.
+    /// Leaves in `batch` only what may be deleted. A flush clears `may_flush`, so that a scan does not retry a failing
+    /// backup for every page.
     pub(super) async fn spare_for_backups(
         &self,
         backend: BackendId,
         batch: &mut Vec<Garbage>,
+        may_flush: &mut bool,
         pass: &Pass,
     ) -> Result<(), JobError> {
         let Some((newest, _)) = batch.last() else {
@@ -125,10 +127,9 @@ impl Shared {
         let mut urgency = self.urgency(backend)?;
         if let Some(backups) = &self.backups {
             let was_refusing = backups.refusing_targets().contains(&backend);
-            if was_refusing {
+            let is_awaited = urgency.is_some() && backups.next_index(&self.metadata.local())? <= newest.died;
+            if (was_refusing || is_awaited) && std::mem::take(may_flush) {
                 backups.flush().await;
-            } else if urgency.is_some() {
-                self.back_up_through(newest.died).await?;
             }
             let next = backups.next_index(&self.metadata.local())?;
             if backups.refusing_targets().contains(&backend) {

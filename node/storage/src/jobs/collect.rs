@@ -211,8 +211,11 @@ impl Shared {
         if after.is_some() {
             pass.hold(super::HELD_AFTER_RECOVERY, 0);
         }
+        let mut may_flush = true;
         while !*stopped.borrow() && self.may_run(JobId::Collect) {
-            let mut next = self.collect_batch(attached, after.clone(), &pass).await;
+            let mut next = self
+                .collect_batch(attached, after.clone(), &mut may_flush, &pass)
+                .await;
             if is_full_scan && matches!(next, Ok(None)) {
                 tokio::task::yield_now().await;
                 next = self
@@ -233,6 +236,7 @@ impl Shared {
         &self,
         attached: &AttachedBackend,
         after: Option<GarbageKey>,
+        may_flush: &mut bool,
         pass: &Pass,
     ) -> Result<Option<GarbageKey>, JobError> {
         let sightings = self.sightings();
@@ -252,9 +256,10 @@ impl Shared {
         if batch.is_empty() {
             return Ok(next);
         }
-        self.spare_for_backups(attached.id, &mut batch, pass).await?;
+        self.spare_for_backups(attached.id, &mut batch, may_flush, pass)
+            .await?;
         if batch.is_empty() {
-            // Later rows are younger, except for backdated ones, which a full scan finds.
+            // Later rows are younger. A full scan finds those that may go nevertheless.
             return Ok(None);
         }
         let next = if self.refusing_backups().contains(&attached.id) {
@@ -281,6 +286,7 @@ impl Shared {
         drop(view);
         raft::failpoint::reach(&["cp_p8", "cp_d3", "cp_b2", "cp_g2"]).await;
         let gone = delete_attempts(attached, targets, pass).await?;
+        *may_flush = true;
         let mut rows = Vec::with_capacity(batch.len());
         for ((key, record), _) in batch.iter().zip(gone).filter(|(_, is_gone)| *is_gone) {
             rows.push(row(key));

@@ -8,9 +8,13 @@ use futures_util::future::BoxFuture;
 use node_backend::Operation;
 use node_backend::meter::{Meter, Purpose, cost};
 use node_common::{Budget, BudgetSettings};
+use prost::Message;
 use raft::View;
 use raft_machine::Fault;
 use raft_types::BackendId;
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::Command;
+use raft_types::limits::CONFIRM_ROWS;
 use raft_types::records::{Counts, Limit, Resource};
 
 use crate::jobs::{Allowance, BackupOutage, Backups};
@@ -75,6 +79,37 @@ async fn only_a_refused_backup_lets_garbage_go_first() {
     assert_eq!(outage.bytes / 600_000, 2);
     assert_eq!(BackupOutage::read(&world.metadata.local(), 2).unwrap().bytes, 0);
     world.jobs.shared.backups = None;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_outage_looks_past_a_page_of_oversized_garbage() {
+    let mut world = World::with(Options::default()).await;
+    for size in std::iter::repeat_n(40_000, CONFIRM_ROWS).chain([20_000]) {
+        world.put("k", &bytes(1, size)).await.unwrap();
+    }
+    world.delete("k").await.unwrap();
+    assert_eq!(world.attempts_on(0).len(), CONFIRM_ROWS + 1);
+    let mut outage = BackupOutage::read(&world.metadata.local(), 1).unwrap();
+    outage.bytes = BackupOutage::LIMIT - 30_000;
+    let charge = Command::ControlJob(ControlJob {
+        job: "backup-outage".to_owned(),
+        change: JobChange::MoveCursor(MoveCursor {
+            from: Vec::<u8>::new().into(),
+            to: outage.encode_to_vec().into(),
+        }),
+    });
+    world.metadata.execute(charge).await.unwrap();
+
+    // A flush for each page would succeed on the second one.
+    world.jobs.shared.backups = Some(Arc::new(Failing {
+        failures: AtomicI32::new(1),
+        refusing: Some(world.backends[0].id),
+    }));
+    world.jobs.collect().await;
+    assert_eq!(world.attempts_on(0).len(), CONFIRM_ROWS);
+    world.jobs.shared.backups = None;
+    world.jobs.collect().await;
     world.finish().await;
 }
 
