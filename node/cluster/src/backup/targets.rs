@@ -183,7 +183,11 @@ impl Shipper {
     /// Writes a file of the newest backup.
     pub(super) async fn put(&self, name: Name, bytes: Bytes, position: &mut Position) -> Result<(), Error> {
         let targets = self.targets()?;
-        let count = targets.len();
+        // A target whose size limit excludes the file is not full, but cannot stand in for a full one either.
+        let count = targets
+            .iter()
+            .filter(|target| self.backends.accepts_size(target.id, bytes.len() as u64))
+            .count();
         // An unreachable backend may have room when it returns.
         let is_all_reachable = self.candidates()?.iter().all(|id| self.backends.is_usable(*id));
         let Written { stored, shortfalls } = self.put_copies(targets, name, bytes).await;

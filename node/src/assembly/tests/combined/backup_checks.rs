@@ -245,8 +245,8 @@ fn set_reserve(world: &mut World, reserve: &str) {
     world.start();
 }
 
-#[test]
-fn full_targets_give_up_older_backups_and_then_garbage() {
+/// Has several snapshots, and garbage that waits for a large log file.
+fn with_unrecorded_garbage() -> World {
     let mut world = with_log();
     let bucket = world.any_bucket().unwrap();
     world.change(&format!("PUT /{bucket}/gone"), &[], &vec![7; 100_000]);
@@ -254,8 +254,6 @@ fn full_targets_give_up_older_backups_and_then_garbage() {
         world.admin("jobs run backup");
         world.settle();
     }
-    let snapshots = files(&world, "disk2", "last");
-    corrupt(snapshots.last().unwrap());
     // A full disk still takes small log files.
     let padding = "x".repeat(1_800);
     for _ in 0..40 {
@@ -268,6 +266,19 @@ fn full_targets_give_up_older_backups_and_then_garbage() {
     for key in ["padded", "gone"] {
         world.change(&format!("DELETE /{bucket}/{key}"), &[], b"");
     }
+    world
+}
+
+fn is_incomplete(world: &World) -> bool {
+    let view = world.node().view();
+    let next = Position::read(&view).unwrap().next;
+    BackupOutage::read(&view, next).unwrap().is_backup_incomplete
+}
+#[test]
+fn full_targets_give_up_older_backups_and_then_garbage() {
+    let mut world = with_unrecorded_garbage();
+    let snapshots = files(&world, "disk2", "last");
+    corrupt(snapshots.last().unwrap());
     set_reserve(&mut world, "1000000GiB");
     for _ in &snapshots {
         world.node().try_back_up().unwrap_err();
@@ -275,11 +286,6 @@ fn full_targets_give_up_older_backups_and_then_garbage() {
     assert_eq!(files(&world, "disk1", "last").len(), 1);
     assert_eq!(files(&world, "disk2", "last"), &snapshots[snapshots.len() - 2..]);
 
-    let is_incomplete = |world: &World| {
-        let view = world.node().view();
-        let next = Position::read(&view).unwrap().next;
-        BackupOutage::read(&view, next).unwrap().is_backup_incomplete
-    };
     for job in ["report", "release", "collect"].repeat(2) {
         world.node().run_job(job);
     }
@@ -290,4 +296,18 @@ fn full_targets_give_up_older_backups_and_then_garbage() {
     assert!(!is_incomplete(&world));
     world.offline("restore --dry-run").unwrap();
     world.check();
+}
+
+#[test]
+fn a_size_limit_neither_prunes_nor_keeps_another_target_full() {
+    let mut world = with_unrecorded_garbage();
+    let snapshots = files(&world, "disk1", "last");
+    world.backends()[0]["max_object_size"] = json!("32KiB");
+    set_reserve(&mut world, "1000000GiB");
+    world.node().try_back_up().unwrap_err();
+    for job in ["report", "release", "collect"].repeat(2) {
+        world.node().run_job(job);
+    }
+    assert!(is_incomplete(&world));
+    assert_eq!(files(&world, "disk1", "last"), snapshots);
 }
