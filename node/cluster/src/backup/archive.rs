@@ -180,9 +180,11 @@ pub(super) fn complete_since<V>(files: &BTreeMap<Name, V>, incarnation: u32, nex
             first = first.min(log.index);
         }
     }
-    let oldest = snapshots(files)
-        .find(|name| name.incarnation == incarnation && name.index.saturating_add(1) >= first);
-    oldest.map(|snapshot| snapshot.end)
+    // After a rewind of cluster time, the first snapshot need not have the earliest date.
+    snapshots(files)
+        .filter(|name| name.incarnation == incarnation && name.index.saturating_add(1) >= first)
+        .map(|snapshot| snapshot.end)
+        .min()
 }
 
 /// One copy of a file.

@@ -236,7 +236,26 @@ impl Shared {
         .await
     }
 
+    /// Brings the floor back after a rewind of cluster time. It goes to the present, because deletions since the rewind
+    /// have not raised it.
+    pub(super) async fn rewind_floor(&self) -> Result<(), JobError> {
+        loop {
+            let view = self.metadata.local();
+            let now = queries::clock(&view)?;
+            let mut floor = RestoreFloor::read(&view)?;
+            if floor.time_ms <= now.0 {
+                return Ok(());
+            }
+            floor.time_ms = now.0;
+            if self.compare_and_set(floor.command(&view)?).await? {
+                return Ok(());
+            }
+        }
+    }
+
     async fn raise_floor(&self, time: MillisUtc, reason: &str) -> Result<(), JobError> {
+        // Garbage keeps a future date after a rewind of cluster time.
+        let time = time.min(queries::clock(&self.metadata.local())?);
         let floor = RestoreFloor {
             time_ms: time.0,
             reason: reason.to_owned(),

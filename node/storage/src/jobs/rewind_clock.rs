@@ -45,6 +45,7 @@ impl Job for RewindClusterTime {
         let view = turn.shared.metadata.local();
         // Another rewind would hide which marks the last one has left stale.
         if let Some(cursor) = unmerged_rewind(&view)? {
+            turn.shared.rewind_floor().await?;
             return merge_buckets(turn, view, cursor).await;
         }
         let Some(rewind) = due_rewind(&turn.shared.metadata, &view)? else {

@@ -2,11 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use node_cluster::backup::position::Position;
 use node_storage::jobs::BackupOutage;
 use node_storage::replicas::BackupSizes;
-use raft_types::BackendId;
+use raft_machine::queries;
+use raft_types::commands::RewindClock;
+use raft_types::current::Command;
+use raft_types::{BackendId, MillisUtc};
 use serde_json::json;
 
 use super::audit::files_under;
@@ -310,4 +314,29 @@ fn a_size_limit_neither_prunes_nor_keeps_another_target_full() {
     }
     assert!(is_incomplete(&world));
     assert_eq!(files(&world, "disk1", "last"), snapshots);
+}
+
+#[test]
+fn times_after_a_rewind_can_be_restored() {
+    let mut world = with_log();
+    let bucket = world.any_bucket().unwrap();
+    let snapshots = files(&world, "disk1", "last").len();
+    let position = Position::read(&world.node().view()).unwrap();
+    world.clock.set_ahead(60 * DAY);
+    // Any log entry takes cluster time along.
+    world.node().set_backup_position(&position);
+    world.clock.set_ahead(Duration::ZERO);
+    world.advance(Duration::from_mins(10));
+    let from = queries::clock(&world.node().view()).unwrap();
+    let to = MillisUtc(world.now());
+    world
+        .node()
+        .commit(Command::RewindClock(RewindClock { from, to }));
+    world.settle();
+    world.write_key(&bucket, "d");
+    world.settle();
+    assert_eq!(files(&world, "disk1", "last").len(), snapshots + 1);
+    let until = super::recoveries::until(&world.moment());
+    let report = world.offline(&format!("restore --dry-run {until}")).unwrap();
+    assert!(report.contains("4 restorable"), "{report}");
 }

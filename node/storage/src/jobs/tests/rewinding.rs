@@ -11,6 +11,7 @@ use raft_types::history::{HistoryChange, Window};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::jobs::RestoreFloor;
 use crate::jobs::rewind_clock::RewindClusterTime;
 use crate::jobs::runner::{Job, Turn};
 use crate::testing::{World, bytes};
@@ -49,6 +50,12 @@ async fn cluster_time_returns_once_the_expiry_clock_allows_it() {
     world.clock.set_offset(0);
 
     let future = right.plus_millis(86_400_000);
+    let floor = RestoreFloor {
+        time_ms: future.0,
+        reason: String::new(),
+    };
+    let command = floor.command(&world.metadata.local()).unwrap();
+    world.metadata.execute(command).await.unwrap();
     assert!(step(&world, Some(5)).await > future, "no expiry clock");
     store_expiry_clock(&world, future).await;
     assert!(step(&world, Some(5)).await > future, "the expiry clock is ahead");
@@ -61,4 +68,6 @@ async fn cluster_time_returns_once_the_expiry_clock_allows_it() {
     let record = history::record(&world.metadata.local(), bucket).unwrap();
     assert!(record.complete_from < future);
     assert!(record.newest_mark.unwrap() < future);
+    let floor = RestoreFloor::read(&world.metadata.local()).unwrap();
+    assert!((right.0..future.0).contains(&floor.time_ms));
 }
