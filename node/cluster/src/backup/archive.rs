@@ -293,6 +293,7 @@ mod tests {
         );
         assert_eq!(since(&format!("{snapshots} 2-11-29.0.log")), None);
         assert_eq!(since("2-30-300.0.last"), Some(300));
+        assert_eq!(since("2-20-900.0.last 2-21-30.0.log 2-30-300.0.last"), Some(300));
         assert_eq!(since("2-30-300.1.last"), None);
     }
 }

@@ -305,15 +305,21 @@ fn full_targets_give_up_older_backups_and_then_garbage() {
 #[test]
 fn a_size_limit_neither_prunes_nor_keeps_another_target_full() {
     let mut world = with_unrecorded_garbage();
-    let snapshots = files(&world, "disk1", "last");
-    world.backends()[0]["max_object_size"] = json!("32KiB");
+    // The limit goes on the backend that lacks the deleted object.
+    let is_on_first = files_under(&world.path("disk1")).iter().any(|file| {
+        !file.to_string_lossy().contains("backups/") && file.metadata().unwrap().len() >= 100_000
+    });
+    let limited = usize::from(is_on_first);
+    let name = ["disk1", "disk2"][limited];
+    let snapshots = files(&world, name, "last");
+    world.backends()[limited]["max_object_size"] = json!("32KiB");
     set_reserve(&mut world, "1000000GiB");
     world.node().try_back_up().unwrap_err();
     for job in ["report", "release", "collect"].repeat(2) {
         world.node().run_job(job);
     }
     assert!(is_incomplete(&world));
-    assert_eq!(files(&world, "disk1", "last"), snapshots);
+    assert_eq!(files(&world, name, "last"), snapshots);
 }
 
 #[test]
