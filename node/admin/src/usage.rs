@@ -36,9 +36,10 @@ impl Usage for Administrator {
         let month = parse_month(request.into_inner().month)?;
         service.report_own_usage().await;
         let policy = service.backends.policy();
+        let now = service.metadata.agreed_now().0;
         let backends = service.query(move |tables| {
             require(tables, Feature::Budgets)?;
-            backends(tables, &policy, month)
+            backends(tables, &policy, month, now)
         });
         Ok(Response::new(GetBackendUsageResponse {
             backends: backends.await?,
@@ -73,7 +74,8 @@ impl Usage for Administrator {
     ) -> Result<Response<ListClientUsageResponse>, Status> {
         let service = self.service()?;
         let ListClientUsageRequest { month, by, after } = request.into_inner();
-        let month = parse_month(month)?.unwrap_or_else(|| Billing::default().month_at(SystemClock.now().0));
+        let now = service.metadata.agreed_now().0;
+        let month = parse_month(month)?.unwrap_or_else(|| Billing::default().month_at(now));
         let subject = match by.as_str() {
             "bucket" => Subject::Bucket,
             "user" => Subject::User,
@@ -106,13 +108,14 @@ impl AdminService {
 }
 
 /// The budgets that clients can no longer use.
-pub(crate) fn problems(tables: &impl ReadTables, policy: &StoragePolicy) -> Result<Vec<Problem>, Error> {
+pub(crate) fn problems(
+    tables: &impl ReadTables,
+    policy: &StoragePolicy,
+    now: u64,
+) -> Result<Vec<Problem>, Error> {
     let mut found = Vec::new();
-    for backend in backends(tables, policy, None)? {
-        let days = backend
-            .end_ms
-            .saturating_sub(SystemClock.now().0)
-            .div_ceil(24 * 3_600_000);
+    for backend in backends(tables, policy, None, now)? {
+        let days = backend.end_ms.saturating_sub(now).div_ceil(24 * 3_600_000);
         found.extend(backend.budgets.iter().filter(|budget| budget.spent).map(|budget| Problem {
             node: None,
             what: format!(
@@ -128,8 +131,9 @@ pub(crate) fn problems(tables: &impl ReadTables, policy: &StoragePolicy) -> Resu
 pub(crate) fn forecasts(
     tables: &impl ReadTables,
     policy: &StoragePolicy,
+    now: u64,
 ) -> Result<Vec<BudgetForecast>, Error> {
-    Ok(backends(tables, policy, None)?
+    Ok(backends(tables, policy, None, now)?
         .iter()
         .flat_map(running_out)
         .collect())
@@ -152,8 +156,8 @@ fn backends(
     tables: &impl ReadTables,
     policy: &StoragePolicy,
     month: Option<u32>,
+    now: u64,
 ) -> Result<Vec<BackendUsage>, Error> {
-    let now = SystemClock.now().0;
     let unlisted = BudgetSettings::default();
     let mut all = Vec::new();
     for (id, row) in queries::backends(tables).map_err(fault)? {

@@ -83,9 +83,8 @@ impl AdminService {
         status.problems.extend(crate::jobs::problems(&view)?);
         status.problems.extend(self.hold_problem(&view)?);
         status.problems.extend(crate::rebuild::problem(&view)?);
-        status
-            .problems
-            .extend(crate::usage::problems(&view, &self.backends.policy())?);
+        let budgets = crate::usage::problems(&view, &self.backends.policy(), self.metadata.agreed_now().0)?;
+        status.problems.extend(budgets);
         status
             .problems
             .extend(crate::placement::problems(&facts.backends));

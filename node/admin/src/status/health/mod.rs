@@ -56,7 +56,8 @@ impl<'a> Findings<'a> {
             .unwrap_or(policy.replication.factor);
         findings.history().map_err(fault)?;
         findings.key_destructions().map_err(fault)?;
-        findings.health.budget_forecasts = crate::usage::forecasts(view, &policy)?;
+        findings.health.budget_forecasts =
+            crate::usage::forecasts(view, &policy, service.metadata.agreed_now().0)?;
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
             findings.redundancy(census).map_err(fault)?;
