@@ -201,11 +201,11 @@ impl AdminService {
             self.check_spread(backend)?;
             self.check_buckets(backend)?;
             self.check_classes(backend)?;
-            let has_classes = !self.backends.policy().classes.defined.is_empty();
-            if has_classes {
-                self.check_class_capacity(backend).await?;
-            } else {
+            let policy = self.backends.policy();
+            if policy.classes.defined.is_empty() && policy.size_limits.is_empty() {
                 self.check_capacity(backend)?;
+            } else {
+                self.check_capacity_per_blob(backend).await?;
             }
         }
         self.begin_drain(backend, goal, self.backends.policy().replication.factor)
@@ -324,8 +324,9 @@ impl AdminService {
         )))
     }
 
-    /// Like [`check_capacity`](Self::check_capacity), but each blob can only move within its storage class.
-    async fn check_class_capacity(&self, backend: &Named) -> Result<(), Error> {
+    /// Like [`check_capacity`](Self::check_capacity), but each blob can only move within its storage class, and to
+    /// backends that accept its size.
+    async fn check_capacity_per_blob(&self, backend: &Named) -> Result<(), Error> {
         let id = backend.id;
         let backends = Arc::clone(&self.backends);
         let query = self.query(move |view| shortfall(view, &backends, id).map_err(fault));
@@ -334,7 +335,7 @@ impl AdminService {
         };
         Err(backend.refuse(&format!(
             "cannot be drained: {needed} bytes must move, but the quotas and disks of the backends that can take them \
-             allow only {free}; raise a quota or add a backend to their storage class"
+             allow only {free}; raise a quota or a max_object_size, or add a backend to their storage class"
         )))
     }
 

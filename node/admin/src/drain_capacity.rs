@@ -48,7 +48,7 @@ pub(crate) fn shortfall(
             return Ok(demand.shortfall(candidates, 1.0));
         }
         for (blob, record) in page {
-            demand.add_blob(&goals.of(&record).policy.backends, &record);
+            demand.add_blob(backends, &goals.of(&record).policy.backends, &record);
             after = Some(blob);
         }
     }
@@ -67,7 +67,7 @@ struct Demand {
 }
 
 impl Demand {
-    fn add_blob(&mut self, candidates: &[Candidate], record: &BlobRecord) {
+    fn add_blob(&mut self, backends: &Backends, candidates: &[Candidate], record: &BlobRecord) {
         let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
             return;
         };
@@ -82,12 +82,21 @@ impl Demand {
         }
         for (coding, replicas) in forms {
             let holders: BackendSet = replicas.iter().map(|replica| replica.backend).collect();
-            self.add(candidates, &holders, coding, replicas[0].stored(content));
+            let length = replicas[0].stored(content);
+            let accepts_size = |target| backends.accepts_size(target, length);
+            self.add(candidates, &holders, coding, length, accepts_size);
         }
     }
 
     /// Adds a blob's whole replicas, or its shards of one coding. Each has `length` bytes.
-    fn add(&mut self, candidates: &[Candidate], holders: &BackendSet, coding: Option<Coding>, length: u64) {
+    fn add(
+        &mut self,
+        candidates: &[Candidate],
+        holders: &BackendSet,
+        coding: Option<Coding>,
+        length: u64,
+        accepts_size: impl Fn(BackendId) -> bool,
+    ) {
         let moving = holders.intersection(&self.leaving).count();
         if moving == 0 {
             return;
@@ -105,11 +114,14 @@ impl Demand {
                 .count();
             if coding.is_none_or(|coding| in_domain < usize::from(coding.parity)) {
                 targets.insert(target.backend);
-                *self.ceilings.entry(target.backend).or_default() += length;
             }
         }
         // A replica without any target is surplus: the caller has checked the number of backends.
         let bytes = length * moving.min(targets.len()) as u64;
+        targets.retain(|target| accepts_size(*target));
+        for target in &targets {
+            *self.ceilings.entry(*target).or_default() += length;
+        }
         *self.by_targets.entry(targets).or_default() += bytes;
     }
 
@@ -158,7 +170,13 @@ mod tests {
         let mut demand = Demand::default();
         demand.leaving.insert(BackendId(0));
         let holders = BackendSet::from([0, 1, 2].map(BackendId));
-        demand.add(&candidates, &holders, Some(Coding { data: 2, parity: 1 }), 100);
+        demand.add(
+            &candidates,
+            &holders,
+            Some(Coding { data: 2, parity: 1 }),
+            100,
+            |_| true,
+        );
         assert_eq!(demand.shortfall(&candidates, 1.0), None);
         assert_eq!(
             demand.shortfall(&candidates, 2.0),

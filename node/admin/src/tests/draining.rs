@@ -173,6 +173,21 @@ async fn a_drain_for_which_the_quotas_have_no_room_is_refused() {
 }
 
 #[tokio::test]
+async fn drain_needs_a_backend_that_accepts_each_size() {
+    let world = world().await;
+    let limit = |bytes: u64| {
+        world.change_policy(|policy| {
+            policy.size_limits.insert("memory-2".parse().unwrap(), bytes);
+        });
+    };
+    limit(50);
+    assert_refused(&world, BackendAction::Drain, "max_object_size").await;
+    limit(100_000);
+    change(&world, BackendAction::Drain).await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn c7_a_removal_waits_for_an_upload_that_began_before_the_drain() {
     let world = world().await;
     empty(&world).await;
