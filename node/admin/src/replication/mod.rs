@@ -12,6 +12,7 @@ use api_admin::proto::{
 };
 use futures_util::FutureExt;
 use node_common::audit;
+use node_storage::replication::wake_command;
 use raft_machine::{queries, replication};
 use raft_types::current::Command;
 use raft_types::records::TransferPhase;
@@ -52,6 +53,9 @@ impl Replication for Administrator {
         let service = self.service()?;
         let request = request.into_inner();
         let (id, _) = find(service, &request.bucket).await?;
+        if request.after.is_none() {
+            wake(service, id).await;
+        }
         let comparison = inspect::verify(service, id, request.after).boxed().await?;
         Ok(Response::new(comparison))
     }
@@ -89,6 +93,8 @@ impl Replication for Administrator {
         let user = site.user.ok_or_else(unpaired)?;
         demote(service, id, user).await?;
         record(&admin, bucket, "demote");
+        // A repeated demotion changes no role.
+        wake(service, id).await;
         self.get_replication(request).await
     }
 
@@ -120,6 +126,12 @@ fn unpaired() -> Error {
 async fn change(service: &AdminService, id: BucketId, change: ReplicationChange) -> Result<(), Error> {
     let command = Command::replication(id, change);
     service.change_bucket(command).boxed().await.map(drop)
+}
+
+/// Ends the bucket's backoff, because an operator waits for its backlog.
+async fn wake(service: &AdminService, id: BucketId) {
+    // If this fails, the operator sees the backlog and how to retry it.
+    let _ = service.metadata.execute(wake_command(id)).boxed().await;
 }
 
 async fn demote(service: &AdminService, id: BucketId, user: PrincipalName) -> Result<(), Error> {

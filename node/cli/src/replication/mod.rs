@@ -127,6 +127,12 @@ impl Operator {
     async fn verify(&mut self, request: ReplicationRequest, repair: bool) -> Result<(), AdminError> {
         if repair {
             self.client.repair_replication(request.clone()).await?;
+        } else {
+            let detail = retried(async || self.client.get_replication(request.clone()).await).await?;
+            if !summary(&detail).problems.is_empty() {
+                // The first page of a comparison ends the bucket's backoff, which the wait below could not outlast.
+                self.client.verify_replication(request.clone()).await?;
+            }
         }
         // A busy bucket always has a backlog, so wait only for what is queued now or by a running comparison.
         let began = Instant::now();

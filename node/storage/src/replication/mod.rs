@@ -12,6 +12,7 @@ mod plain;
 mod send;
 mod status;
 mod verify;
+mod wake;
 
 pub use error::Error;
 pub(crate) use error::Scope;
@@ -20,3 +21,5 @@ pub(crate) use plain::BEHIND;
 pub(crate) use send::{Slots, is_retried};
 pub use status::{Status, status};
 pub use verify::{Difference, Verification};
+pub use wake::wake_command;
+pub(crate) use wake::wake_count;

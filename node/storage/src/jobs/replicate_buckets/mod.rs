@@ -24,6 +24,7 @@ use worker::{State, TargetSlots, Worker};
 const JOB: JobId = JobId::ReplicateBuckets;
 /// The subject of this job's problem in `admin status`.
 const SUBJECT: &str = "bucket replication";
+const REMEDY: &str = "to retry now, run `holdfast admin jobs run replicate-buckets`";
 
 #[derive(Default)]
 pub(super) struct ReplicateBuckets {
@@ -88,9 +89,13 @@ impl Job for ReplicateBuckets {
             if let Some(reason) =
                 blocked.or_else(|| (failed > 0).then(|| format!("failed versions: {failed}")))
             {
-                pass.hold(format_args!("bucket {name}: {reason}"), status.site.pending);
-                first_problem
-                    .get_or_insert_with(|| format!("bucket {name} is not fully replicated: {reason}"));
+                pass.hold(
+                    format_args!("bucket {name}: {reason}; {REMEDY}"),
+                    status.site.pending,
+                );
+                first_problem.get_or_insert_with(|| {
+                    format!("bucket {name} is not fully replicated: {reason}; {REMEDY}")
+                });
             }
         }
         shared.local_status.set_lasting_problem(SUBJECT, first_problem);

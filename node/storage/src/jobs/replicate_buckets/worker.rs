@@ -24,7 +24,7 @@ use super::queue::{Queue, Task};
 use crate::jobs::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread, next_delay};
 use crate::jobs::{Shared, next_tick};
 use crate::replicas::{Backends, StoragePolicy};
-use crate::replication::{Error, Link, Scope, Slots};
+use crate::replication::{Error, Link, Scope, Slots, wake_count};
 
 /// Keys in flight, and how many of them may upload large objects. A target allows four times as many.
 const LANES: usize = 32;
@@ -82,9 +82,10 @@ pub(super) struct Worker {
     refusals: u32,
     /// When a long upload stops being the only one.
     widen_at: Instant,
-    /// A change of these ends the backoff: the cluster settings, and the bucket's round and role.
+    /// A change of these ends the backoff: the cluster settings, and the bucket's round, role and wake count.
     policy: Arc<StoragePolicy>,
     setup: Option<(u64, Option<Role>)>,
+    wakes: u64,
     resume_at: Instant,
     check_at: Instant,
     record_at: Instant,
@@ -118,6 +119,7 @@ impl Worker {
             widen_at: now,
             policy: shared.backends.policy(),
             setup: None,
+            wakes: 0,
             resume_at: now,
             check_at: now,
             record_at: now,
@@ -132,10 +134,7 @@ impl Worker {
             match Box::pin(self.turn()).await {
                 Ok(true) if self.running.is_empty() => continue,
                 Ok(_) => {}
-                Err(error) => {
-                    self.refusals = 0;
-                    self.back_off(&error);
-                }
+                Err(error) => self.fail_turn(&error),
             }
             let is_settled = self.running.is_empty() && self.unrecorded.is_empty();
             self.state.send_modify(|state| state.is_settled = is_settled);
@@ -191,7 +190,9 @@ impl Worker {
 
     /// Ends the backoff on request, or after a change that may have removed its cause.
     fn follow_operator(&mut self) -> Result<(), Error> {
-        let site = replication::site(&self.shared.metadata.local(), self.bucket)?;
+        let view = self.shared.metadata.local();
+        let wakes = wake_count(&view, self.bucket)?;
+        let site = replication::site(&view, self.bucket)?;
         let setup = site.map(|site| (site.round, site.role));
         let policy = self.shared.backends.policy();
         let is_requested = self
@@ -200,7 +201,8 @@ impl Worker {
         if is_requested {
             self.queue.request_retry();
         }
-        if is_requested || setup != self.setup || !Arc::ptr_eq(&policy, &self.policy) {
+        if is_requested || wakes != self.wakes || setup != self.setup || !Arc::ptr_eq(&policy, &self.policy) {
+            self.wakes = wakes;
             self.setup = setup;
             self.policy = policy;
             self.end_backoff();
@@ -307,6 +309,15 @@ impl Worker {
         }
         self.unrecorded
             .push((task, Done::without_sending(Progress::Failed(reason))));
+    }
+
+    fn fail_turn(&mut self, error: &Error) {
+        self.refusals = 0;
+        // A promotion at the other site waits for this one and cannot wake it. Checking a peer spends no budget.
+        if matches!(self.setup, Some((_, Some(Role::Standby)))) {
+            self.delay = self.delay.min(self.tick * CHECK_TICKS);
+        }
+        self.back_off(error);
     }
 
     fn count_refusal(&mut self, error: &Error) {
@@ -452,4 +463,55 @@ async fn send(
         seen: item.tracked.revisions,
         added: item.tracked.remote.is_none().then_some(item.size()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::retry_limits::LONGEST_DELAY;
+    use crate::replication::wake_command;
+    use crate::testing::World;
+
+    fn worker(world: &World) -> Worker {
+        let state = watch::Sender::new(State::default());
+        Worker::new(&world.jobs.shared, BucketId(1), "bucket", &Arc::default(), state)
+    }
+
+    #[tokio::test]
+    async fn refusals_back_off_until_the_bucket_is_woken() {
+        let world = Box::pin(World::new()).await;
+        let mut worker = worker(&world);
+        worker.tick = Duration::from_secs(60);
+        let error = Error::new(Scope::Unknown, "denied");
+        for ticks in [2, 4, 8] {
+            worker.resume_at = raft_time::monotonic();
+            for _ in 0..REFUSALS_PER_BACKOFF {
+                assert!(worker.resume_at <= raft_time::monotonic());
+                worker.count_refusal(&error);
+            }
+            worker.recover();
+            assert_eq!(worker.delay, worker.tick * ticks);
+        }
+        for bucket in [BucketId(2), worker.bucket] {
+            assert!(worker.resume_at > raft_time::monotonic());
+            world.metadata.execute(wake_command(bucket)).await.unwrap();
+            worker.follow_operator().unwrap();
+        }
+        assert!(worker.resume_at <= raft_time::monotonic());
+        drop(worker);
+        world.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn demoted_bucket_keeps_checking_its_peer() {
+        let world = Box::pin(World::new()).await;
+        for role in [Role::Primary, Role::Standby] {
+            let mut worker = worker(&world);
+            worker.setup = Some((0, Some(role)));
+            worker.delay = LONGEST_DELAY;
+            worker.fail_turn(&Error::new(Scope::Bucket, "unreachable"));
+            assert_eq!(worker.delay < Duration::from_secs(15), role == Role::Standby);
+        }
+        world.shutdown().await;
+    }
 }
