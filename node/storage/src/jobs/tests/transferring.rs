@@ -35,8 +35,9 @@ fn store_name() -> BackendName {
 struct TestStore {
     directory: Directory,
     heads: AtomicUsize,
-    /// While set, PUTs are denied and counted.
-    denied_puts: Mutex<Option<usize>>,
+    /// While set, PUTs are denied and logged, each with the number that were already running.
+    denied_puts: Mutex<Option<Vec<usize>>>,
+    running_puts: AtomicUsize,
     /// The tags, lock and user metadata of every object.
     details: Mutex<Details>,
     versioning: Mutex<Option<Bytes>>,
@@ -92,9 +93,13 @@ impl PlainStore for TestStore {
 
     fn put<'a>(&'a self, key: &'a str, head: &'a Head, body: ReadBody) -> Reply<'a, ()> {
         if let Some(denied) = self.denied_puts.lock().as_mut() {
-            *denied += 1;
+            denied.push(self.running_puts.fetch_add(1, Ordering::Relaxed));
             let error = Error::new(ErrorKind::Denied, Operation::Put, &Arc::new(store_name()));
-            return Box::pin(std::future::ready(Err(error)));
+            return Box::pin(async move {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+                self.running_puts.fetch_sub(1, Ordering::Relaxed);
+                Err(error)
+            });
         }
         self.directory.put(key, head, body)
     }
@@ -151,6 +156,7 @@ impl Fixture {
             directory: Directory::new(store_name(), folder.path().to_owned()),
             heads: AtomicUsize::new(0),
             denied_puts: Mutex::default(),
+            running_puts: AtomicUsize::new(0),
             details: Mutex::default(),
             versioning: Mutex::default(),
         });
@@ -378,9 +384,9 @@ async fn export_retries_leave_the_last_quarter() {
         .await
         .unwrap();
     fixture.world.limit_egress(0, 130_000);
-    *fixture.store.denied_puts.lock() = Some(0);
+    *fixture.store.denied_puts.lock() = Some(Vec::new());
     assert_eq!(fixture.start().await.skipped, 1);
-    assert_eq!(fixture.store.denied_puts.lock().take(), Some(1));
+    assert_eq!(fixture.store.denied_puts.lock().take(), Some(vec![0]));
 
     fixture.world.limit_egress(0, 10_000_000);
     let run = JobId::Transfer.control(JobChange::Run);
@@ -389,6 +395,24 @@ async fn export_retries_leave_the_last_quarter() {
         fixture.path("k").exists().then_some(()).ok_or_else(String::new)
     })
     .await;
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn refused_export_backs_off_then_tries_single_objects() {
+    let mut fixture = Fixture::migration().await;
+    fixture.source.spec.is_export = true;
+    fixture.source.spec.follow_ms = 3_600_000;
+    let body = crate::testing::bytes(1, 10);
+    for key in 0..44 {
+        fixture.world.put(&key.to_string(), &body).await.unwrap();
+    }
+    *fixture.store.denied_puts.lock() = Some(Vec::new());
+    assert_eq!(fixture.start().await.skipped, 44);
+    let overlaps = fixture.store.denied_puts.lock().take().unwrap();
+    assert!(overlaps.len() < 2 * 44, "{overlaps:?}");
+    // The backoff begins after 32 objects, with at most seven more in flight.
+    assert!(overlaps.ends_with(&[0; 5]), "{overlaps:?}");
     fixture.finish().await;
 }
 
