@@ -28,7 +28,10 @@ pub(crate) fn problem(bucket: &str, id: u32, row: &TransferRecord, now_ms: u64) 
     let TransferRecord { spec, progress, .. } = row;
     let is_finished_migration = spec.backend.is_none() && progress.phase == TransferPhase::Done;
     let what = if !progress.waits_for.is_empty() {
-        format!("is stalled: {}", progress.waits_for)
+        format!(
+            "is stalled: {}; to retry now, run `holdfast admin jobs run transfer`",
+            progress.waits_for
+        )
     } else if progress.skipped > 0 {
         format!(
             "has skipped {} objects; see `holdfast admin transfers skipped {bucket} {id}`",
