@@ -30,6 +30,10 @@ pub(super) async fn register(
     let node_id = handle.identity().node;
     let session = open_session(&handle).await?;
     let metadata = Metadata::new(handle, session, Reads::default());
+    if let Some(save) = metadata.first_expiry_save()? {
+        // A rejection means that another node has saved the clock.
+        metadata.execute(save).await?;
+    }
     let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
     introduce(&metadata, local, &identity).await?;
     joining::admit_discovered(&metadata, local, &secret, gateway_prefix.is_some()).await?;

@@ -103,6 +103,7 @@ pub(crate) struct Shared {
     /// See [`MetadataHandle::restrict_to_gateways`].
     pub(crate) gateway_token: Mutex<Option<(TokenId, String)>>,
     pub(crate) clock: ComparedClock,
+    pub(crate) time_at_start: MillisUtc,
     pub(crate) barrier: Barrier,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) boots: Mutex<Boots>,
@@ -278,6 +279,13 @@ impl MetadataHandle {
     #[must_use]
     pub fn agreed_time(&self) -> MillisUtc {
         self.shared.clock.agreement().time
+    }
+
+    /// Cluster time as this node had stored it when it started; 0 on a new node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_at_start(&self) -> MillisUtc {
+        self.shared.time_at_start
     }
 
     /// Whether agreed time is more than an estimate. Also true on a node that is outvoted.

@@ -376,6 +376,8 @@ impl Launch {
             serving: Mutex::default(),
             gateway_token: Mutex::default(),
             clock: clock.clone(),
+            // The core has replayed the log, and nothing can be proposed or received yet.
+            time_at_start: raft_machine::queries::clock(&store.state.view()).unwrap_or_default(),
             barrier: Barrier::start(
                 RoutedReads {
                     limit: store.timing.call(),

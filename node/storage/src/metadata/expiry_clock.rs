@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_machine::{Fault, queries};
 use raft_types::MillisUtc;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::Command;
+use raft_types::current::{Command, Feature};
 
 use super::Metadata;
 use crate::bounded_clock::BoundedClock;
@@ -113,13 +113,33 @@ impl Metadata {
             .map_or(MillisUtc(0), |clocks| clocks.expiry_now())
     }
 
+    /// Cluster time before this start, whose clocks may be wrong and have stamped entries already.
+    fn time_before_start(&self) -> Option<MillisUtc> {
+        Some(self.handle.time_at_start()).filter(|time| *time >= ClockReading::EARLIEST)
+    }
+
+    /// The command by which a starting leader saves the clock in a state that has none. It cannot wait for the jobs: if
+    /// this start fails, the next one finds cluster time already moved.
+    pub fn first_expiry_save(&self) -> Result<Option<Command>, Fault> {
+        let clocks = self.read_clocks()?;
+        let is_due = clocks.stored.is_none()
+            && self.time_before_start().is_some()
+            && clocks.expiry_now() >= ClockReading::EARLIEST
+            && self.leads()
+            && queries::has_feature(&self.local(), Feature::JobControl)?;
+        Ok(is_due.then(|| clocks.set_expiry(clocks.expiry_now())))
+    }
+
     /// Reads agreed time, and advances this node's estimate of the expiry clock.
     pub fn read_clocks(&self) -> Result<ClockReading, Fault> {
         let view = self.local();
         let stored = queries::expiry_clock(&view)?;
         let base = match stored {
             Some(stored) => Base::Stored(stored),
-            None => Base::ClusterTime(queries::clock(&view)?),
+            None => Base::ClusterTime(
+                self.time_before_start()
+                    .map_or_else(|| queries::clock(&view), Ok)?,
+            ),
         };
         // Under the lock and in this order, or an outdated agreed time would discard elapsed time.
         let mut clock = self.expiry_clock.lock();

@@ -1,5 +1,6 @@
 //! When the leader saves the expiry clock.
 
+use std::io::Read;
 use std::time::Duration;
 
 use raft_machine::queries;
@@ -33,4 +34,37 @@ async fn an_idle_cluster_saves_hourly() {
         );
     }
     world.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_unsaved_clock_ignores_a_jump_across_the_start() {
+    let earlier = World::with(Options {
+        clock_behind: Duration::from_hours(60 * 24),
+        ..Options::default()
+    })
+    .await;
+    let next_day = queries::clock(&earlier.metadata.local())
+        .unwrap()
+        .plus_millis(86_400_000);
+    let mut backup = Vec::new();
+    earlier
+        .metadata
+        .copy_state()
+        .await
+        .unwrap()
+        .read_to_end(&mut backup)
+        .unwrap();
+    let options = Options {
+        bounded_expiry: true,
+        ..Options::default()
+    };
+    let world = Box::pin(earlier.next_life(&mut backup.as_slice(), 0, options)).await;
+    assert!(queries::clock(&world.metadata.local()).unwrap() > next_day);
+    assert!(world.metadata.expiry_now() < next_day);
+
+    let save = world.metadata.first_expiry_save().unwrap().unwrap();
+    world.metadata.execute(save).await.unwrap();
+    assert!(queries::expiry_clock(&world.metadata.local()).unwrap().unwrap() < next_day);
+    world.shutdown().await;
+    earlier.shutdown().await;
 }
