@@ -7,10 +7,9 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::StreamExt;
 use node_backend::plain::{self, Details, Head, NewVersion, Part, VersionedStore};
 use node_backend::{BackendKey, Class, ReadBody};
-use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::records::{ObjectRecord, Retention, RetentionMode};
-use raft_types::{BackendName, BucketId, ObjectKey, reserved};
+use raft_types::{BackendName, BucketId, MillisUtc, ObjectKey, reserved};
 
 use super::copy_source::{ReadFailure, copy_source};
 use super::errors::state_fault;
@@ -62,17 +61,15 @@ pub(crate) fn note_etag(head: &mut Head) {
     }
 }
 
-pub(crate) fn is_in_force(retention: &plain::Retention) -> bool {
-    retention.until_ms > SystemClock.now().0
+pub(crate) fn is_in_force(retention: &plain::Retention, now: MillisUtc) -> bool {
+    retention.until_ms > now.0
 }
 
-/// `None` also if it has ended, because stores refuse a date in the past.
 pub(crate) fn retention_of(retention: Option<Retention>) -> Option<plain::Retention> {
-    let retention = retention.map(|retention| plain::Retention {
+    retention.map(|retention| plain::Retention {
         is_compliance: retention.mode == RetentionMode::Compliance,
         until_ms: retention.until.0,
-    });
-    retention.filter(is_in_force)
+    })
 }
 
 pub(crate) fn details_of(object: &ObjectRecord) -> Result<Details, RewriteError> {

@@ -118,7 +118,7 @@ impl Verifier {
             self.check_bytes(&key, &pair).await?;
             pair.is_proven = true;
         }
-        check_attributes(details, &pair.copy)?;
+        check_attributes(details, &pair.copy, self.gateway.parts.metadata.expiry_now())?;
         Ok(Verdict {
             pairs: vec![pair],
             is_superseded: false,

@@ -2,12 +2,11 @@
 
 use api_s3::port::Error;
 use node_backend::plain::Version;
-use raft::{Clock, SystemClock};
 use raft_machine::queries::{self, KeyWriter};
 use raft_machine::{Fault, ReadTables};
 use raft_types::records::{BackendRecord, Piece, ReplicaState};
 use raft_types::records::{ObjectAttributes, ObjectRecord, RetentionMode, VersionEntry};
-use raft_types::{BucketId, ObjectKey};
+use raft_types::{BucketId, MillisUtc, ObjectKey};
 
 use super::external::Source;
 use super::rewrite::{RewriteError, StoredBody};
@@ -32,9 +31,11 @@ impl Source {
         key: &ObjectKey,
         source: &ObjectAttributes,
     ) -> Result<ObjectAttributes, Fault> {
-        let lost = queries::current(&self.gateway.parts.metadata.local(), self.bucket, key)?;
+        let view = self.gateway.parts.metadata.local();
+        let lost = queries::current(&view, self.bucket, key)?;
         let held = lost.and_then(|object| object.attributes().cloned());
-        Ok(inherit(held.unwrap_or_default(), source))
+        let now = queries::lock_clock(&view)?.unwrap_or_default();
+        Ok(inherit(held.unwrap_or_default(), source, now))
     }
 
     /// Fails if the copy of one of the store's `versions` is lost.
@@ -62,8 +63,8 @@ impl Source {
 
 /// Keeps the lost copy's tags and lock, which the source can only tighten. The ACL is left out, because the commit
 /// would not notice that a client has just revoked it.
-fn inherit(lost: ObjectAttributes, source: &ObjectAttributes) -> ObjectAttributes {
-    let held = lost.retention.filter(|held| held.until > SystemClock.now());
+fn inherit(lost: ObjectAttributes, source: &ObjectAttributes, now: MillisUtc) -> ObjectAttributes {
+    let held = lost.retention.filter(|held| held.until > now);
     let stricter = source.retention.filter(|new| {
         held.is_none_or(|held| {
             new.until >= held.until && (new.mode == held.mode || new.mode == RetentionMode::Compliance)
@@ -135,14 +136,13 @@ pub(super) fn has_lost_piece<'a>(
 
 #[cfg(test)]
 mod tests {
-    use raft_types::MillisUtc;
     use raft_types::records::Retention;
     use raft_types::records::RetentionMode::{Compliance, Governance};
 
     use super::*;
 
     fn locked(mode: RetentionMode, end: u64) -> ObjectAttributes {
-        let until = MillisUtc((1 << 50) + end);
+        let until = MillisUtc(end);
         ObjectAttributes {
             retention: Some(Retention { mode, until }),
             legal_hold: true,
@@ -157,9 +157,9 @@ mod tests {
             (locked(Governance, 2), locked(Compliance, 1)),
             (locked(Compliance, 1), locked(Governance, 2)),
         ] {
-            assert_eq!(inherit(lost.clone(), &source), lost);
+            assert_eq!(inherit(lost.clone(), &source, MillisUtc(0)), lost);
         }
         let stricter = locked(Compliance, 2);
-        assert_eq!(inherit(locked(Governance, 1), &stricter), stricter);
+        assert_eq!(inherit(locked(Governance, 1), &stricter, MillisUtc(0)), stricter);
     }
 }

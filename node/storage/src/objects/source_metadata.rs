@@ -3,12 +3,12 @@
 //! A tag or lock that only the copy has may be a client's, so it is never removed.
 
 use node_backend::plain::{Details, Head, Version};
-use raft_types::ObjectKey;
 use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Command, Outcome};
 use raft_types::keys::TransferKey;
 use raft_types::records::{ObjectAttributes, ObjectRecord, Retention, RetentionMode};
 use raft_types::reserved::is_portable;
+use raft_types::{MillisUtc, ObjectKey};
 
 use super::errors::execute_failed;
 use super::external::{Source, found_original};
@@ -51,7 +51,7 @@ impl Source {
         let mut result = Ok(());
         for pair in verdict.pairs {
             let details = store.describe(&store_key, pair.source.id.as_deref()).await?;
-            let wanted = attributes_of(&details);
+            let wanted = attributes_of(&details, self.gateway.parts.metadata.expiry_now());
             let held = pair.copy.attributes().cloned().unwrap_or_default();
             for change in missing(&wanted, &held) {
                 let command = Command::ChangeObject(Box::new(ChangeObject {
@@ -90,8 +90,12 @@ pub(super) fn check_headers(key: &ObjectKey, source: &Head, copy: &ObjectRecord)
 }
 
 /// The copy may have a stricter retention, such as the bucket's default.
-pub(super) fn check_attributes(source: &Details, copy: &ObjectRecord) -> Result<(), RewriteError> {
-    let wanted = attributes_of(source);
+pub(super) fn check_attributes(
+    source: &Details,
+    copy: &ObjectRecord,
+    now: MillisUtc,
+) -> Result<(), RewriteError> {
+    let wanted = attributes_of(source, now);
     let held = copy.attributes().cloned().unwrap_or_default();
     if !missing(&wanted, &held).is_empty() {
         return Err(Impossible(OUTDATED));

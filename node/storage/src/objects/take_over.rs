@@ -1,7 +1,6 @@
 //! Repeats the writes and deletions of a store in a bucket, except on keys that a client has written or deleted.
 
 use node_backend::plain::{Details, Head, Opened};
-use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
@@ -135,7 +134,7 @@ impl Source {
         marker: Option<(&str, MillisUtc)>,
     ) -> Result<TakenOver, RewriteError> {
         let (id, modified) = marker.unzip();
-        let modified = modified.unwrap_or_else(|| SystemClock.now());
+        let modified = modified.unwrap_or_else(|| self.gateway.parts.metadata.agreed_now());
         let state = self.key_state(key, id)?;
         if !state.may_write {
             return Ok(TakenOver::Superseded);
@@ -196,7 +195,7 @@ impl Source {
         // An unchanged original is copied again only if its copy is lost.
         let is_repair =
             state.external.is_none() && state.has_tag(head) && state.is_at(version, found.modified);
-        let at_source = attributes_of(&opened.details);
+        let at_source = attributes_of(&opened.details, self.gateway.parts.metadata.expiry_now());
         let skips_default =
             at_source.retention.is_none() && self.skips_default(&state.bucket, &opened.details)?;
         if skips_default {
@@ -288,7 +287,7 @@ impl Source {
     ) -> Result<ObjectRecord, RewriteError> {
         let is_locked = attributes.legal_hold || attributes.retention.is_some();
         let default = state.bucket.lock.and_then(|lock| lock.default);
-        let now = SystemClock.now();
+        let now = self.gateway.parts.metadata.agreed_now();
         attributes.retention = attributes.retention.or(default.map(|period| period.from(now)));
         // Replication and drains of imported objects go on without tags and default retention.
         let loses_attributes = self.spec.copies_all && attributes != ObjectAttributes::default();
@@ -390,8 +389,8 @@ pub(super) fn check_outcome(command: &'static str, outcome: &Outcome) -> Result<
     }
 }
 
-/// The tags and the lock of an original. An expired retention is left out.
-pub(super) fn attributes_of(details: &Details) -> ObjectAttributes {
+/// The tags and the lock of an original. A retention that has ended by the expiry clock `now` is left out.
+pub(super) fn attributes_of(details: &Details, now: MillisUtc) -> ObjectAttributes {
     let mut tags = details.tags.clone();
     tags.sort();
     let retention = details.retention.map(|retention| Retention {
@@ -407,7 +406,7 @@ pub(super) fn attributes_of(details: &Details) -> ObjectAttributes {
             .into_iter()
             .map(|(name, value)| MetadataPair { name, value })
             .collect(),
-        retention: retention.filter(|retention| retention.until > SystemClock.now()),
+        retention: retention.filter(|retention| retention.until > now),
         legal_hold: details.legal_hold,
         ..ObjectAttributes::default()
     }
@@ -420,6 +419,17 @@ mod tests {
 
     use super::*;
     use crate::testing::World;
+
+    #[test]
+    fn the_wall_clock_ends_no_retention() {
+        let mut details = Details::default();
+        details.retention.replace(node_backend::plain::Retention {
+            is_compliance: true,
+            until_ms: 2,
+        });
+        assert!(attributes_of(&details, MillisUtc(1)).retention.is_some());
+        assert!(attributes_of(&details, MillisUtc(2)).retention.is_none());
+    }
 
     #[tokio::test]
     async fn level_5_drops_no_attributes() {
@@ -446,7 +456,12 @@ mod tests {
             state.bucket.lock = Some(BucketLock { default });
             let mut details = Details::default();
             details.tags.resize(tags, ("a".to_owned(), "b".to_owned()));
-            let planned = source.planned_version(&state, &found, &details.head, attributes_of(&details));
+            let planned = source.planned_version(
+                &state,
+                &found,
+                &details.head,
+                attributes_of(&details, MillisUtc(0)),
+            );
             assert_eq!(planned.is_err(), is_refused, "{planned:?}");
         }
         drop(source);

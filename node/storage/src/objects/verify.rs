@@ -197,7 +197,7 @@ impl Verifier {
     ) -> Result<(), RewriteError> {
         // A file has no tags and no lock.
         if !self.store.is_local() {
-            check_attributes(source, copy)?;
+            check_attributes(source, copy, self.gateway.parts.metadata.expiry_now())?;
         }
         check_headers(key, &source.head, copy)
     }

@@ -1,6 +1,7 @@
 //! The comparison that precedes sending. It queues what the destination lacks, and can be repeated.
 
 use node_backend::plain::Retention;
+use raft_types::MillisUtc;
 use raft_types::records::VersionName;
 use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revisions};
 
@@ -26,6 +27,7 @@ impl Link {
 
     fn add_marks(&self, key: &Histories, marks: &mut Vec<Mark>) {
         let replicas = self.replicas(key);
+        let now = self.gateway.parts.metadata.agreed_now();
         let newest_there = replicas.iter().rposition(Option::is_some);
         let unknown_top = key
             .there
@@ -34,7 +36,7 @@ impl Link {
         for (index, (local, replica)) in key.here.iter().zip(&replicas).enumerate() {
             let version = local.listed.version;
             let steps = if let Some(replica) = replica {
-                Vec::from_iter(when_present(local, replica, self.site.is_repairing))
+                Vec::from_iter(when_present(local, replica, self.site.is_repairing, now))
             } else if self.peer_has_had(local) && !self.site.is_repairing {
                 Vec::from_iter(when_deleted(local))
             } else {
@@ -81,13 +83,13 @@ fn when_deleted(local: &Local) -> Option<Progress> {
         .then(|| Progress::Sent(VersionName::Id(tracked.origin.version).to_string()))
 }
 
-fn when_present(local: &Local, replica: &Remote, is_repairing: bool) -> Option<Progress> {
+fn when_present(local: &Local, replica: &Remote, is_repairing: bool, now: MillisUtc) -> Option<Progress> {
     let is_outdated = match &replica.listed {
         // A replica that was matched by content takes our origin, or it could outrank later versions.
         Some(listed) => {
             local.tracked.revisions.is_ahead_of(listed.replica.revisions)
                 || listed.replica.origin > local.tracked.origin
-                || (is_repairing && local.is_retained_beyond(export::retention_of(listed.retention)))
+                || (is_repairing && local.is_retained_beyond(export::retention_of(listed.retention), now))
         }
         None => local.has_had_attributes(),
     };
@@ -100,8 +102,8 @@ fn when_present(local: &Local, replica: &Remote, is_repairing: bool) -> Option<P
 
 impl Local {
     /// Whether its retention is longer or stricter than the destination's.
-    pub(super) fn is_retained_beyond(&self, there: Option<Retention>) -> bool {
-        retention_change(export::retention_of(self.listed.retention), there, false).is_some()
+    pub(super) fn is_retained_beyond(&self, there: Option<Retention>, now: MillisUtc) -> bool {
+        retention_change(export::retention_of(self.listed.retention), there, false, now).is_some()
     }
 
     /// Whether a plain destination's listing is not enough to compare it.

@@ -47,7 +47,8 @@ impl Link {
                 .filter(|id| id.len() <= MAX_TEXT)
                 .map_or(Progress::Skipped, Progress::Sent));
         };
-        let mut version = new_version(item, object, rule).await?;
+        let now = self.gateway.parts.metadata.agreed_now();
+        let mut version = new_version(item, object, rule, now).await?;
         if version.parts.is_empty() || reserved::get(&object.metadata, reserved::KMS_KEY).is_some() {
             export::note_etag(&mut version.details.head);
         }
@@ -145,9 +146,13 @@ impl Link {
         if is_changed(revisions.tags) || (there.tags.is_empty() && !here.tags.is_empty()) {
             store.put_attribute(key, id, Attribute::Tags(here.tags)).await?;
         }
-        if let Some(change) =
-            retention_change(here.retention, there.retention, is_changed(revisions.retention))
-        {
+        let now = self.gateway.parts.metadata.agreed_now();
+        if let Some(change) = retention_change(
+            here.retention,
+            there.retention,
+            is_changed(revisions.retention),
+            now,
+        ) {
             store.put_attribute(key, id, change).await?;
         }
         Ok(())
@@ -156,11 +161,13 @@ impl Link {
 
 /// Never weakens a compliance retention, and a governance retention only if `may_weaken`.
 pub(super) fn retention_change(
-    mut wanted: Option<Retention>,
+    wanted: Option<Retention>,
     held: Option<Retention>,
     may_weaken: bool,
+    now: MillisUtc,
 ) -> Option<Attribute> {
-    let held = held.filter(export::is_in_force);
+    let mut wanted = wanted.filter(|wanted| export::is_in_force(wanted, now));
+    let held = held.filter(|held| export::is_in_force(held, now));
     if let Some(held) = held.filter(|held| held.is_compliance || !may_weaken) {
         let wanted = wanted.get_or_insert(held);
         wanted.is_compliance |= held.is_compliance;
@@ -244,8 +251,10 @@ mod tests {
             (None, lock(false, 44), true, set(None, true)),
             (None, lock(true, 44), true, None),
             (None, lock(false, 1), true, None),
+            (lock(true, 1), None, false, None),
+            (lock(true, 3), None, false, set(lock(true, 3), false)),
         ] {
-            assert_eq!(retention_change(wanted, held, may_weaken), expected);
+            assert_eq!(retention_change(wanted, held, may_weaken, MillisUtc(4)), expected);
         }
     }
 }

@@ -9,7 +9,7 @@ use raft_types::replication::{
     MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
     TrackedRecord,
 };
-use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
+use raft_types::{BucketId, MillisUtc, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::plain::{SUPERSEDED, is_folder};
@@ -145,7 +145,8 @@ impl Link {
                 .await
                 .map(Progress::Sent);
         };
-        let mut version = new_version(item, object, rule).await?;
+        let now = self.gateway.parts.metadata.agreed_now();
+        let mut version = new_version(item, object, rule, now).await?;
         export::add_checksum(&mut version, object);
         version
             .request_headers
@@ -257,6 +258,7 @@ pub(super) async fn new_version(
     item: &Item,
     object: &ObjectRecord,
     rule: &ReplicationRule,
+    now: MillisUtc,
 ) -> Result<NewVersion, Error> {
     let kms_key = reserved::get(&object.metadata, reserved::KMS_KEY);
     let kms_context = reserved::get(&object.metadata, reserved::KMS_CONTEXT);
@@ -272,6 +274,8 @@ pub(super) async fn new_version(
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?.to_owned())));
     let mut details = export::details_of(object)?;
+    // Stores refuse a date in the past.
+    details.retention = details.retention.filter(|held| export::is_in_force(held, now));
     // Clients get this type for an object without one. The SDK would send another.
     let content_type = details.head.headers.entry("content-type".to_owned());
     content_type.or_insert_with(|| "binary/octet-stream".to_owned());

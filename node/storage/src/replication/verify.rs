@@ -142,7 +142,7 @@ impl Link {
         if tags != here.tags {
             return Ok(Some("its tags differ"));
         }
-        let is_weaker = local.is_retained_beyond(retention);
+        let is_weaker = local.is_retained_beyond(retention, self.gateway.parts.metadata.agreed_now());
         Ok((is_weaker || legal_hold != here.legal_hold).then_some("its retention or legal hold differs"))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_s3::documents::BucketDocuments;
 use api_s3::port::Error;
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::history::{KeyAt, PastObject, Walk, removed_noncurrent};
 use raft_machine::{Fault, queries};
 use raft_types::named_key::NamedKeyState;
@@ -202,7 +202,7 @@ impl Scan<'_> {
         let warnings = key_warnings(self.tables, &self.scope.target, object)?;
         let is_key_unusable = !warnings.is_empty();
         page.warnings.extend(warnings);
-        let now = SystemClock.now().0;
+        let now = self.gateway.parts.metadata.agreed_now().0;
         let rules = self.documents.lifecycle.as_ref();
         let expiry = rules.and_then(|rules| rules.expiry(key.as_str(), object.size, object.tags(), now));
         Ok(Change {
