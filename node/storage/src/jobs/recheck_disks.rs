@@ -43,6 +43,7 @@ impl Job for RecheckDisks {
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        close_awaited_epoch(shared)?;
         if shared.metadata.handle().must_recheck_disks() {
             self.end_rollback_check(shared).await?;
         }
@@ -78,6 +79,24 @@ impl RecheckDisks {
         }
         Ok(())
     }
+}
+
+/// Closes this node's epoch if the check of any disk waits for it.
+fn close_awaited_epoch(shared: &Shared) -> Result<(), Fault> {
+    let Some(id) = shared.epochs.current_id() else {
+        return Ok(());
+    };
+    let view = shared.metadata.local();
+    let Some(epoch) = queries::epoch(&view, id)? else {
+        return Ok(());
+    };
+    for (disk, _) in queries::backends(&view)? {
+        if Requests::read(&view, disk)?.wait_for(&epoch) {
+            shared.epochs.rotate();
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn own_disks(shared: &Shared) -> Result<Vec<(BackendId, BackendRecord)>, Fault> {
@@ -120,7 +139,7 @@ impl DiskCheck {
             return Ok(Some(Cause::Rollback));
         }
         Ok(Requests::read(&view, self.disk)?
-            .are_open()
+            .are_due(&view)?
             .then_some(Cause::Request))
     }
 
@@ -168,7 +187,7 @@ impl DiskCheck {
         let shared = &self.shared;
         shared.metadata.handle().read().await?;
         let mut requests = Requests::read(&shared.metadata.local(), self.disk)?;
-        if !requests.are_open() {
+        if !requests.are_due(&shared.metadata.local())? {
             return Ok(());
         }
         let mut after = requests.begin(shared).await?;

@@ -1,15 +1,27 @@
 //! Requests to check a node disk for lost replicas. The `jobs` row `recheck/<backend id>` counts them, and its cursor
-//! holds the owner's progress.
+//! holds the progress.
+//!
+//! A replica that was lost before its commit can appear behind the scan. So a scan serves requests only if the epochs
+//! from before them were fenced when it started.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use raft_machine::queries::EpochState;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::{Command, Feature, Outcome};
+use raft_types::records::EpochRecord;
 use raft_types::{BackendId, BackendName, BlobId};
+use tokio::time::{Instant, sleep};
 
 use super::{JobError, Shared};
 use crate::metadata::Metadata;
+
+/// How long a scan waits for the earlier epochs, which usually saves a second scan.
+const FENCE_WAIT: Duration = Duration::from_secs(2);
+const FENCE_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, PartialEq, Eq, Message)]
 struct Cursor {
@@ -22,6 +34,12 @@ struct Cursor {
     /// The last blob that the running scan has checked.
     #[prost(bytes = "bytes", tag = "3")]
     after: Bytes,
+    /// The highest log index at which an epoch had been opened when `begun` was set.
+    #[prost(uint64, tag = "4")]
+    opened_index: u64,
+    /// Whether the latest scan started before those epochs were fenced.
+    #[prost(bool, tag = "5")]
+    is_early: bool,
 }
 
 /// One disk's row.
@@ -52,14 +70,56 @@ impl Requests {
         self.count > self.cursor.begun
     }
 
+    /// Whether a scan can start or resume. An early scan is repeated only once the earlier epochs are fenced.
+    pub(super) fn are_due(&self, tables: &impl ReadTables) -> Result<bool, Fault> {
+        let awaits_fence = self.cursor.is_early && self.cursor.after.is_empty() && !self.await_scan();
+        Ok(self.are_open() && (!awaits_fence || self.are_epochs_fenced(tables)?))
+    }
+
+    /// Whether the check can end only after this epoch.
+    pub(super) fn wait_for(&self, epoch: &EpochRecord) -> bool {
+        self.are_open() && epoch.opened_index <= self.cursor.opened_index
+    }
+
+    fn are_epochs_fenced(&self, tables: &impl ReadTables) -> Result<bool, Fault> {
+        for (_, epoch) in queries::epochs(tables)? {
+            if self.wait_for(&epoch)
+                && matches!(
+                    queries::epoch_state(tables, &epoch)?,
+                    EpochState::Open | EpochState::Closing
+                )
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Resumes the interrupted scan, or begins one that serves all requests so far. Returns its position.
     pub(super) async fn begin(&mut self, shared: &Shared) -> Result<Option<BlobId>, JobError> {
         let after = self.cursor.after.as_ref().try_into().ok().map(BlobId);
-        if after.is_none() && self.await_scan() {
+        if after.is_some() {
+            return Ok(after);
+        }
+        if self.await_scan() {
+            let epochs = queries::epochs(&shared.metadata.local())?;
+            self.cursor.opened_index = epochs
+                .iter()
+                .map(|(_, epoch)| epoch.opened_index)
+                .max()
+                .unwrap_or(0);
+            self.cursor.is_early = false;
             self.cursor.begun = self.count;
             self.save(shared).await?;
         }
-        Ok(after)
+        let deadline = Instant::now() + FENCE_WAIT;
+        loop {
+            self.cursor.is_early = !self.are_epochs_fenced(&shared.metadata.local())?;
+            if !self.cursor.is_early || Instant::now() >= deadline {
+                return Ok(None);
+            }
+            sleep(FENCE_POLL).await;
+        }
     }
 
     pub(super) async fn advance(&mut self, shared: &Shared, after: BlobId) -> Result<(), JobError> {
@@ -68,7 +128,9 @@ impl Requests {
     }
 
     pub(super) async fn finish(&mut self, shared: &Shared) -> Result<(), JobError> {
-        self.cursor.served = self.cursor.begun;
+        if !self.cursor.is_early {
+            self.cursor.served = self.cursor.begun;
+        }
         self.cursor.after = Bytes::new();
         self.save(shared).await
     }

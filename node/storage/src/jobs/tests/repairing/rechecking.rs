@@ -29,6 +29,7 @@ fn is_open(world: &World, backend: usize) -> bool {
 async fn check(world: &World, backend: usize) {
     let job = RunningJob::start(world, RecheckDisks::default());
     until("the check", || async {
+        world.jobs.shared.epochs.advance().await.unwrap();
         (!is_open(world, backend)).then_some(()).ok_or_else(String::new)
     })
     .await;
@@ -86,10 +87,36 @@ async fn a_request_during_a_scan_causes_another_scan() {
     }
     report(&world, blobs[0], 0).await;
     let mut requests = Requests::read(&world.metadata.local(), world.backends[0].id).unwrap();
+    world.jobs.shared.epochs.rotate();
+    world.jobs.shared.epochs.advance().await.unwrap();
     requests.begin(&world.jobs.shared).await.unwrap();
     requests.advance(&world.jobs.shared, blobs[2]).await.unwrap();
     report(&world, blobs[1], 0).await;
     check(&world, 0).await;
     assert_eq!(present(&world, blobs[2]), [1]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_check_outlasts_the_writes_that_began_before_it() {
+    let world = world(2, 2).await;
+    own_disks(&world);
+    let shared = &world.jobs.shared;
+    let disk = world.backends[0].id;
+    let blobs = put_many(&world, 2).await;
+    let (ticket, _) = shared.epochs.begin(BlobId([7; 16]), disk, 100).await.unwrap();
+    lose(&world, blobs[0], 0);
+    report(&world, blobs[0], 0).await;
+    let mut requests = Requests::read(&world.metadata.local(), disk).unwrap();
+    requests.begin(shared).await.unwrap();
+    requests.finish(shared).await.unwrap();
+    assert!(is_open(&world, 0));
+    assert!(!requests.are_due(&world.metadata.local()).unwrap());
+
+    // A missing replica appears behind the first scan.
+    lose(&world, blobs[1], 0);
+    ticket.withdraw();
+    check(&world, 0).await;
+    assert_eq!(present(&world, blobs[1]), [1]);
     world.shutdown().await;
 }
