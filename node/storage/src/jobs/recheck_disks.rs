@@ -1,5 +1,5 @@
 //! Finds the replicas that this node's disks have lost: on request, and after a rollback or a repair of the metadata.
-//! Each disk has its own task, so an unusable one does not block the others.
+//! Each disk has its own task, so an unusable one does not block the others. The leader checks `fs` backends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +47,8 @@ impl Job for RecheckDisks {
         if shared.metadata.handle().must_recheck_disks() {
             self.end_rollback_check(shared).await?;
         }
-        for (disk, row) in own_disks(shared)? {
+        let backends = queries::backends(&shared.metadata.local())?;
+        for (disk, row) in backends {
             let check = DiskCheck {
                 shared: shared.clone(),
                 disk,
@@ -127,14 +128,22 @@ impl DiskCheck {
         let Shared {
             backends, metadata, ..
         } = &self.shared;
-        if !backends.is_usable(self.disk) || !backends.policy().is_local(&self.name) {
+        let view = metadata.local();
+        let Some(row) = queries::backend(&view, self.disk)? else {
+            return Ok(None);
+        };
+        let policy = backends.policy();
+        let is_local = policy.is_local(&self.name);
+        let is_shared = policy.is_directory(&row) && !policy.is_node_disk(&self.name);
+        let is_responsible = is_local || (is_shared && metadata.leads());
+        if !is_responsible || !row.state.takes_replicas() || !backends.is_usable(self.disk) {
             return Ok(None);
         }
-        let view = metadata.local();
         let is_checked = self.checked.lock().contains(&self.disk);
-        if !is_checked
+        if is_local
+            && !is_checked
             && metadata.handle().must_recheck_disks()
-            && queries::backend(&view, self.disk)?.is_some_and(|row| row.state == BackendState::Active)
+            && row.state == BackendState::Active
         {
             return Ok(Some(Cause::Rollback));
         }

@@ -1,4 +1,4 @@
-//! Requests to check a node disk for lost replicas. The `jobs` row `recheck/<backend id>` counts them, and its cursor
+//! Requests to check a directory for lost replicas. The `jobs` row `recheck/<backend id>` counts them, and its cursor
 //! holds the progress.
 //!
 //! A replica that was lost before its commit can appear behind the scan. So a scan serves requests only if the epochs
@@ -147,7 +147,7 @@ impl Requests {
     }
 }
 
-/// Has the owner of a node disk check all its replicas. Returns `false` if the request must be retried.
+/// Requests a check of all replicas in a directory. Returns `false` if the request must be retried.
 #[doc(hidden)]
 pub async fn request_recheck(metadata: &Metadata, disk: &BackendName) -> bool {
     let requested = request(metadata, disk).await;

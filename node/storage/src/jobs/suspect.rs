@@ -57,8 +57,9 @@ impl Shared {
         }
         // The request comes first: a replica that is already suspect causes none.
         let name = attached.backend.name();
-        let is_node_disk = self.backends.policy().is_node_disk(name);
-        if is_node_disk && self.calls_for_recheck(&suspicion).await? {
+        let row = queries::backend(&self.metadata.local(), address.backend)?;
+        let is_directory = row.is_some_and(|row| self.backends.policy().is_directory(&row));
+        if is_directory && self.calls_for_recheck(&suspicion).await? {
             Box::pin(request_recheck(&self.metadata, name)).await;
         }
         self.mark_suspect(suspicion).await

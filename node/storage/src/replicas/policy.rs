@@ -9,6 +9,7 @@ use node_common::{
     MaintenanceSettings, ReplicationSettings,
 };
 use node_planner::{Domain, RoutingStrategy};
+use raft_types::records::BackendRecord;
 use raft_types::{BackendName, BucketName, NodeName};
 
 /// The policy for using the backends. Replaced as a whole at run time.
@@ -71,6 +72,12 @@ impl StoragePolicy {
         self.backends
             .iter()
             .any(|listed| listed.node.is_some() && listed.name == *name)
+    }
+
+    /// Whether the backend is a node disk or an `fs` backend.
+    #[doc(hidden)]
+    pub fn is_directory(&self, row: &BackendRecord) -> bool {
+        row.kind == "fs" || self.is_node_disk(&row.name)
     }
 
     pub(crate) fn is_local(&self, name: &BackendName) -> bool {

@@ -12,10 +12,10 @@ impl Findings<'_> {
         let policy = self.service.backends.policy();
         let mut unchecked = Vec::new();
         for (id, row) in &self.facts.backends {
-            if holders.is_reachable(*id) && policy.is_node_disk(&row.name) && is_rechecking(self.view, *id)? {
+            if holders.is_reachable(*id) && policy.is_directory(row) && is_rechecking(self.view, *id)? {
                 unchecked.push(*id);
                 self.problems.push(format!(
-                    "disk {} may have lost replicas, and does not count towards redundancy while its node checks it; \
+                    "disk {} may have lost replicas, and does not count towards redundancy while it is checked; \
                      keep the other machines running until then",
                     row.name
                 ));

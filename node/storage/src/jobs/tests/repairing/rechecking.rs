@@ -1,11 +1,17 @@
 //! Tests of the check of a disk that has lost a replica.
 
+use std::sync::Arc;
+
+use node_backend::KeyPrefix;
+use node_backend::memory::MemoryBackend;
+use raft_types::{BackendId, BackendName};
+
 use super::*;
-use crate::jobs::is_rechecking;
 use crate::jobs::recheck_disks::RecheckDisks;
 use crate::jobs::recheck_requests::Requests;
 use crate::jobs::tests::running_job::RunningJob;
-use crate::replicas::Suspicion;
+use crate::jobs::{is_rechecking, request_recheck};
+use crate::replicas::{Attachment, Suspicion};
 
 async fn report(world: &World, blob: BlobId, backend: usize) {
     let replicas = world.blob(blob).replicas;
@@ -25,12 +31,17 @@ fn is_open(world: &World, backend: usize) -> bool {
     is_rechecking(&world.metadata.local(), world.backends[backend].id).unwrap()
 }
 
-/// Runs a job without memory, as after a restart, until the disk is checked.
 async fn check(world: &World, backend: usize) {
+    check_disk(world, world.backends[backend].id).await;
+}
+
+/// Runs a job without memory, as after a restart, until the disk is checked.
+async fn check_disk(world: &World, disk: BackendId) {
     let job = RunningJob::start(world, RecheckDisks::default());
     until("the check", || async {
         world.jobs.shared.epochs.advance().await.unwrap();
-        (!is_open(world, backend)).then_some(()).ok_or_else(String::new)
+        let is_done = !is_rechecking(&world.metadata.local(), disk).unwrap();
+        is_done.then_some(()).ok_or_else(String::new)
     })
     .await;
     job.stop().await;
@@ -118,5 +129,33 @@ async fn a_check_outlasts_the_writes_that_began_before_it() {
     ticket.withdraw();
     check(&world, 0).await;
     assert_eq!(present(&world, blobs[1]), [1]);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_leader_checks_an_fs_backend() {
+    let world = world(1, 1).await;
+    let name: BackendName = "folder".parse().unwrap();
+    world.change_policy(|policy| {
+        let mut listed = policy.backends[0].clone();
+        listed.name = name.clone();
+        policy.backends.push(listed);
+    });
+    let attachment = Attachment {
+        metadata: &world.metadata,
+        identity: &world.identity,
+        backends: &world.attached,
+    };
+    let adapter = Arc::new(MemoryBackend::new(name.clone()));
+    attachment
+        .attach(&name, "fs", KeyPrefix::root(), adapter)
+        .await
+        .unwrap();
+    let (disk, _) = queries::backend_by_name(&world.metadata.local(), &name)
+        .unwrap()
+        .unwrap();
+    assert!(request_recheck(&world.metadata, &name).await);
+    assert!(is_rechecking(&world.metadata.local(), disk).unwrap());
+    check_disk(&world, disk).await;
     world.shutdown().await;
 }
