@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use node_common::names;
-use node_planner::repair::SUSPICION_WINDOW_MILLIS;
+use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::{BlobId, MillisUtc};
@@ -22,6 +22,7 @@ const RAISED: &[u8] = b"alarm";
 #[derive(Debug, Default)]
 pub(super) struct SafetyStop {
     files: SuspectFiles,
+    blobs: SuspectFiles,
     is_raised: bool,
 }
 
@@ -68,10 +69,11 @@ impl SafetyStop {
             .0
             .saturating_sub(SUSPICION_WINDOW_MILLIS)
             .max(accepted_until(&cursor, now));
-        let suspicions = self.files.observe(files, MillisUtc(since), now);
-        let suspects = suspicions.count();
+        let files = self.files.observe(files, MillisUtc(since), now);
+        let blobs = self.blobs.observe(rows.to_vec(), MillisUtc(since), now);
+        let suspects = blobs.count();
         let replicas = replicas(shared)?;
-        let was_raised = std::mem::replace(&mut self.is_raised, suspicions.are_mass(replicas));
+        let was_raised = std::mem::replace(&mut self.is_raised, is_mass(blobs, files, replicas));
         if !self.is_raised {
             return Ok(());
         }
@@ -87,6 +89,11 @@ impl SafetyStop {
         }
         Ok(())
     }
+}
+
+/// The number of all files is unknown. So the share is measured in blobs, and files must only exceed the minimum.
+fn is_mass(blobs: &Suspicions, files: &Suspicions, replicas: u64) -> bool {
+    blobs.are_mass(replicas) && files.are_mass(0)
 }
 
 /// Keeps the suspects of the next minute from raising the alarm, because their cause is known.
@@ -123,4 +130,29 @@ fn replicas(shared: &Shared) -> Result<u64, Fault> {
     backends
         .map(|(backend, _)| Ok(queries::backend_counters(&view, backend)?.replicas))
         .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn suspects(count: u128) -> Suspicions {
+        let rows: Vec<_> = (0..count)
+            .map(|number| (MillisUtc(1), BlobId(number.to_be_bytes())))
+            .collect();
+        let mut suspicions = Suspicions::default();
+        suspicions.observe(&rows, MillisUtc(0));
+        suspicions
+    }
+
+    #[test]
+    fn lost_packs_weigh_as_much_as_their_replicas() {
+        for (blobs, files, stops) in [(1_001, 33, true), (1_001, 32, false), (1_000, 1_000, false)] {
+            assert_eq!(
+                is_mass(&suspects(blobs), &suspects(files), 100_000),
+                stops,
+                "{blobs} in {files}"
+            );
+        }
+    }
 }
