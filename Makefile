@@ -215,7 +215,8 @@ campaign: test-deps optimized ## Check every response under kills and power cuts
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture $(CAMPAIGN_TEST)
 
-# Half-failed disks, links and machines on a cluster from `init`: whole rounds of all kinds, at least FAULTS in all.
+# Half-failed disks, links and machines on a cluster from `init`: one round of all kinds, then more up to FAULTS.
+# HOLDFAST_BINARY names a binary to test instead of the optimized build.
 FAULTS ?= 100
 campaign-gray: ## Check a cluster under half-failed disks, links and machines, and wrong clocks and mounts (FAULTS)
 bench-stalls: ## Measure how long each kind of gray failure stalls clients
@@ -224,9 +225,9 @@ campaign-gray: export HOLDFAST_REQUIRE_FUSE = 1
 bench-stalls: REPORTS = bench
 bench-stalls: FAULTS = 1
 .PHONY: campaign-gray bench-stalls
-campaign-gray bench-stalls: test-deps optimized
+campaign-gray bench-stalls: test-deps $(if $(HOLDFAST_BINARY),,optimized)
 	$(PREBUILT) .ci/build-debug --bins
-	HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" HOLDFAST_FAULTS=$(FAULTS) \
+	HOLDFAST_BINARY="$(or $(abspath $(HOLDFAST_BINARY)),$(CARGO_TARGET_DIR)/release/holdfast)" HOLDFAST_FAULTS=$(FAULTS) \
 		HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/$(REPORTS)" \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test gray_failures -- --nocapture --ignored campaign
 

@@ -86,8 +86,19 @@ async fn run_case(rig: &mut Rig, fault: Fault, page: &Page, rng: &mut Rng) -> St
     let stalls = canaries.finish().await;
     fault.end(rig).await;
     crowd.finish().await;
-    rig.until_healthy().await;
+    tokio::select! {
+        () = rig.until_healthy() => {}
+        () = keep_resuming_repair(rig), if fault == Fault::CopiedDisk => {}
+    }
     stalls
+}
+
+/// An old copy of a disk may lack enough files for the safety stop, which waits for an operator.
+async fn keep_resuming_repair(rig: &Rig) {
+    loop {
+        sleep(Duration::from_secs(5)).await;
+        rig.machines[0].admin("jobs resume repair");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,17 +126,21 @@ async fn mounts_are_wrong() {
     run("mounts_are_wrong", in_both_roles(&MOUNTS)).await;
 }
 
-/// Runs rounds of all cases, each in a random order, and reports the stalls.
+/// Runs rounds of all cases, each in a random order, and reports the stalls. The first round is always whole.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by `make campaign-gray` and `make bench`"]
 async fn campaign() {
     let mut rng = Rng::of_test("the order of faults");
     let mut cases = vec![(Fault::None, Role::Follower)];
-    while cases.len() as u64 <= budget("HOLDFAST_FAULTS", 1) {
-        let mut round = in_both_roles(&[&DISKS[..], &LINKS, &MACHINES, &CLOCKS, &MOUNTS].concat());
+    let mut round = in_both_roles(&[&DISKS[..], &LINKS, &MACHINES, &CLOCKS, &MOUNTS].concat());
+    let faults = usize::try_from(budget("HOLDFAST_FAULTS", 1))
+        .unwrap()
+        .max(round.len());
+    while cases.len() <= faults {
         round.sort_by_cached_key(|_| rng.draw());
-        cases.extend(round);
+        cases.extend_from_slice(&round);
     }
+    cases.truncate(1 + faults);
     let mut report =
         "| fault | of the | runs | longest request, 4 KiB | 8 MiB |\n|---|---|---|---|---|\n".to_owned();
     for ((fault, role), runs) in run("campaign", cases).await {
