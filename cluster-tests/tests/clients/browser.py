@@ -6,8 +6,21 @@ import shutil
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
+DISABLED_FEATURES = [
+    # Chromium reads only the last --disable-features, so these repeat Playwright's.
+    "AimEnabled", "AvoidCorsURLLoaderRestartOnRedirect", "AvoidUnnecessaryBeforeUnloadCheckSync",
+    "DestroyProfileOnBrowserClose", "HttpsFirstBalancedModeAutoEnable", "HttpsUpgrades", "LensOverlay", "MediaRouter",
+    "NetworkTimeServiceQuerying", "OptimizationHints", "PaintHolding", "PreconnectToSearch",
+    "SuppressFullscreenFromUnfocusedView", "ThirdPartyStoragePartitioning",
+    # These start renderers that no test uses, for each window.
+    "InitialWebUI", "PreloadTopChromeWebUI", "SpareRendererForSitePerProcess", "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup", "WebUIOmniboxPopup", "WebUIReloadButton",
+]
 FLAGS = ["--disable-background-networking", "--disable-component-update", "--disable-quic", "--no-proxy-server",
+         "--disable-gpu", "--disable-software-rasterizer", "--disable-features=" + ",".join(DISABLED_FEATURES),
          "--host-resolver-rules=MAP *.localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"]
+# The full report is slow to transfer.
+AXE_VIOLATIONS = "axe.run({resultTypes: ['violations']}).then(report => report.violations)"
 PATIENCE_MS = 60_000
 expect.set_options(timeout=PATIENCE_MS)
 
@@ -23,7 +36,9 @@ class Console:
 
     def __init__(self, browser, url, **options):
         self.url, self.errors = url, []
-        self.context = browser.new_context(**{"viewport": {"width": 1280, "height": 800}, **options})
+        # A spinner would repaint the page for as long as a test waits.
+        defaults = {"viewport": {"width": 1280, "height": 800}, "reduced_motion": "reduce"}
+        self.context = browser.new_context(**{**defaults, **options})
         self.context.set_default_timeout(PATIENCE_MS)
         self.page = self.context.new_page()
         self.page.on("console", lambda line: line.type == "error" and self.errors.append(line.text))
@@ -92,7 +107,9 @@ class Console:
 
     def problems(self):
         """Serious axe findings, logged errors, and horizontal overflow."""
-        violations = Axe().run(self.page).response["violations"]
+        if not self.page.evaluate("'axe' in window"):
+            self.page.evaluate(Axe().axe_script)
+        violations = self.page.evaluate(AXE_VIOLATIONS)
         problems = [f"{each['id']}: {each['nodes'][0]['html']}" for each in violations
                     if each["impact"] in ("serious", "critical")]
         if self.page.evaluate("document.documentElement.scrollWidth > innerWidth"):
