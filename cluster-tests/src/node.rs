@@ -475,10 +475,11 @@ impl Node {
     /// Waits until no garbage is left, and the metrics count exactly the files that pass `is_counted`.
     pub(crate) async fn assert_counted(&self, backends: &[&Path], is_counted: impl Fn(&Path) -> bool) {
         wait::until("a backend without orphans", PATIENCE, || async {
-            let metric = |name| async move { self.metric(name).await.ok_or(format!("no metric {name}")) };
-            let replicas = metric("s3o_backend_replicas").await?;
-            let bytes = metric("s3o_quota_bytes_used").await?;
-            let garbage = metric("s3o_backend_garbage").await?;
+            let (_, text) = self.unsigned("/metrics").await.ok_or_else(|| "no metrics".to_owned())?;
+let metric = |name: &str| sum_series(&text, name).ok_or(format!("no metric {name}"));
+            let replicas = metric("s3o_backend_replicas")?;
+            let bytes = metric("s3o_quota_bytes_used")?;
+            let garbage = metric("s3o_backend_garbage")?;
             let files: Vec<_> = backends
                 .iter()
                 .flat_map(|folder| [backend::attempts(folder), backend::unfinished(folder)])

@@ -5,13 +5,16 @@ use std::time::{Duration, Instant};
 /// The limit for a step of an in-process test; far longer than any takes.
 pub const SOON: Duration = Duration::from_secs(20);
 
-/// [`until_every`] with an interval of 20 ms, for conditions that depend on another process.
+/// Like [`until_every`], for conditions that depend on another process. The interval grows from 20 to 250 ms, because
+/// polls take CPU from that process. To catch a state that passes quickly, use [`until_every`].
 pub async fn until<T, F, Fut>(what: &str, limit: Duration, condition: F) -> T
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = Result<T, String>>,
 {
-    until_every(what, limit, Duration::from_millis(20), condition).await
+    let interval =
+        |waited: Duration| (waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(250));
+    poll(what, limit, interval, condition).await
 }
 
 /// [`until_every`] with an interval of 1 ms, for cheap conditions in this process.
@@ -21,7 +24,20 @@ pub async fn until_true(what: &str, limit: Duration, mut condition: impl FnMut()
 }
 
 /// Polls `condition` until it succeeds. The panic message includes its last error.
-pub async fn until_every<T, F, Fut>(what: &str, limit: Duration, interval: Duration, mut condition: F) -> T
+pub async fn until_every<T, F, Fut>(what: &str, limit: Duration, interval: Duration, condition: F) -> T
+where
+    F: FnMut() -> Fut,
+    Fut: Future<Output = Result<T, String>>,
+{
+    poll(what, limit, move |_| interval, condition).await
+}
+
+async fn poll<T, F, Fut>(
+    what: &str,
+    limit: Duration,
+    interval: impl Fn(Duration) -> Duration,
+    mut condition: F,
+) -> T
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = Result<T, String>>,
@@ -35,7 +51,8 @@ where
                 "{what} did not happen within {limit:?}: {seen}"
             ),
         }
-        tokio::time::sleep(interval).await;
+        let pause = interval(begun.elapsed());
+        tokio::time::sleep(pause).await;
     }
 }
 

@@ -108,6 +108,7 @@ async fn a_rolling_restart_rotates_the_master_key_without_a_failed_read() {
                     assert_eq!(response.expect(200).text(), "one");
                 }
             }
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     let rotation = async {

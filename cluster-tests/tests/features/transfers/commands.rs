@@ -437,6 +437,7 @@ async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() 
                     );
                 }
             }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     let operator = async {
