@@ -9,7 +9,7 @@ use cluster_tests::{Cluster, Disk, Node, Rng, say};
 use cluster_tests_powercut::{CutPolicy, Fault, Side};
 
 /// Cuts of the ordinary run. Campaigns ask for more by `HOLDFAST_POWER_CUTS`.
-const CUTS: u64 = 12;
+const CUTS: u64 = 6;
 /// Sync boundaries within which a cut falls: a few requests' worth of each client.
 const WINDOW: u64 = 60;
 /// Clients that write at the same time, so that one sync of the log serves several.

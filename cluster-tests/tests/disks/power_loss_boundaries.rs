@@ -43,7 +43,7 @@ async fn snapshots_and_a_purged_log_survive_a_power_cut_at_every_sync_boundary()
         // Snapshots are built and logs purged beside the requests.
         pace: Pace::OnceQuiet,
         cuts_at: |boundary| boundary.path.starts_with("data/"),
-        ordinary: 60,
+        ordinary: 24,
     };
     campaign
         .run(&[

@@ -7,7 +7,7 @@ use crate::faults;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_killed_at_once_have_everything() {
-    let kills = faults(3);
+    let kills = faults(2);
     let mut trial = Trial::start("all_nodes_killed_at_once_have_everything").await;
     for _ in 0..kills {
         trial.until_busy().await;

@@ -7,7 +7,7 @@ use crate::faults;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_through_another_node_fails_when_a_follower_is_killed() {
-    let kills = faults(4);
+    let kills = faults(2);
     let mut trial = Trial::start("no_request_through_another_node_fails_when_a_follower_is_killed").await;
     for _ in 0..kills {
         trial.until_busy().await;

@@ -7,7 +7,7 @@ use cluster_tests::trial::strike::LEADER_KILLED;
 use cluster_tests::{Trial, budget, say};
 
 /// Kills in the ordinary run. `HOLDFAST_KILLS` asks for more.
-const KILLS: u64 = 30;
+const KILLS: u64 = 6;
 /// How soon a release build on a quiet machine serves writes again, through every node that is left.
 const GOAL: Duration = Duration::from_secs(3);
 

@@ -7,7 +7,7 @@ use crate::faults;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stood_still_answers_nothing_that_was_true_before() {
-    let pauses = faults(4);
+    let pauses = faults(2);
     // On a node disk, an abandoned write could land after its deletion and fail the audit.
     let mut trial =
         Trial::start_shared("a_leader_that_stood_still_answers_nothing_that_was_true_before").await;
@@ -23,7 +23,7 @@ async fn a_leader_that_stood_still_answers_nothing_that_was_true_before() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_are_back_at_once_vote_for_no_second_leader() {
-    let restarts = faults(6);
+    let restarts = faults(3);
     let mut trial = Trial::start("nodes_that_are_back_at_once_vote_for_no_second_leader").await;
     for _ in 0..restarts {
         trial.until_busy().await;

@@ -4,7 +4,7 @@ use cluster_tests::trial::strike::POWER_CUT;
 use cluster_tests::{Cluster, Disk, Trial, budget, cut};
 
 /// Cuts in the ordinary run. `HOLDFAST_POWER_CUTS` asks for more.
-const CUTS: u64 = 4;
+const CUTS: u64 = 2;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {

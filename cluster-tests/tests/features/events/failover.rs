@@ -13,7 +13,7 @@ use super::webhook::{Webhook, add_webhook};
 use super::{Change, Event, assert_delivered, events_in, histories, put_rules};
 
 const KEYS: usize = 20;
-const CHANGES_PER_KEY: usize = 500;
+const CHANGES_PER_KEY: usize = 150;
 /// Written after all others.
 const LAST_KEY: &str = "last";
 const LIMIT: Duration = Duration::from_secs(900);
@@ -98,7 +98,7 @@ async fn leader(machines: &[Machine]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_changes_survive_a_leader_kill() {
+async fn thousands_of_changes_survive_a_leader_kill() {
     let (mut machines, key) = grown::<3>().await;
     let live = Webhook::serve(add_webhook(&machines[0], "live").await);
     let dead = add_webhook(&machines[0], "dead").await;

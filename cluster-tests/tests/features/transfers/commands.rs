@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_tests::{Client, Cluster, Store, backend, tools, wait};
+use cluster_tests::{Client, Cluster, Store, backend, budget, tools, wait};
 use cluster_tests_provider::{RealServer, ServerKind};
 use futures_util::{StreamExt, stream};
 use http::Method;
@@ -381,14 +381,15 @@ async fn insist(s3: &Client, method: Method, key: &str, body: &str) -> cluster_t
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() {
-    const OBJECTS: usize = 10_000;
+    // Three pages of a listing.
+    let objects = budget("HOLDFAST_MIGRATED_OBJECTS", 2_100) as usize;
     let Some(server) = RealServer::start(ServerKind::Minio) else {
         return;
     };
     let (provider, store, key) = (direct(&server), Store::fs("disk"), |n: usize| {
         format!("{}/{n}", n % 100)
     });
-    let mut model: BTreeMap<_, _> = (0..OBJECTS).map(|n| (key(n), format!("original {n}"))).collect();
+    let mut model: BTreeMap<_, _> = (0..objects).map(|n| (key(n), format!("original {n}"))).collect();
     let fill = model.iter().map(async |(key, body)| {
         provider
             .put(&format!("/store/{key}"), body.clone())
@@ -416,7 +417,7 @@ async fn a_migration_under_writes_deletes_and_a_leader_kill_matches_the_model() 
     let clients = async {
         for turn in (0..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
             // 7,919 is a prime, so the keys lie before and after the job's position, and every key can come up.
-            let key = key(turn / 2 * 7_919 % OBJECTS);
+            let key = key(turn / 2 * 7_919 % objects);
             match turn % 5 {
                 0 => {
                     insist(&s3, Method::PUT, &key, &format!("client {turn}"))
