@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 pub const SOON: Duration = Duration::from_secs(20);
 
 /// Like [`until_every`], for conditions that depend on another process. The interval grows from 20 to 250 ms, because
-/// polls take CPU from that process. To catch a state that passes quickly, use [`until_every`].
+/// polls take CPU from that process. To catch a state that passes quickly, use [`until_often`].
 pub async fn until<T, F, Fut>(what: &str, limit: Duration, condition: F) -> T
 where
     F: FnMut() -> Fut,
@@ -15,6 +15,15 @@ where
     let interval =
         |waited: Duration| (waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(250));
     poll(what, limit, interval, condition).await
+}
+
+/// [`until_every`] with an interval of 20 ms.
+pub async fn until_often<T, F, Fut>(what: &str, limit: Duration, condition: F) -> T
+where
+    F: FnMut() -> Fut,
+    Fut: Future<Output = Result<T, String>>,
+{
+    until_every(what, limit, Duration::from_millis(20), condition).await
 }
 
 /// [`until_every`] with an interval of 1 ms, for cheap conditions in this process.

@@ -112,7 +112,7 @@ pub(crate) async fn member_removed(rig: &mut Rig) {
 
 async fn while_the_log_grows<T>(rig: &Rig, step: impl Future<Output = T>) -> T {
     let entry = Request::delete(&format!("{BUCKET}/nothing"));
-    let entries = wait::until("the step that needs a growing log", 2 * PATIENCE, || async {
+    let entries = wait::until_often("the step that needs a growing log", 2 * PATIENCE, || async {
         Err::<Infallible, _>(rig.ask(&entry).await.status.to_string())
     });
     tokio::select! {

@@ -168,7 +168,7 @@ impl Rig {
                 self.cluster.mesh().heal();
             }
             Blow::Backends(rule) => {
-                wait::until("a request that meets the fault", PATIENCE, || async {
+                wait::until_often("a request that meets the fault", PATIENCE, || async {
                     let sent = write.send(self.cluster.client(self.serving()[0])).await;
                     let why = sent.expect_err("no backend has confirmed this write");
                     (rule.fired() > 0).then_some(()).ok_or(why)

@@ -111,7 +111,7 @@ async fn carries_a_tree(test: &str, carrier: &impl Carrier) {
 
 /// Waits until some of the tree is there; how many files.
 async fn until_begun(s3: &Client) -> usize {
-    wait::until_every("the first files", PATIENCE, Duration::from_millis(20), || async {
+    wait::until_often("the first files", PATIENCE, || async {
         let listed = s3.list("tree").await.len();
         (listed > KILLED_AFTER)
             .then_some(listed)

@@ -63,7 +63,7 @@ async fn a_disk_that_hangs_holds_up_nothing_that_does_not_need_it() {
         assert!(looked.elapsed() < AT_ONCE, "waited for {:?}", looked.elapsed());
     }
     // Soon it is known that nothing moves, and nobody joins the queue any more.
-    wait::until("a write that is refused at once", HANG, || async {
+    wait::until_often("a write that is refused at once", HANG, || async {
         match tokio::time::timeout(AT_ONCE, s3.put("/hangs/late", "late")).await {
             Ok(answer) => {
                 answer.expect(503);

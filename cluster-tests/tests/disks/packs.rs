@@ -221,7 +221,7 @@ async fn an_unreadable_pack_is_not_taken_for_empty() {
     let fault = Fault::new(OpClass::Read, PACKS, Effect::Fail(FaultError::Io));
     let fault = fixture.disk.inject(fault).unwrap();
     assert_eq!(fixture.try_all(&Method::DELETE, 0..1).await, [0]);
-    wait::until("a delete that reads the pack", PATIENCE, || async {
+    wait::until_often("a delete that reads the pack", PATIENCE, || async {
         // The table has 32 blocks, so further reads are of records.
         let reads = fixture.fired(fault);
         (reads > 34).then_some(()).ok_or(format!("{reads} reads"))

@@ -92,7 +92,7 @@ async fn cut(test: &str, point: Point, tally: &mut Tally) {
 
 /// Whether the power went off; else the node has started and the disk is quiet.
 async fn until_off_or_ready(disk: &Disk, node: &mut Node) -> bool {
-    let ready = wait::until("a cut or a start", PATIENCE, || async {
+    let ready = wait::until_often("a cut or a start", PATIENCE, || async {
         if !disk.is_on() {
             return Ok(false);
         }

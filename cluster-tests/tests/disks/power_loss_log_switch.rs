@@ -285,7 +285,7 @@ impl Switch {
 
 /// The next log that is switched.
 async fn wait_for_switch(switches: &mut [Switch]) -> &Switch {
-    let switched = wait::until("the switch of a write-ahead log", PATIENCE, || {
+    let switched = wait::until_often("the switch of a write-ahead log", PATIENCE, || {
         let due = switches
             .iter()
             .position(|switch| !switch.seen && newest_log(&switch.folder) > switch.newest);

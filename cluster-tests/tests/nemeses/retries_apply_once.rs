@@ -90,7 +90,7 @@ async fn happens_once(cluster: &mut Cluster, story: Story, path: &str) -> bool {
     let (asked, witness) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.mesh().set(leader, asked, Flow::Delayed(LATE));
     let request = story.request.send(cluster, asked, path);
-    wait::until("a committed command or an answer", PATIENCE, || async {
+    wait::until_often("a committed command or an answer", PATIENCE, || async {
         let got = cluster.client(witness).get(path).await;
         let happened = match story.request {
             Request::Delete => got.status == 404,

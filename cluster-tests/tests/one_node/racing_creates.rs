@@ -79,7 +79,7 @@ async fn a_write_whose_client_goes_away_leaves_nothing_behind() {
                 .expect("a slow sync");
             let mut put = HeldPut::begin(&s3, "/gone/key", &[], rng.bytes(length).into()).await;
             put.send_body().await;
-            wait::until("a sync in which the client can go", PATIENCE, || {
+            wait::until_often("a sync in which the client can go", PATIENCE, || {
                 let fired = disk.fault_count(fault).expect("its count").fired > 0;
                 std::future::ready(if fired { Ok(()) } else { Err("none".to_owned()) })
             })

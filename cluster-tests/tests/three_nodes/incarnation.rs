@@ -126,7 +126,7 @@ async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_
     // What dies now is deleted, wherever it was written; nothing else is.
     s3.delete("/kept/0-0").await.expect(204);
     objects.remove("/kept/0-0");
-    wait::until("one deletion", PATIENCE, || async {
+    wait::until_often("one deletion", PATIENCE, || async {
         match backend::attempts(cluster.node(survivor).backend()).len() {
             left if left == stored => Ok(()),
             left => Err(format!("{left} files, {stored} and a new one before")),
@@ -305,7 +305,7 @@ async fn a_backup_brings_a_cluster_back_that_has_lost_all_nodes_and_what_it_does
     assert_eq!(with_new, stored.len() + 1);
     s3.delete("/known/new").await.expect(204);
     admin_at(cluster.node(1).data_dir(), &["backup", backup, "--force"]).expect(0);
-    wait::until("one deletion", PATIENCE, || async {
+    wait::until_often("one deletion", PATIENCE, || async {
         let left = backend::attempts(cluster.node(0).backend());
         if left == stored {
             Ok(())

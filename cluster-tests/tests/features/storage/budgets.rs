@@ -54,7 +54,7 @@ async fn read_until_refused(clients: &[Client]) {
 
 /// A node can be refused while another still holds a grant, so this reads again until `is_used_up`.
 async fn use_up(clients: &[Client], is_used_up: impl Fn() -> bool) {
-    wait::until("99% of the budget", TIMEOUT, || async {
+    wait::until_often("99% of the budget", TIMEOUT, || async {
         read_until_refused(clients).await;
         is_used_up().then_some(()).ok_or("some is left".to_owned())
     })

@@ -75,7 +75,7 @@ async fn every_object_keeps_its_copies_through_outage_quota_drain_and_kills() {
     cluster.set_stores(&[&oci, &r2.store, &third]);
     cluster.reload().await;
     until_backend(&cluster, "third", |row| row["state"] == "active").await;
-    wait::until("the start of the drain", PATIENCE, || {
+    wait::until_often("the start of the drain", PATIENCE, || {
         cluster.node(0).admin(&drain)
     })
     .await;
