@@ -84,6 +84,7 @@ impl Cluster {
     /// Like [`start_with`](Self::start_with), on one shared directory.
     pub async fn start_shared_with(count: usize, extra: &str) -> Self {
         let mut cluster = Self::prepare_shared(count, extra).await;
+        cluster.slow_down_idle_jobs();
         cluster.run_all().await;
         cluster
     }
@@ -104,7 +105,7 @@ impl Cluster {
     }
 
     /// At a node's default, the idle jobs of a debug build take a quarter of a core and starve other tests.
-    fn slow_down_idle_jobs(&self) {
+    pub fn slow_down_idle_jobs(&self) {
         for node in &self.nodes {
             node.configure("\n  interval: 20ms", "\n  interval: 100ms");
         }

@@ -38,6 +38,7 @@ async fn a_rolling_restart_behind_haproxy_fails_no_request_of_a_client_that_neve
 
 async fn restart_behind(kind: Kind, test: &str) {
     let mut cluster = Cluster::prepare_shared(3, "").await;
+    cluster.slow_down_idle_jobs();
     for node in 0..3 {
         let node = cluster.node_mut(node);
         node.configure("  listen_addr:", "  shutdown_delay: 3s\n  listen_addr:");

@@ -11,6 +11,7 @@ const SHORT_LOG: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_longer_than_the_log_comes_back_while_writes_go_on() {
     let mut cluster = Cluster::prepare(3, SHORT_LOG).await;
+    cluster.slow_down_idle_jobs();
     cluster.run_all().await;
     let test = "a_node_that_was_away_longer_than_the_log_comes_back_while_writes_go_on";
     let mut trial = Trial::on(test, cluster).await;

@@ -20,6 +20,7 @@ async fn the_time_of_objects_stays_right_when_clocks_jump() {
     let test = "the_time_of_objects_stays_right_when_clocks_jump";
     let Some(library) = faketime(test) else { return };
     let mut cluster = Cluster::prepare(3, "").await;
+    cluster.slow_down_idle_jobs();
     let hands: Vec<PathBuf> = (0..3)
         .map(|node| cluster.node(node).folder().join("clock"))
         .collect();

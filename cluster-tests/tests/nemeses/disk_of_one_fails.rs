@@ -36,6 +36,7 @@ async fn a_node_whose_disk_fails_or_is_full_ends_and_comes_back_by_itself() {
         ..Places::default()
     };
     let mut cluster = Cluster::prepare_in(3, "", &places).await;
+    cluster.slow_down_idle_jobs();
     cluster.run_all().await;
     let mut trial = Trial::on(test, cluster).await;
     let rounds = [

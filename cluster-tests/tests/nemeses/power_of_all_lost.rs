@@ -11,6 +11,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
     let test = "a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged";
     let Some(disk) = Disk::mount(test) else { return };
     let mut cluster = Cluster::prepare_in(3, "", &disk.places(3)).await;
+    cluster.slow_down_idle_jobs();
     cluster.run_all().await;
     let mut trial = Trial::on(test, cluster).await;
     let cuts = budget("HOLDFAST_POWER_CUTS", CUTS);

@@ -28,6 +28,7 @@ async fn a_short_log_under_load_costs_at_most_a_restart() {
     let test = "a_short_log_under_load_costs_at_most_a_restart";
     // On a node disk, an abandoned write could land after its deletion and fail the audit.
     let mut cluster = Cluster::prepare_shared(3, SHORT_LOG).await;
+    cluster.slow_down_idle_jobs();
     cluster.run_all().await;
     let mut trial = Trial::with_clients(test, cluster, Rng::of_test(test), CLIENTS, KEYS).await;
     let mut restarts = 0;
