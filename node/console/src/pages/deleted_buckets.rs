@@ -3,7 +3,6 @@
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_common::human::{bytes, moment};
-use raft::{Clock, SystemClock};
 use raft_machine::history::{records_after, retained_bytes};
 
 use crate::calls;

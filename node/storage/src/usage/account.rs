@@ -269,7 +269,7 @@ impl Account {
 
     fn cached_usage(&self, settings: &BudgetSettings, now: u64) -> CachedUsage {
         if let Some(cached) = &self.state.lock().cached
-            && cached.read_at.elapsed() < CACHED_FOR
+            && cached.read_at.age() < CACHED_FOR
             && cached.period.contains(&now)
         {
             return cached.clone();
@@ -278,7 +278,7 @@ impl Account {
         // This is only a hint. The charge reports a state that cannot be read.
         let seen = self.seen(month).ok().flatten();
         let cached = CachedUsage {
-            read_at: Instant::now(),
+            read_at: raft_time::monotonic(),
             month,
             period: settings.billing.period(month),
             committed: seen.map(|(_, usage)| usage.committed).unwrap_or_default(),

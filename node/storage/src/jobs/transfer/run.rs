@@ -245,7 +245,7 @@ impl Run {
                 // This node's directory may lack what another node has exported to its own.
                 let has_moved = !step.progress.after.is_empty() && step.progress.node != self.node;
                 if has_moved && self.source.store().await?.is_local() {
-                    step.progress = restarted(&step.progress, phase);
+                    step.progress = restarted(&step.progress, phase, self.shared.metadata.agreed_now());
                     *self.copied.lock() = Tally::default();
                 }
                 self.export(&mut step).await?;
