@@ -119,19 +119,31 @@ impl BackendView {
         let backups = BackupSizes::read(tables)?.on(self.id);
         let reserved = queries::occupancy(tables, self.id)?.reserved;
         let unreserved = self.quota_left().map(|left| left.saturating_sub(reserved));
+        let garbage = self.present_garbage(backups);
         let other = self.disk.map_or(0, |disk| {
-            let known = [disk.usable, disk.preallocated, self.used(), backups];
+            let known = [disk.usable, disk.preallocated, self.kept(), garbage, backups];
             known.into_iter().fold(disk.total, u64::saturating_sub)
         });
         Ok(SpaceSplit {
             stored: self.kept(),
-            garbage: self.reclaimable(),
+            garbage,
             backups,
             // Under a quota, a body in flight is in both figures.
             reserved: reserved.max(self.preallocated()),
             free: lower(unreserved, self.disk.map(|disk| disk.usable)),
             other,
         })
+    }
+
+    /// Refused puts and unconfirmed deletions count as garbage but have no file, so the disk's own figures limit it.
+    /// They give no limit if even the replicas exceed them, as on a file system that compresses.
+    fn present_garbage(&self, backups: u64) -> u64 {
+        let limit = self.disk.filter(|disk| disk.total > 0).and_then(|disk| {
+            let free_reserve = if disk.usable > 0 { disk.reserve } else { 0 };
+            let known = [disk.usable, free_reserve, disk.preallocated, self.kept(), backups];
+            known.into_iter().try_fold(disk.total, u64::checked_sub)
+        });
+        self.reclaimable().min(limit.unwrap_or(u64::MAX))
     }
 
     /// The planner's input. Its quota is lowered to what the disk can hold.

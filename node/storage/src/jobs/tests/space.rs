@@ -151,5 +151,13 @@ async fn the_view_accounts_for_a_whole_disk() {
     assert_eq!(disk.stored + disk.garbage + disk.backups + disk.other, GIB);
     let provider = survey[1].split(&world.metadata.local()).unwrap();
     assert_eq!((provider.backups, provider.free, provider.other), (300, None, 0));
+
+    // Refused puts count as more garbage than the disk can hold.
+    let mut refusing = survey[0].clone();
+    refusing.counters.garbage_bytes = 5 * GIB;
+    refusing.disk.as_mut().unwrap().reserve = 1_000;
+    let split = refusing.split(&world.metadata.local()).unwrap();
+    assert_eq!(split.other, 1_000);
+    assert_eq!(split.stored + split.garbage + split.backups + split.other, GIB);
     world.finish().await;
 }
