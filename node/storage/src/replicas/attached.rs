@@ -108,6 +108,12 @@ impl AttachedBackend {
         checked
     }
 
+    /// Records the time from a get to its response.
+    pub(super) fn time_read(&self, time: Duration) {
+        self.response_times.record(time);
+        self.provider.lock().time_read(time);
+    }
+
     /// Whether the identity matched at the last check, which permits writes.
     pub fn takes_writes(&self) -> bool {
         self.guard

@@ -1,4 +1,4 @@
-//! Finds slow and refusing providers from real writes. Comparing them like disks would spend their budgets.
+//! Finds slow and refusing providers from real requests. Comparing them like disks would spend their budgets.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use tokio::time::Instant;
 
 /// The time of a larger write depends on this node's bandwidth.
 pub(super) const LARGEST_TIMED_WRITE: u64 = 256 * 1024;
-/// A slow write takes longer than this, and `SLOW_FACTOR` times the usual time.
+/// A slow request takes longer than this, and `SLOW_FACTOR` times the usual time.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 const SLOW_FACTOR: u32 = 4;
 /// The inverse weight of a new sample in the usual time.
 const SAMPLE_PART: u32 = 8;
-/// The consecutive slow or refused writes that demote a provider.
+/// The consecutive slow requests or refused writes that demote a provider.
 const STREAK: u32 = 3;
-/// After this, a write finds out whether the provider has recovered.
+/// After this, a request finds out whether the provider has recovered.
 const DEMOTED_FOR: Duration = Duration::from_secs(60);
 /// Longer than the demotion, so that the problem stays in the status between occasional writes.
 const REFUSAL_KEPT: Duration = Duration::from_secs(15 * 60);
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// This node's recent writes to one backend.
+/// This node's recent requests to one backend.
 #[derive(Debug, Default)]
 pub(crate) struct ProviderHealth {
-    /// The moving average of the writes that were not slow.
-    usual: Option<Duration>,
-    slow: Streak,
+    /// Separate from `writes`, so that fast requests of one kind do not hide slow ones of the other.
+    reads: Timing,
+    writes: Timing,
     refused: Streak,
     is_key_suspected: bool,
     key_checked: Option<Instant>,
@@ -48,13 +48,35 @@ impl Streak {
     }
 }
 
-impl ProviderHealth {
-    pub(crate) fn time_write(&mut self, time: Duration) {
+#[derive(Debug, Default)]
+struct Timing {
+    /// The moving average of the requests that were not slow.
+    usual: Option<Duration>,
+    slow: Streak,
+}
+
+impl Timing {
+    fn record(&mut self, time: Duration) {
         if time > SLOW_AFTER.max(self.usual.unwrap_or_default() * SLOW_FACTOR) {
             return self.slow.extend();
         }
         self.slow = Streak::default();
         self.usual = Some((self.usual.unwrap_or(time) * (SAMPLE_PART - 1) + time) / SAMPLE_PART);
+    }
+}
+
+impl ProviderHealth {
+    pub(crate) fn time_write(&mut self, time: Duration) {
+        self.writes.record(time);
+    }
+
+    /// `time` ends with the response's headers, because the client sets the pace of the body.
+    pub(super) fn time_read(&mut self, time: Duration) {
+        // One download sends several gets at once, and one pause delays them all.
+        let overlaps = self.reads.slow.last.is_some_and(|last| last.elapsed() < time);
+        if !overlaps {
+            self.reads.record(time);
+        }
     }
 
     pub(super) fn write_failed(&mut self, kind: &ErrorKind) {
@@ -82,7 +104,7 @@ impl ProviderHealth {
     }
 
     pub(super) fn is_slow(&self) -> bool {
-        self.slow.was_long_within(DEMOTED_FOR)
+        self.reads.slow.was_long_within(DEMOTED_FOR) || self.writes.slow.was_long_within(DEMOTED_FOR)
     }
 
     pub(super) fn refuses_writes(&self) -> bool {
@@ -111,6 +133,22 @@ mod tests {
             tokio::time::advance(DEMOTED_FOR).await;
             assert!(!health.is_slow());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_slow_reads_count_once() {
+        let mut health = ProviderHealth::default();
+        let time = Duration::from_secs(3);
+        for expected in [false, false, true] {
+            tokio::time::advance(time).await;
+            for _ in 0..STREAK {
+                health.time_read(time);
+            }
+            health.time_write(Duration::ZERO);
+            assert_eq!(health.is_slow(), expected);
+        }
+        tokio::time::advance(DEMOTED_FOR).await;
+        assert!(!health.is_slow());
     }
 
     #[tokio::test(start_paused = true)]

@@ -260,7 +260,7 @@ impl BlobReader {
         let response = Box::pin(async move {
             let (attached, key) = located?;
             let body = attached.backend.get(&key, options).await?.body;
-            attached.response_times.record(asked.elapsed());
+            attached.time_read(asked.elapsed());
             Ok(body)
         });
         Get {

@@ -69,7 +69,7 @@ impl ShardCursor {
             let sent = Instant::now();
             let download = backend.get(&key, GetOptions { range }).await?;
             if let Some(attached) = attached {
-                attached.response_times.record(sent.elapsed());
+                attached.time_read(sent.elapsed());
             }
             Ok(download)
         }

@@ -49,6 +49,32 @@ async fn slow_provider_ranks_last_but_costs_no_replica() {
 }
 
 #[tokio::test]
+async fn provider_with_late_reads_is_named() {
+    let world = world(1, 1, 1).await;
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    world.put("k", &bytes(1, SMALL)).await.unwrap();
+    let script = &world.backends[0].script;
+    for _ in 0..3 {
+        let rule = script.on(Operation::Get, When::Always, Fault::Stall);
+        let delay = async {
+            script.until_fired(rule, 1).await;
+            script.end(rule);
+            tokio::time::pause();
+            tokio::time::advance(Duration::from_millis(2_100)).await;
+            tokio::time::resume();
+            script.release().await;
+        };
+        let (read, ()) = tokio::join!(world.get("k"), delay);
+        read.unwrap();
+    }
+    assert_named(&world, "is slow");
+    assert!(world.attached.failing().is_empty());
+    world.get("k").await.unwrap();
+    assert_eq!(world.attached.provider_problem(), None);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn only_refusals_count_as_refused_writes() {
     for (fault, is_refusal) in [(DENIED, true), (REFUSED, false)] {
         let world = with_provider(2).await;
