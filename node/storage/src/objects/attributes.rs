@@ -290,7 +290,13 @@ impl Gateway {
                 checked.await?;
             }
             let bypasses_governance = self.bypasses_governance(&caller, &guarded, key.as_str());
-            self.update_lock_clock(&seen_on, &guarded).await?;
+            if let Some(lead) = self.update_lock_clock(&seen_on, &guarded).await? {
+                match &change {
+                    ObjectChange::Retention(new) => lead.check(&record, Some(*new), bypasses_governance)?,
+                    ObjectChange::NoRetention => lead.check(&record, None, bypasses_governance)?,
+                    _ => {}
+                }
+            }
             let command = ChangeObject {
                 bucket: guarded.bucket.id,
                 key: key.clone(),

@@ -3,6 +3,7 @@
 use api_s3::port::{
     BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, Intent, WriteConditions,
 };
+use raft_machine::queries::{self, Lookup};
 use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, DeleteResult, Outcome};
 use raft_types::limits::DELETE_KEYS;
@@ -11,8 +12,9 @@ use raft_types::{BucketId, PrincipalName};
 use super::access::UsableBucket;
 use super::authorize::{Basis, Guarded};
 use super::buckets::writer;
-use super::errors::{execute_failed, rejected, unexpected};
+use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
+use super::lock_clock::LockClockLead;
 use super::translate;
 use crate::metadata::RequestView;
 use api_s3::documents::Permission;
@@ -97,8 +99,10 @@ impl Gateway {
         guarded: Guarded,
         objects: Vec<Allowed>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        if objects.iter().any(|allowed| allowed.target.version.is_some()) {
-            self.update_lock_clock(&view, &guarded).await?;
+        if objects.iter().any(|allowed| allowed.target.version.is_some())
+            && let Some(lead) = self.update_lock_clock(&view, &guarded).await?
+        {
+            check_retentions(&view, guarded.bucket.id, &objects, lead).await?;
         }
         let bypasses = |allowed: &Allowed| allowed.bypasses_governance;
         let bucket = &guarded.bucket;
@@ -188,6 +192,32 @@ impl Gateway {
         });
         Ok(outcomes.collect())
     }
+}
+
+/// Refuses the whole request if it names a version that only the lock clock's lead would release.
+async fn check_retentions(
+    view: &RequestView,
+    bucket: BucketId,
+    objects: &[Allowed],
+    lead: LockClockLead,
+) -> Result<(), Error> {
+    for allowed in objects {
+        let Ok(DeleteTarget {
+            key,
+            version: Some(version),
+            ..
+        }) = target(&allowed.target)
+        else {
+            continue;
+        };
+        let lookup = view.decide(key, move |view, key| {
+            queries::lookup(view.tables(), bucket, key, Some(&version)).map_err(state_fault)
+        });
+        if let (_, Lookup::Object(object)) = lookup.await? {
+            lead.check(&object, None, allowed.bypasses_governance)?;
+        }
+    }
+    Ok(())
 }
 
 fn target(DeleteVersion { object, version }: &DeleteVersion) -> Result<DeleteTarget, Error> {

@@ -7,11 +7,13 @@
 use std::time::{Duration, Instant};
 
 use api_s3::port::Error;
+use api_s3::s3::ErrorCode;
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::MillisUtc;
 use raft_types::commands::AdvanceLockClock;
 use raft_types::current::Command;
+use raft_types::records::{ObjectRecord, Retention};
 
 use super::authorize::Guarded;
 use super::errors::state_fault;
@@ -33,6 +35,36 @@ impl LockClock {
     }
 }
 
+/// A lock clock that is ahead of agreed time. Until cluster time returns, the state machine takes the retentions that
+/// end in between for ended, so the gateway enforces them.
+#[derive(Clone, Copy)]
+pub(super) struct LockClockLead {
+    agreed: MillisUtc,
+    stored: MillisUtc,
+}
+
+impl LockClockLead {
+    /// Refuses to weaken such a retention. `new` is `None` if the retention or the version would be removed.
+    pub(super) fn check(
+        self,
+        object: &ObjectRecord,
+        new: Option<Retention>,
+        bypasses_governance: bool,
+    ) -> Result<(), Error> {
+        let Some(old) = object.attributes().and_then(|attributes| attributes.retention) else {
+            return Ok(());
+        };
+        let is_extended = new.is_some_and(|new| new.mode == old.mode && new.until >= old.until);
+        if is_extended || old.until > self.stored || !old.is_binding(Some(self.agreed), bypasses_governance) {
+            return Ok(());
+        }
+        Err(Error::refused(
+            ErrorCode::AccessDenied,
+            "Object Lock protects a version in this request; HeadObject shows when its retention ends.",
+        ))
+    }
+}
+
 impl Gateway {
     /// Notes the stored time. Returns the command that advances it, if it is more than `lag` behind.
     pub(crate) fn observe_lock_clock(&self, stored: Option<MillisUtc>, lag: Duration) -> Option<Command> {
@@ -43,20 +75,27 @@ impl Gateway {
             .then_some(Command::AdvanceLockClock(AdvanceLockClock { to }))
     }
 
-    /// Brings the stored clock up to date before a command that a retention could reject.
-    pub(super) async fn update_lock_clock(&self, view: &RequestView, guarded: &Guarded) -> Result<(), Error> {
+    /// Brings the stored clock up to date before a command that a retention could reject. Returns its lead, if any.
+    pub(super) async fn update_lock_clock(
+        &self,
+        view: &RequestView,
+        guarded: &Guarded,
+    ) -> Result<Option<LockClockLead>, Error> {
         if guarded.bucket.record.lock.is_none() {
-            return Ok(());
+            return Ok(None);
         }
         let ((), stored) = view
             .decide((), |view, ()| {
                 queries::lock_clock(view.tables()).map_err(state_fault)
             })
             .await?;
-        match self.observe_lock_clock(stored, Duration::from_millis(250)) {
-            Some(command) => self.execute(command).await,
-            None => Ok(()),
+        if let Some(command) = self.observe_lock_clock(stored, Duration::from_millis(250)) {
+            self.execute(command).await?;
         }
+        let agreed = self.parts.metadata.agreed_now();
+        Ok(stored
+            .filter(|stored| *stored > agreed)
+            .map(|stored| LockClockLead { agreed, stored }))
     }
 }
 

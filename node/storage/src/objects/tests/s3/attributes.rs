@@ -4,6 +4,7 @@ use api_s3::port::Connection;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use raft_types::MillisUtc;
 
 use super::support::House;
 use super::support::ask::{ALICE, Answer, Ask, send};
@@ -79,6 +80,35 @@ async fn a_retention_protects_a_version_unless_it_is_bypassed() {
         .ask(&house)
         .await
         .expect(204);
+}
+
+#[tokio::test]
+async fn a_lock_clock_that_started_ahead_ends_no_retention() {
+    let house = House::with_books();
+    // Only entries are stamped with this time, in 2103.
+    house.gateway.world().clock.set(MillisUtc(4_200_000_000_000));
+    let create = Ask::put("/vault", "").header("x-amz-bucket-object-lock-enabled", "true");
+    create.ask(&house).await.expect(200);
+    let stored = Ask::put("/vault/a", "text")
+        .header("x-amz-object-lock-mode", "GOVERNANCE")
+        .header("x-amz-object-lock-retain-until-date", "2100-01-01T00:00:00Z")
+        .ask(&house)
+        .await
+        .expect(200);
+    for (year, status) in [(2099, 403), (2101, 200)] {
+        let retention = format!(
+            "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>{year}-01-01T00:00:00Z</RetainUntilDate></Retention>"
+        );
+        Ask::put("/vault/a?retention", retention)
+            .ask(&house)
+            .await
+            .expect(status);
+    }
+    let version = stored.header("x-amz-version-id").unwrap();
+    let delete = Ask::delete(&format!("/vault/a?versionId={version}"));
+    delete.clone().ask(&house).await.expect_error(403, "AccessDenied");
+    let bypass = delete.header("x-amz-bypass-governance-retention", "true");
+    bypass.ask(&house).await.expect(204);
 }
 
 fn with_key(ask: Ask, prefix: &str, key: u8) -> Ask {
