@@ -58,6 +58,9 @@ fn show(preview: &TimeConfirmation) -> String {
             "Garbage, feed events and metadata backups that are past their retention would be deleted."
                 .to_owned(),
         );
+        lines.push(
+            "Object Lock's clock would not advance: retentions still end late by any downtime.".to_owned(),
+        );
     }
     if preview.lock_rewind_ms > 0 {
         lines.push(format!(
@@ -66,4 +69,17 @@ fn show(preview: &TimeConfirmation) -> String {
         ));
     }
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preview_says_that_retentions_stay() {
+        let mut preview = TimeConfirmation::default();
+        assert!(!show(&preview).contains("Object Lock"));
+        preview.agreed_ms = 1;
+        assert!(show(&preview).contains("Object Lock's clock would not advance"));
+    }
 }
