@@ -559,6 +559,11 @@ impl PieceStream {
             self.last.get_or_insert(error);
             return;
         }
+        let is_absent = matches!(&error, ReplicaError::Backend(error) if error.is_not_found());
+        if is_absent && replica.state == ReplicaState::Removing && self.last.is_some() {
+            // Garbage is expected to be missing, and must not hide why the other replicas failed.
+            return;
+        }
         let address = replica.address();
         tracing::warn!(
             blob = %self.piece.blob,

@@ -1,9 +1,12 @@
 use api_s3::port::Error;
-use node_backend::Operation;
+use node_backend::fault::{Fault, When};
 use node_backend::meter::{Meter, Purpose, cost};
+use node_backend::{ErrorKind, Operation};
 use node_common::{Budget, BudgetSettings, Price};
 use raft_machine::queries;
 use raft_types::BackendName;
+use raft_types::commands::RemoveReplica;
+use raft_types::current::{Command, Outcome};
 use raft_types::records::{Limit, Resource};
 
 use crate::testing::{Options, World, bytes, hit_limit};
@@ -112,6 +115,30 @@ async fn reads_use_the_other_replica_until_no_egress_is_left() {
         limit(&world, backend, &[Resource::Egress], u64::MAX);
     }
     world.finish().await;
+}
+
+#[tokio::test]
+async fn missing_garbage_does_not_hide_a_spent_budget() {
+    let world = World::with(Options {
+        backends: 2,
+        ..Options::default()
+    })
+    .await;
+    world.put("key", &bytes(1, 100_000)).await.unwrap();
+    let blob = world.blobs_of("key")[0];
+    world.copy(blob, 1).await;
+    let remove = RemoveReplica {
+        blob,
+        address: world.blob(blob).replicas[0].address(),
+        keep: 1,
+    };
+    let removed = world.metadata.execute(Command::RemoveReplica(remove)).await;
+    assert_eq!(removed, Ok(Outcome::Done));
+    let missing = Fault::FailBefore(|| ErrorKind::NotFound);
+    world.backends[0].script.on(Operation::Get, When::Always, missing);
+    limit(&world, 1, &[Resource::Egress], 50_000);
+    assert!(matches!(world.get("key").await, Err(Error::BudgetSpent)));
+    world.shutdown().await;
 }
 
 #[tokio::test]
