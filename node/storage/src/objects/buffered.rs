@@ -28,9 +28,8 @@ impl BufferedBody {
     }
 }
 
-/// Receives and verifies a body without keeping it.
-pub(super) async fn discard(mut body: impl VerifiedBody) -> Result<(), BodyError> {
-    let mut received = 0;
+/// Receives and verifies the rest of a body without keeping it.
+pub(super) async fn discard(mut body: impl VerifiedBody, mut received: u64) -> Result<(), BodyError> {
     while let Some(piece) = body.next().await? {
         received += piece.len() as u64;
     }

@@ -42,6 +42,7 @@ mod granted;
 mod hidden_keys;
 pub mod history;
 mod kms;
+mod lent;
 mod list;
 mod lock_clock;
 mod lost_copies;

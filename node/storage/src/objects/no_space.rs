@@ -12,11 +12,12 @@ use raft_types::records::StorageClass;
 use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::buffered::{BufferedBody, discard};
+use super::buffered::BufferedBody;
 use super::errors::{
     available_backends_full, freeing_space, is_full, place_failed, state_fault, with_protected_history,
 };
 use super::gateway::Gateway;
+use super::lent::{Remainder, lend};
 use super::outlook::{FreeSpace, Outlook};
 use super::put::BodyOf;
 use crate::node_report::SpaceDemand;
@@ -31,6 +32,8 @@ const OUTLOOK_LASTS: Duration = Duration::from_secs(1);
 const SETTLES_WITHIN: Duration = Duration::from_secs(6);
 /// The pause after a backend has refused a body that seemed to fit. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// The time that a demand takes to reach the leader and be planned.
+const PLANNED_WITHIN: Duration = Duration::from_secs(3);
 /// A backend that seems to have space for more bodies than this was not filled by concurrent writes.
 const CONCURRENT_WRITES: u64 = 32;
 
@@ -66,17 +69,21 @@ impl ClientWrite<'_> {
                 return Box::pin(self.store_buffered(body, Arc::new(memory))).await;
             }
             if must_wait && !route.has_space() {
-                Box::pin(self.prepare_retry(body)).await?;
+                let (body, remainder) = lend(body);
+                drop(body);
+                Box::pin(self.prepare_retry(remainder, None)).await?;
                 return Err(freeing_space());
             }
         }
+        let (body, remainder) = lend(body);
         match self.attempt(body, route, None, None).await {
             Ok(stored) => {
                 demands.count_received(self.of.bucket, self.length);
                 Ok(stored)
             }
             Err(refusal) if may_wait && is_full(&refusal) => {
-                space.after_refusal(refusal, space.applied()).await?;
+                let demand = space.after_refusal(refusal, space.applied()).await?;
+                Box::pin(self.prepare_retry(remainder, Some(demand))).await?;
                 Err(freeing_space())
             }
             Err(error) => Err(error),
@@ -118,13 +125,17 @@ impl ClientWrite<'_> {
     }
 
     /// Waits for space for a body that cannot be kept. The source of a copy is not read: its bytes are known to exist.
-    async fn prepare_retry(&self, body: impl VerifiedBody) -> Result<(), Error> {
+    async fn prepare_retry(
+        &self,
+        body: Remainder<impl VerifiedBody>,
+        refused: Option<SpaceDemand>,
+    ) -> Result<(), Error> {
         if self.of.source_memory > 0 {
             drop(body);
         } else {
-            discard(body).await.map_err(Error::Body)?;
+            body.discard().await.map_err(Error::Body)?;
         }
-        self.space().route().await.map(drop)
+        self.space().route(refused).await.map(drop)
     }
 
     /// Writes the body. On nearly full backends, it then demands headroom, and space for the replicas that it lacks.
@@ -186,16 +197,22 @@ impl WantedSpace<'_> {
     /// Checks the draft of a request without a body, which demands space only to avoid a refusal.
     pub(super) async fn admit(&self, draft: Route) -> Result<Route, Error> {
         if draft.check().is_err() && self.gateway.parts.backends.demands.are_served() {
-            return Box::pin(self.route()).await;
+            return Box::pin(self.route(None)).await;
         }
         draft.check().map_err(place_failed)?;
         Ok(draft)
     }
 
     /// Demands the space, waits for it, and returns a checked route.
-    async fn route(&self) -> Result<Route, Error> {
+    /// The demand of a write that a backend has `refused` is raised even if the figures show space.
+    async fn route(&self, refused: Option<SpaceDemand>) -> Result<Route, Error> {
         let waiter = self.arrive();
-        let route = self.wait(&waiter, Instant::now() + LONGEST_WAIT).await?;
+        let deadline = Instant::now() + LONGEST_WAIT;
+        if let Some(demand) = refused {
+            waiter.demand(demand);
+            sleep(PLANNED_WITHIN).await;
+        }
+        let route = self.wait(&waiter, deadline).await?;
         route.check().map_err(place_failed)?;
         Ok(route)
     }

@@ -5,7 +5,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use api_s3::port::WriteConditions;
-use node_backend::BodyMemory;
+use node_backend::fault::{Fault, When};
+use node_backend::{BodyMemory, ErrorKind, Operation};
 use raft_machine::{history, queries};
 use raft_types::BucketId;
 use raft_types::current::{Command, Outcome};
@@ -267,6 +268,23 @@ async fn a_body_that_cannot_be_buffered_fits_on_its_retry() {
     assert!(refusal.to_string().contains("being freed"), "{refusal}");
     world.put("new", &body).await.unwrap();
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_streamed_body_that_seemed_to_fit_demands_space() {
+    let world = with_history(Options::default(), 3).await;
+    leave_free(&world, 60_000);
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    world.backends[0].script.on(Operation::Put, When::Always, full);
+    let body = TestBody::of(&bytes(9, 5_000));
+    let put = world.begin_put("new", body, WriteConditions::default()).await;
+    while !world.attached.capacity.load().has_pressure() {
+        assert!(!put.is_finished());
+        step(&world).await;
+    }
+    let refusal = put.await.unwrap().unwrap_err();
+    assert!(refusal.to_string().contains("being freed"), "{refusal}");
+    world.shutdown().await;
 }
 
 #[tokio::test]
