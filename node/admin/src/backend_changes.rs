@@ -151,6 +151,13 @@ impl AdminService {
         let failed = |error: node_backend::Error| Error::Refused(chain(&error));
         let holds_attempts = attached.holds_attempts().await.map_err(failed)?;
         if backend.holds.replicas > 0 && !holds_attempts {
+            let name = &backend.row.name;
+            if self.backends.policy().is_node_disk(name) {
+                return Err(backend.refuse(&format!(
+                    "should hold replicas but is empty: mount its disk or, if the data is gone, mount a new disk \
+                     there and run `holdfast admin backends disks replace {name}`"
+                )));
+            }
             return Err(backend.refuse(
                 "should hold replicas but is empty: mount its disk or correct its settings; if the data is gone, \
                  run `backends remove --accept-loss` and attach it again",
