@@ -1,6 +1,6 @@
 //! Chooses the backends for backup files, and writes to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,20 +30,21 @@ pub(super) struct Written {
     pub(super) shortfalls: BTreeMap<BackendId, u64>,
 }
 
+/// The provider with the lowest rank gets the copy that outlives the machines.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ProviderRank {
+    refuses_writes: bool,
+    is_cold: bool,
+    /// Each change of provider costs a snapshot, so the copy does not return to one that has recovered.
+    lacks_backup: bool,
+}
+
 impl Shipper {
-    /// The active backends, in the default order of preference.
+    /// The active backends, cold ones last.
     pub(super) fn active(&self) -> Result<Vec<BackendId>, Fault> {
-        let rows = queries::backends(&self.backup.metadata.local())?;
         let policy = self.backends.policy();
         let mut listed = policy.backends.clone();
         listed.sort_by_key(|listed| policy.classes.is_cold(&listed.name));
-        // One copy goes to a provider, where it outlives the machines.
-        if rows.iter().any(|(_, row)| row.kind == "node")
-            && let Some(provider) = listed.iter().position(|listed| listed.is_provider)
-        {
-            listed[..=provider].rotate_right(1);
-        }
-        listed.sort_by_key(|listed| !policy.is_offsite(&listed.name));
         self.active_among(listed.iter().map(|listed| listed.name.as_str()))
     }
 
@@ -98,11 +99,45 @@ impl Shipper {
         let (funded, spent): (Vec<_>, Vec<_>) = usable
             .filter_map(|id| self.backends.get(id))
             .partition(|target| self.backends.affords(target.id, cost(Operation::Put, 1)));
-        let targets = if funded.is_empty() { spent } else { funded };
+        let mut targets = if funded.is_empty() { spent } else { funded };
         let policy = self.backends.policy();
+        if self.named()?.is_empty() {
+            self.prefer_provider(&mut targets)?;
+            targets.sort_by_key(|target| !policy.is_offsite(target.backend.name()));
+        }
         let machine = |target: &Arc<AttachedBackend>| Some(policy.locate(target.backend.name())?.1.machine());
         let targets = distinct_domains_first(targets, machine);
         Ok(distinct_domains_first(targets, |target| self.domain_of(target)))
+    }
+
+    /// In a cluster with node disks, one copy goes to a provider.
+    fn prefer_provider(&self, targets: &mut [Arc<AttachedBackend>]) -> Result<(), Fault> {
+        let view = self.backup.metadata.local();
+        if queries::backends(&view)?
+            .iter()
+            .all(|(_, row)| row.kind != "node")
+        {
+            return Ok(());
+        }
+        let position = Position::read(&view)?;
+        let policy = self.backends.policy();
+        best_provider_first(targets, |target| {
+            self.is_provider(target).then(|| ProviderRank {
+                refuses_writes: self.backends.condition(target.id).refuses_writes,
+                is_cold: policy.classes.is_cold(target.backend.name()),
+                lacks_backup: !position.holders.contains(&target.id.0),
+            })
+        });
+        Ok(())
+    }
+
+    fn is_provider(&self, target: &AttachedBackend) -> bool {
+        let name: &BackendName = target.backend.name();
+        let policy = self.backends.policy();
+        policy
+            .backends
+            .iter()
+            .any(|listed| listed.name == *name && listed.is_provider)
     }
 
     fn domain_of(&self, target: &AttachedBackend) -> Option<String> {
@@ -119,12 +154,7 @@ impl Shipper {
     /// Whether requests to the backend are neither billed nor budgeted.
     pub(super) fn is_free(&self, target: &AttachedBackend) -> bool {
         let name: &BackendName = target.backend.name();
-        let policy = self.backends.policy();
-        let is_provider = policy
-            .backends
-            .iter()
-            .any(|listed| listed.name == *name && listed.is_provider);
-        !is_provider && self.backends.usage().account(name).settings().budgets.is_empty()
+        !self.is_provider(target) && self.backends.usage().account(name).settings().budgets.is_empty()
     }
 
     /// Where a file on `holders` needs copies to be in as many backends and failure domains as a new file.
@@ -219,13 +249,15 @@ impl Shipper {
         bytes: Bytes,
     ) -> Written {
         let copies = self.copies();
-        let mut targets = targets.into_iter();
+        let mut targets = VecDeque::from(targets);
         let mut writing = FuturesUnordered::new();
         let mut holders = Vec::new();
         let mut shortfalls = BTreeMap::new();
         let mut failure = Error::from(NO_TARGET);
         let stored = loop {
-            for target in targets.by_ref().take(copies - holders.len() - writing.len()) {
+            while holders.len() + writing.len() < copies
+                && let Some(target) = targets.pop_front()
+            {
                 let id = target.id;
                 let write = self.put_copy(target, name, bytes.clone());
                 writing.push(async move { (id, write.await) });
@@ -237,6 +269,16 @@ impl Shipper {
                         shortfalls.insert(id, missing);
                     }
                     failure = error;
+                    // The view shows refusals only after several files, which an idle cluster does not write.
+                    if self.config.backends.is_none()
+                        && self
+                            .backends
+                            .get(id)
+                            .is_some_and(|failed| self.is_provider(&failed))
+                        && let Err(fault) = self.prefer_provider(targets.make_contiguous())
+                    {
+                        failure = fault.into();
+                    }
                 }
                 None if holders.is_empty() => break Err(failure),
                 None => break Ok(holders),
@@ -274,6 +316,18 @@ impl Shipper {
     }
 }
 
+/// Moves the first target with the lowest rank to the front. Disks have no rank.
+fn best_provider_first<T>(targets: &mut [T], rank: impl Fn(&T) -> Option<ProviderRank>) {
+    let best = targets
+        .iter()
+        .enumerate()
+        .filter_map(|(place, target)| Some((rank(target)?, place)))
+        .min();
+    if let Some((_, place)) = best {
+        targets[..=place].rotate_right(1);
+    }
+}
+
 /// Moves a target to the end if an earlier one is in its failure domain. `None` is a domain of its own.
 fn distinct_domains_first<T, D: Ord>(targets: Vec<T>, domain: impl Fn(&T) -> Option<D>) -> Vec<T> {
     let mut seen = BTreeSet::new();
@@ -287,6 +341,25 @@ fn distinct_domains_first<T, D: Ord>(targets: Vec<T>, domain: impl Fn(&T) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_copy_leaves_a_refusing_provider_and_does_not_return() {
+        let order = |refusing: &[u32], holder: u32| {
+            let mut targets = [1, 2, 11, 12, 13];
+            best_provider_first(&mut targets, |id: &u32| {
+                (*id > 10).then_some(ProviderRank {
+                    refuses_writes: refusing.contains(id),
+                    is_cold: false,
+                    lacks_backup: *id != holder,
+                })
+            });
+            targets
+        };
+        assert_eq!(order(&[], 1), [11, 1, 2, 12, 13]);
+        assert_eq!(order(&[11], 11), [12, 1, 2, 11, 13]);
+        assert_eq!(order(&[], 12), [12, 1, 2, 11, 13]);
+        assert_eq!(order(&[11, 12, 13], 1), [11, 1, 2, 12, 13]);
+    }
 
     #[test]
     fn a_domain_is_repeated_last() {
