@@ -97,6 +97,20 @@ pub(super) fn is_full(error: &Error) -> bool {
     matches!(error, Error::Refused(refusal) if messages.contains(&refusal.message.as_str()))
 }
 
+/// Whether the backends themselves are full, as opposed to their quotas.
+pub(super) fn are_backends_full(error: &Error) -> bool {
+    matches!(error, Error::Refused(refusal) if refusal.message == BACKENDS_FULL)
+}
+
+pub(super) fn with_provider_cap(mut error: Error) -> Error {
+    if let Error::Refused(refusal) = &mut error {
+        refusal
+            .message
+            .push_str(" If a provider has reached its storage cap, lower its quota_bytes below that cap.");
+    }
+    error
+}
+
 /// Adds the cause without the bucket, which may be another tenant's.
 pub(super) fn with_protected_history(mut error: Error) -> Error {
     if let Error::Refused(refusal) = &mut error {

@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::buffered::BufferedBody;
 use super::errors::{
-    available_backends_full, freeing_space, is_full, place_failed, state_fault, with_protected_history,
+    are_backends_full, available_backends_full, freeing_space, is_full, place_failed, state_fault,
+    with_protected_history, with_provider_cap,
 };
 use super::gateway::Gateway;
 use super::lent::{Remainder, lend};
@@ -277,18 +278,32 @@ impl WantedSpace<'_> {
     }
 
     /// Returns the demand with which another attempt may succeed, or else the refusal with its cause.
-    async fn after_refusal(&self, refusal: Error, fence: u64) -> Result<SpaceDemand, Error> {
+    async fn after_refusal(&self, mut refusal: Error, fence: u64) -> Result<SpaceDemand, Error> {
         let route = self.draft()?;
         if let Some(demand) = self.prospect(&route, fence, FreeSpace::Settled).await? {
             return Ok(demand);
         }
+        let has_provider = self
+            .gateway
+            .parts
+            .backends
+            .policy()
+            .backends
+            .iter()
+            .any(|listed| listed.is_provider);
+        let free = if has_provider && route.has_space() && are_backends_full(&refusal) {
+            refusal = with_provider_cap(refusal);
+            FreeSpace::Capped
+        } else {
+            FreeSpace::Exhausted
+        };
         let bucket = self.bucket;
         let lack = route.lack(bucket);
         let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
             return Err(refusal);
         };
         demand.bytes = route.stored_bytes();
-        let outlook = self.outlook(demand.clone(), fence, FreeSpace::Exhausted).await?;
+        let outlook = self.outlook(demand.clone(), fence, free).await?;
         if route.has_space() && !outlook.backends.is_empty() {
             return Ok(demand);
         }

@@ -5,7 +5,7 @@ use raft_types::BackendId;
 
 use super::gateway::GatewayParts;
 use crate::node_report::SpaceDemand;
-use crate::replicas::{Eviction, Need, Space};
+use crate::replicas::{Eviction, Need, Space, max_headroom};
 
 /// What is known of the free space of a demand's backends.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub(super) enum FreeSpace {
     Settled,
     /// A backend has refused the write, whatever the figures show.
     Exhausted,
+    /// The same, and no quota was the cause, so a provider may have a cap below its quota.
+    Capped,
 }
 
 pub(super) struct Outlook {
@@ -48,8 +50,23 @@ impl Outlook {
             return Ok(outlook);
         }
         let is_releasing = free == FreeSpace::Unsettled && !queries::release(view, u64::MAX, 1)?.is_empty();
+        let policy = parts.backends.policy();
         for backend in survey.iter().filter(|one| demand.backends.contains(&one.id.0)) {
             let mut space = Space::of(backend, view)?;
+            // The leader evicts by the quota, and only once half of the headroom is used.
+            let margin = demand.bytes.saturating_add(max_headroom(space.capacity) / 2);
+            let evicts_nothing = space.shortfall(margin) == 0;
+            let is_provider = policy
+                .backends
+                .iter()
+                .any(|listed| listed.is_provider && listed.name == backend.row.name);
+            if free == FreeSpace::Capped
+                && is_provider
+                && evicts_nothing
+                && !space.has_written_garbage(view)?
+            {
+                continue;
+            }
             space.capacity = match free {
                 FreeSpace::Unsettled => {
                     let unreported = capacity.recent_change(backend.id, space.used);
@@ -57,7 +74,7 @@ impl Outlook {
                     settled.min(backend.quota.unwrap_or(u64::MAX))
                 }
                 FreeSpace::Settled => space.capacity,
-                FreeSpace::Exhausted => space.capacity.min(space.used),
+                FreeSpace::Exhausted | FreeSpace::Capped => space.capacity.min(space.used),
             };
             let need = Need::on(&space, demand.bytes, 0, fence);
             if demand.bytes <= space.capacity && (is_releasing || eviction.can_free(&need)?) {

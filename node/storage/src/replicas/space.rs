@@ -41,6 +41,17 @@ impl Space {
         self.capacity.saturating_sub(self.used)
     }
 
+    /// Whether garbage can be collected that is not just the record of failed puts. Samples the oldest rows.
+    pub(crate) fn has_written_garbage(&self, tables: &View) -> Result<bool, Fault> {
+        if self.garbage == 0 {
+            return Ok(false);
+        }
+        let page = queries::garbage(tables, self.backend, u64::MAX, None, CONFIRM_ROWS)?;
+        Ok(page
+            .iter()
+            .any(|(_, row)| !matches!(row.cause, DeathCause::GivenUp | DeathCause::Cancelled)))
+    }
+
     /// The history that must go so that `bytes` fit.
     pub(crate) fn shortfall(&self, bytes: u64) -> u64 {
         let kept = self.used.saturating_sub(self.garbage);

@@ -288,6 +288,18 @@ async fn a_streamed_body_that_seemed_to_fit_demands_space() {
 }
 
 #[tokio::test]
+async fn a_provider_that_is_full_below_its_quota_refuses_at_once() {
+    let world = with_history(Options::default(), 3).await;
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    leave_free(&world, 60_000);
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    world.backends[0].script.on(Operation::Put, When::Always, full);
+    let refusal = world.put("new", &bytes(9, 5_000)).await.unwrap_err();
+    assert!(refusal.to_string().contains("lower its quota_bytes"), "{refusal}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn headroom_is_freed_early_but_costs_no_later_removal() {
     let world = with_history(Options::default(), 1).await;
     leave_free(&world, 307_000);
