@@ -1,7 +1,9 @@
 //! Finds the replicas that this node's disks have lost: on request, and after a rollback or a repair of the metadata.
 //! Each disk has its own task, so an unusable one does not block the others. The leader checks `fs` backends.
+//!
+//! An old copy of a disk has a valid identity, so each node disk is also sampled once per start.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use raft_types::{BackendId, BackendName, BlobId};
 use tokio::time::{Instant, sleep};
 
 use super::per_backend::PerBackend;
-use super::recheck_requests::Requests;
+use super::recheck_requests::{Requests, request};
 use super::repair::{expect_suspects, file_of};
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared, next_tick};
@@ -27,11 +29,21 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How often a requested scan saves its position.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The most pages of blobs that a sample is drawn from. Blob ids are random, so these hold blobs of all ages.
+const SAMPLE_PAGES: usize = 256;
+/// A sample has the last `SAMPLE_WRITES` replicas of each of the newest `SAMPLE_EPOCHS` epochs.
+const SAMPLE_EPOCHS: usize = 64;
+const SAMPLE_WRITES: usize = 8;
+/// It also has this many replicas of any age, because the last ones may have been written since the start.
+const SAMPLE_RANDOM: usize = 256;
+
 #[derive(Default)]
 pub(super) struct RecheckDisks {
     tasks: PerBackend,
     /// The disks that were checked since the rollback. That check starts over after a restart.
     checked: Arc<Mutex<BTreeSet<BackendId>>>,
+    /// The disks that were sampled since this node started.
+    sampled: Arc<Mutex<BTreeSet<BackendId>>>,
 }
 
 impl Job for RecheckDisks {
@@ -54,6 +66,7 @@ impl Job for RecheckDisks {
                 disk,
                 name: row.name,
                 checked: Arc::clone(&self.checked),
+                sampled: Arc::clone(&self.sampled),
                 after_rollback: None,
             };
             if check.due()?.is_some() {
@@ -111,6 +124,7 @@ fn own_disks(shared: &Shared) -> Result<Vec<(BackendId, BackendRecord)>, Fault> 
 enum Cause {
     Rollback,
     Request,
+    Start,
 }
 
 struct DiskCheck {
@@ -118,6 +132,7 @@ struct DiskCheck {
     disk: BackendId,
     name: BackendName,
     checked: Arc<Mutex<BTreeSet<BackendId>>>,
+    sampled: Arc<Mutex<BTreeSet<BackendId>>>,
     /// The position of the scan after a rollback.
     after_rollback: Option<BlobId>,
 }
@@ -147,9 +162,12 @@ impl DiskCheck {
         {
             return Ok(Some(Cause::Rollback));
         }
-        Ok(Requests::read(&view, self.disk)?
-            .are_due(&view)?
-            .then_some(Cause::Request))
+        let requests = Requests::read(&view, self.disk)?;
+        if requests.are_open() {
+            return Ok(requests.are_due(&view)?.then_some(Cause::Request));
+        }
+        let is_sampled = self.sampled.lock().contains(&self.disk);
+        Ok((is_local && !is_sampled).then_some(Cause::Start))
     }
 
     /// Scans while a scan is due, and rests for as long as each one took.
@@ -161,6 +179,7 @@ impl DiskCheck {
             let outcome = match cause {
                 Cause::Rollback => Box::pin(self.scan_after_rollback()).await,
                 Cause::Request => Box::pin(self.scan_on_request()).await,
+                Cause::Start => Box::pin(self.sample()).await,
             };
             let rest = if outcome.is_ok() {
                 began.elapsed()
@@ -179,6 +198,18 @@ impl DiskCheck {
             sleep(rest).await;
         }
         self.shared.local_status.set_lasting_problem(&subject, None);
+    }
+
+    async fn sample(&self) -> Result<(), JobError> {
+        if lacks_sampled_replica(&self.shared, self.disk).await? {
+            request(&self.shared.metadata, &self.name).await?;
+            tracing::warn!(
+                backend = %self.name,
+                "a disk lacks a sampled replica and may be an old copy; checking all its replicas"
+            );
+        }
+        self.sampled.lock().insert(self.disk);
+        Ok(())
     }
 
     async fn scan_after_rollback(&mut self) -> Result<(), JobError> {
@@ -247,6 +278,62 @@ impl DiskCheck {
         }
         Ok(blobs.last().map(|(blob, _)| *blob))
     }
+}
+
+/// Whether the disk has lost one of a bounded sample of its replicas.
+pub(super) async fn lacks_sampled_replica(shared: &Shared, disk: BackendId) -> Result<bool, JobError> {
+    shared.metadata.handle().read().await?;
+    for blob in draw_sample(shared, disk).await? {
+        if lacks_blob(shared, disk, blob).await? {
+            // The replica may have been deleted meanwhile.
+            shared.metadata.handle().read().await?;
+            if lacks_blob(shared, disk, blob).await? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Draws blobs that have a replica on the disk. Epochs overlap in time, so any of them may have the latest write.
+async fn draw_sample(shared: &Shared, disk: BackendId) -> Result<BTreeSet<BlobId>, JobError> {
+    let mut sample = BTreeSet::new();
+    let mut epochs: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    let mut after = None;
+    for _ in 0..SAMPLE_PAGES {
+        let page = shared.blobs_after(after, PAGE).await?;
+        for (blob, record) in &page {
+            for replica in &record.replicas {
+                if record.is_live() && replica.backend == disk && replica.state == ReplicaState::Present {
+                    if sample.len() < SAMPLE_RANDOM {
+                        sample.insert(*blob);
+                    }
+                    let writes = epochs.entry((replica.incarnation, replica.epoch)).or_default();
+                    writes.insert((replica.attempt, *blob));
+                }
+            }
+        }
+        if page.len() < PAGE {
+            break;
+        }
+        after = page.last().map(|(blob, _)| *blob);
+    }
+    for writes in epochs.values().rev().take(SAMPLE_EPOCHS) {
+        sample.extend(writes.iter().rev().take(SAMPLE_WRITES).map(|(_, blob)| *blob));
+    }
+    Ok(sample)
+}
+
+async fn lacks_blob(shared: &Shared, disk: BackendId, blob: BlobId) -> Result<bool, JobError> {
+    let Some(record) = queries::blob(&shared.metadata.local(), blob)? else {
+        return Ok(false);
+    };
+    for replica in &record.replicas {
+        if replica.backend == disk && is_lost(shared, blob, &record, replica).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn is_lost(

@@ -162,7 +162,7 @@ pub fn is_rechecking(tables: &impl ReadTables, disk: BackendId) -> Result<bool, 
         && queries::backend(tables, disk)?.is_some_and(|row| row.state.takes_replicas()))
 }
 
-async fn request(metadata: &Metadata, disk: &BackendName) -> Result<(), JobError> {
+pub(super) async fn request(metadata: &Metadata, disk: &BackendName) -> Result<(), JobError> {
     let has_rows = queries::has_feature(&metadata.local(), Feature::JobControl)?;
     let found = queries::backend_by_name(&metadata.local(), disk)?;
     match found {

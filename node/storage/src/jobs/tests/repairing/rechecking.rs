@@ -7,7 +7,7 @@ use node_backend::memory::MemoryBackend;
 use raft_types::{BackendId, BackendName};
 
 use super::*;
-use crate::jobs::recheck_disks::RecheckDisks;
+use crate::jobs::recheck_disks::{RecheckDisks, lacks_sampled_replica};
 use crate::jobs::recheck_requests::Requests;
 use crate::jobs::tests::running_job::RunningJob;
 use crate::jobs::{is_rechecking, request_recheck};
@@ -71,6 +71,30 @@ async fn a_missing_replica_starts_a_check_of_its_disk() {
     world.jobs.repair().await;
     assert!(!is_open(&world, 0), "known suspects start no check");
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_start_on_an_old_copy_checks_the_disk() {
+    let world = world(2, 2).await;
+    own_disks(&world);
+    let old = put(&world, "old", SMALL).await;
+    let new = put(&world, "new", SMALL).await;
+    lose(&world, new, 0);
+    let intact = world.backends[1].id;
+    assert!(!lacks_sampled_replica(&world.jobs.shared, intact).await.unwrap());
+
+    let job = RunningJob::start(&world, RecheckDisks::default());
+    until("the loss is found", || async {
+        world.jobs.shared.epochs.advance().await.unwrap();
+        (present(&world, new) == [1])
+            .then_some(())
+            .ok_or_else(String::new)
+    })
+    .await;
+    job.stop().await;
+    assert_eq!(present(&world, old), [0, 1]);
+    assert!(!is_open(&world, 1));
+    world.shutdown().await;
 }
 
 #[tokio::test]
