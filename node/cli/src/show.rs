@@ -15,6 +15,11 @@ use crate::table::{bytes, span, table, text};
 /// Placeholder for an unknown value.
 pub(crate) const UNKNOWN: &str = "-";
 
+fn clock_offset(millis: i64) -> String {
+    let sign = if millis < 0 { '-' } else { '+' };
+    format!("{sign}{}", span(millis.unsigned_abs()))
+}
+
 pub(crate) fn status(status: &ClusterStatus, details: &str) -> String {
     let leader = status.leader.as_deref().unwrap_or("none");
     let backup = status
@@ -83,7 +88,7 @@ pub(crate) fn nodes(nodes: &[NodeStatus]) -> String {
                 report.version.clone(),
                 span(report.uptime_ms),
                 format!("{} of {}", bytes(report.disk_free), bytes(report.disk_total)),
-                format!("{:+.1} s", report.clock_offset_ms as f64 / 1000.0),
+                clock_offset(report.clock_offset_ms),
                 report.s3_address.clone(),
             ]),
             None => {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use api_admin::port::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Problem, Role, Vote};
 use api_admin::proto::Health;
 use health::Findings;
+use node_common::human::span;
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift};
 use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE};
@@ -319,9 +320,10 @@ impl Facts<'_> {
             } else {
                 "queried node's"
             };
+            let sign = if offset < 0 { "-" } else { "" };
             found.push(format!(
-                "its clock differs from the {others} by {:.1} s",
-                offset as f64 / 1000.0
+                "its clock differs from the {others} by {sign}{}",
+                span(offset.unsigned_abs())
             ));
         }
         if report.disk_free < LOW_DISK.min(report.disk_total / 4) {
