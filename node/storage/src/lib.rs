@@ -15,6 +15,7 @@ mod event_cursors;
 pub mod jobs;
 pub mod keys;
 pub mod lock_text;
+mod lock_time;
 pub mod metadata;
 pub mod node_report;
 pub mod objects;

@@ -9,7 +9,7 @@ use node_storage::objects::history::KeyVersions;
 use raft::View;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::history::{HistoryChange, MAX_TARGETS, VersionTarget, VersionTargets};
-use raft_types::{BucketId, ObjectKey, VersionId};
+use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId};
 
 use super::lookup;
 use super::shared::{execute, gateway_failed, loggable, parse};
@@ -32,8 +32,9 @@ pub(super) async fn purge(
     service.gateway.prepare_purge().await.map_err(gateway_failed)?;
     let name = request.bucket.clone();
     let wanted = key.clone();
+    let agreed = service.metadata.agreed_now();
     let (mut report, targets) = service
-        .query(move |tables| find(tables, &name, &wanted, only))
+        .query(move |tables| find(tables, &name, &wanted, only, agreed))
         .await?;
     if let Some(version) = only.filter(|_| report.versions == 0) {
         return Err(Error::NotFound(format!(
@@ -72,6 +73,7 @@ fn find(
     name: &str,
     key: &ObjectKey,
     only: Option<VersionId>,
+    agreed: MillisUtc,
 ) -> Result<(PurgeReport, Targets), Error> {
     let mut report = PurgeReport::default();
     let mut targets = Vec::new();
@@ -80,7 +82,7 @@ fn find(
     for bucket in lookup::all_named(tables, name)? {
         let found = match only {
             Some(version) => KeyVersions::removed(tables, bucket.id, key, version),
-            None => KeyVersions::read(tables, bucket.id, key),
+            None => KeyVersions::read(tables, bucket.id, key, agreed),
         }
         .map_err(fault)?;
         if let Some(version) = found.locked {

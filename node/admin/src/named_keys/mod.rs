@@ -55,8 +55,10 @@ impl NamedKeys for Administrator {
             DEFAULT_KEY => Vec::new(),
             _ => backups::describe(service, &record).await?,
         };
+        let agreed = service.metadata.agreed_now();
         // The scan can outlast the time limit of a query.
-        let scan = tokio::task::spawn_blocking(move || report::full(&view, &name, &record).map_err(fault));
+        let scan =
+            tokio::task::spawn_blocking(move || report::full(&view, &name, &record, agreed).map_err(fault));
         let mut report = scan.await.map_err(|error| Error::Internal(error.to_string()))??;
         report.recovery.extend(backups);
         Ok(Response::new(report))

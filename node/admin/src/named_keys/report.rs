@@ -4,8 +4,8 @@ use api_admin::proto::{NamedKey, NamedKeyReport, NamedKeyUsage};
 use node_storage::keys::named;
 use raft::View;
 use raft_machine::{Fault, history};
-use raft_types::BucketId;
 use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyRecord, NamedKeyState};
+use raft_types::{BucketId, MillisUtc};
 
 const NOT_ERASED: &str = "A destruction does not erase object names and metadata, exports, replicas at other sites, or \
     copies under another key.";
@@ -36,10 +36,15 @@ pub(super) fn bucket_label(tables: &View, id: BucketId) -> Result<String, Fault>
 }
 
 /// Blocks on the disk.
-pub(super) fn full(tables: &View, name: &KeyName, record: &NamedKeyRecord) -> Result<NamedKeyReport, Fault> {
+pub(super) fn full(
+    tables: &View,
+    name: &KeyName,
+    record: &NamedKeyRecord,
+    agreed: MillisUtc,
+) -> Result<NamedKeyReport, Fault> {
     let mut report = NamedKeyReport::default();
     report.key = Some(summary(tables, name, record)?);
-    for found in named::usage(tables, name)? {
+    for found in named::usage(tables, name, agreed)? {
         let mut usage = NamedKeyUsage::default();
         usage.bucket = found.bucket.to_string();
         usage.is_deleted = found.is_deleted;

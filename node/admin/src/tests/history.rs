@@ -207,7 +207,8 @@ async fn purge_of_one_version_spares_the_others() {
         world.put("a", &bytes(seed, 10)).await.unwrap();
     }
     let versions = || {
-        KeyVersions::read(&world.metadata.local(), BucketId(1), &"a".parse().unwrap())
+        let now = world.metadata.agreed_now();
+        KeyVersions::read(&world.metadata.local(), BucketId(1), &"a".parse().unwrap(), now)
             .unwrap()
             .versions
     };

@@ -14,8 +14,8 @@ use super::authorize::{Basis, Guarded};
 use super::buckets::writer;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
-use super::lock_clock::LockClockLead;
 use super::translate;
+use crate::lock_time::LockClockLead;
 use crate::metadata::RequestView;
 use api_s3::documents::Permission;
 

@@ -19,6 +19,7 @@ use super::authorize::Guarded;
 use super::errors::state_fault;
 use super::gateway::Gateway;
 use crate::bounded_clock::BoundedClock;
+use crate::lock_time::LockClockLead;
 use crate::metadata::RequestView;
 
 /// The clock may gain one part in this many while it is behind agreed time.
@@ -35,27 +36,15 @@ impl LockClock {
     }
 }
 
-/// A lock clock that is ahead of agreed time. Until cluster time returns, the state machine takes the retentions that
-/// end in between for ended, so the gateway enforces them.
-#[derive(Clone, Copy)]
-pub(super) struct LockClockLead {
-    agreed: MillisUtc,
-    stored: MillisUtc,
-}
-
 impl LockClockLead {
-    /// Refuses to weaken such a retention. `new` is `None` if the retention or the version would be removed.
+    /// Refuses a client's change that the lead [forbids](Self::forbids).
     pub(super) fn check(
         self,
         object: &ObjectRecord,
         new: Option<Retention>,
         bypasses_governance: bool,
     ) -> Result<(), Error> {
-        let Some(old) = object.attributes().and_then(|attributes| attributes.retention) else {
-            return Ok(());
-        };
-        let is_extended = new.is_some_and(|new| new.mode == old.mode && new.until >= old.until);
-        if is_extended || old.until > self.stored || !old.is_binding(Some(self.agreed), bypasses_governance) {
+        if !self.forbids(object, new, bypasses_governance) {
             return Ok(());
         }
         Err(Error::refused(
@@ -93,9 +82,7 @@ impl Gateway {
             self.execute(command).await?;
         }
         let agreed = self.parts.metadata.agreed_now();
-        Ok(stored
-            .filter(|stored| *stored > agreed)
-            .map(|stored| LockClockLead { agreed, stored }))
+        Ok(LockClockLead::of(stored, agreed))
     }
 }
 

@@ -11,6 +11,7 @@ use raft_types::{BucketId, MillisUtc, ObjectKey};
 use super::external::Source;
 use super::rewrite::{RewriteError, StoredBody};
 use super::verify::all_versions;
+use crate::lock_time::lock_time;
 
 pub(super) const LOST: &str = "its copy in the bucket has no good replica; run `migrate --update` or upload it with an \
     S3 client, or, with --versions, migrate into a new bucket";
@@ -34,7 +35,8 @@ impl Source {
         let view = self.gateway.parts.metadata.local();
         let lost = queries::current(&view, self.bucket, key)?;
         let held = lost.and_then(|object| object.attributes().cloned());
-        let now = queries::lock_clock(&view)?.unwrap_or_default();
+        let agreed = self.gateway.parts.metadata.agreed_now();
+        let now = lock_time(&view, agreed)?.unwrap_or_default();
         Ok(inherit(held.unwrap_or_default(), source, now))
     }
 

@@ -15,6 +15,7 @@ use super::external::{Source, found_original};
 use super::rewrite::RewriteError::{self, Impossible};
 use super::take_over::attributes_of;
 use super::verify::Matcher;
+use crate::lock_time::LockClockLead;
 
 const OTHER_HEADERS: &str =
     "its headers or user metadata differ from the bucket's; upload it with an S3 client";
@@ -53,19 +54,28 @@ impl Source {
             let details = store.describe(&store_key, pair.source.id.as_deref()).await?;
             let wanted = attributes_of(&details, self.gateway.parts.metadata.expiry_now());
             let held = pair.copy.attributes().cloned().unwrap_or_default();
+            // Even the change from governance to compliance mode needs this.
+            let bypasses_governance = wanted
+                .retention
+                .zip(held.retention)
+                .is_some_and(|(new, old)| new.mode != old.mode && new.until >= old.until);
+            let metadata = &self.gateway.parts.metadata;
+            let lead = LockClockLead::read(&metadata.local(), metadata.agreed_now())?;
             for change in missing(&wanted, &held) {
+                if let ObjectChange::Retention(new) = &change
+                    && lead.is_some_and(|lead| lead.forbids(&pair.copy, Some(*new), bypasses_governance))
+                {
+                    result = Err(REJECTED);
+                    continue;
+                }
                 let command = Command::ChangeObject(Box::new(ChangeObject {
                     bucket: self.bucket,
                     key: key.clone(),
                     version: pair.copy.version,
                     change,
-                    // Even the change from governance to compliance mode needs this.
-                    bypasses_governance: wanted
-                        .retention
-                        .zip(held.retention)
-                        .is_some_and(|(new, old)| new.mode != old.mode && new.until >= old.until),
+                    bypasses_governance,
                 }));
-                let outcome = self.gateway.parts.metadata.execute(command).await;
+                let outcome = metadata.execute(command).await;
                 if matches!(outcome.map_err(execute_failed)?, Outcome::Rejected(_)) {
                     result = Err(REJECTED);
                 }

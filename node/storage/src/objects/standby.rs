@@ -5,7 +5,7 @@ use api_s3::documents::{self, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
 use raft_machine::queries::{self, Lookup};
-use raft_machine::{ReadTables, replication};
+use raft_machine::{Fault, ReadTables, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{VersionEntry, VersionName};
@@ -19,6 +19,7 @@ use super::authorize::Guarded;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::translate;
+use crate::lock_time::LockClockLead;
 use crate::metadata::RequestView;
 
 /// The last date that a header can show, in December 9999.
@@ -213,9 +214,27 @@ impl Gateway {
                     return Err(invalid("The retention must end before the year 10000."));
                 }
                 self.authorize_attributes(tables, caller, &guarded, &new)?;
+                self.keep_compliance_retention(tables, id, &mut new)
+                    .map_err(state_fault)?;
                 Accepted::Write(command(ReplicationChange::Attributes(new)))
             }
         })
+    }
+
+    /// Keeps a stronger compliance retention, as the state machine does unless the lock clock is ahead.
+    fn keep_compliance_retention(
+        &self,
+        tables: &impl ReadTables,
+        bucket: BucketId,
+        new: &mut ReplicaAttributes,
+    ) -> Result<(), Fault> {
+        if let Some(lead) = LockClockLead::read(tables, self.parts.metadata.agreed_now())?
+            && let Some(VersionEntry::Object(object)) = replication::addressed_entry(tables, bucket, new)?
+            && lead.forbids(&object, new.retention, true)
+        {
+            new.retention = object.attributes().and_then(|attributes| attributes.retention);
+        }
+        Ok(())
     }
 
     /// Decides each attribute that the request could change like a client's change of it.

@@ -142,7 +142,8 @@ fn rewrap_and_decryption_stay_within_the_key() {
         queries::wrapped_blobs(&view, bucket, tenant.record(&world).newest()).unwrap(),
         1
     );
-    assert_eq!(usage(&view, &tenant.key).unwrap()[0].versions, 1);
+    let now = queries::clock(&view).unwrap();
+    assert_eq!(usage(&view, &tenant.key, now).unwrap()[0].versions, 1);
     assert_eq!(world.get(&tenant.target).ok().text(), "secret");
 }
 

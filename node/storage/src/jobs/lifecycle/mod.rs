@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node_common::names;
-use raft_machine::queries;
+use raft_machine::queries::{self, Lookup};
 use raft_time::Age as _;
 use raft_types::BucketName;
 use raft_types::commands::{AbortUpload, ExpireObjects, UploadTarget};
@@ -23,6 +23,7 @@ pub use transition::DueTransition;
 use super::runner::{Job, Scope, Turn};
 use super::{JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
+use crate::lock_time::LockClockLead;
 
 /// How often a run saves its place for the next leader.
 const SAVE_EVERY: Duration = Duration::from_secs(30);
@@ -177,7 +178,17 @@ async fn delete(
     };
     let bucket = scan.bucket;
     let mut versions = Vec::new();
+    let lead = LockClockLead::read(&shared.metadata.local(), shared.metadata.agreed_now())?;
     for Expired { key, size, what, .. } in expired {
+        if let Some(lead) = lead
+            && let ExpiredItem::Noncurrent(name, _) = &what
+        {
+            let found = queries::lookup(&shared.metadata.local(), bucket, &key, Some(name))?;
+            if matches!(&found, Lookup::Object(object) if lead.forbids(object, None, false)) {
+                count(Some(&Rejection::Locked), size);
+                continue;
+            }
+        }
         match what {
             ExpiredItem::Current(_, target)
             | ExpiredItem::Noncurrent(_, target)

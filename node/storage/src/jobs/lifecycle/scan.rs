@@ -17,6 +17,7 @@ use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
 
 use super::locks::Strengths;
 use super::transition::DueTransition;
+use crate::lock_time::lock_time;
 use crate::replicas::{Backends, StoragePolicy};
 
 const PAGE: usize = 1000;
@@ -182,7 +183,7 @@ impl ExpiryScan {
         self.sources.classes = policy.usable_classes(name);
         if !self.sources.classes.is_empty() {
             self.sources.strengths = Strengths::of(backends, view, policy, self.bucket)?;
-            self.lock_clock = queries::lock_clock(view)?;
+            self.lock_clock = lock_time(view, MillisUtc(self.now))?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use node_crypto::keys::MasterKey;
 use node_crypto::{KeyId, KeyVersion, MasterVersion};
 use raft::View;
 use raft_machine::named_keys;
+use raft_types::MillisUtc;
 use raft_types::current::{Outcome, Rejection};
 use raft_types::named_key::{
     DEFAULT_KEY, Grantee, KeyName, MAX_VERSIONS, MAX_WAIT, MIN_WAIT, NAMED_BIT, NamedKeyChange,
@@ -133,7 +134,7 @@ impl BucketKeys {
         if state == NamedKeyState::Scheduled {
             return Err(NamedKeyError::State(name.clone(), state));
         }
-        check_unlocked(self.metadata.local(), name).await
+        check_unlocked(self.metadata.local(), name, self.metadata.agreed_now()).await
     }
 
     /// Leaves the key disabled.
@@ -145,7 +146,7 @@ impl BucketKeys {
     pub(crate) async fn destroy_named(&self, name: &KeyName) -> Result<bool, NamedKeyError> {
         // The index must not be newer than the view of the scan.
         let index = self.named(name)?.index;
-        check_unlocked(self.metadata.local(), name).await?;
+        check_unlocked(self.metadata.local(), name, self.metadata.agreed_now()).await?;
         self.try_change(name, NamedKeyChange::Destroy(index)).await
     }
 
@@ -200,9 +201,9 @@ impl BucketKeys {
     }
 }
 
-async fn check_unlocked(view: View, name: &KeyName) -> Result<(), NamedKeyError> {
+async fn check_unlocked(view: View, name: &KeyName, agreed: MillisUtc) -> Result<(), NamedKeyError> {
     let key = name.clone();
-    let scan = tokio::task::spawn_blocking(move || locked_versions(&view, &key));
+    let scan = tokio::task::spawn_blocking(move || locked_versions(&view, &key, agreed));
     match scan.await.map_err(|_| KeysError::Ended)?? {
         0 => Ok(()),
         locked => Err(NamedKeyError::Locked(name.clone(), locked)),

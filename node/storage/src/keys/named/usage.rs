@@ -9,8 +9,9 @@ use raft_machine::{Fault, ReadTables, history, named_keys};
 use raft_types::history::SnapshotName;
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::records::{BucketRecord, Content, VersionEntry};
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, MillisUtc};
 
+use crate::lock_time::lock_time;
 use crate::rows;
 
 /// The data of one bucket under a named key.
@@ -31,10 +32,10 @@ pub struct KeyUsage {
 }
 
 /// Scans every bucket that has used the key. Blocks.
-pub fn usage(view: &View, name: &KeyName) -> Result<Vec<KeyUsage>, Fault> {
+pub fn usage(view: &View, name: &KeyName, agreed: MillisUtc) -> Result<Vec<KeyUsage>, Fault> {
     let mut all = Vec::new();
     for (bucket, record) in buckets_of(view, name)? {
-        let found = scan(view, name, bucket, record.name)?;
+        let found = scan(view, name, bucket, record.name, agreed)?;
         if found.versions + found.removed_versions + found.uploads > 0 {
             all.push(found);
         }
@@ -42,11 +43,11 @@ pub fn usage(view: &View, name: &KeyName) -> Result<Vec<KeyUsage>, Fault> {
     Ok(all)
 }
 
-pub(super) fn locked_versions(view: &View, name: &KeyName) -> Result<u64, Fault> {
+pub(super) fn locked_versions(view: &View, name: &KeyName, agreed: MillisUtc) -> Result<u64, Fault> {
     let mut locked = 0;
     for (bucket, record) in buckets_of(view, name)? {
         if record.lock.is_some() {
-            locked += scan(view, name, bucket, record.name)?.locked;
+            locked += scan(view, name, bucket, record.name, agreed)?.locked;
         }
     }
     Ok(locked)
@@ -63,11 +64,17 @@ fn buckets_of(view: &View, name: &KeyName) -> Result<Vec<(BucketId, BucketRecord
     Ok(buckets)
 }
 
-fn scan(view: &View, name: &KeyName, id: BucketId, bucket: BucketName) -> Result<KeyUsage, Fault> {
+fn scan(
+    view: &View,
+    name: &KeyName,
+    id: BucketId,
+    bucket: BucketName,
+    agreed: MillisUtc,
+) -> Result<KeyUsage, Fault> {
     let uses_key =
         |content: &Content| named_keys::of_content(view, content).map(|key| key.as_ref() == Some(name));
     let snapshots = history::snapshots(view, id)?;
-    let clock = queries::lock_clock(view)?;
+    let clock = lock_time(view, agreed)?;
     let mut found = KeyUsage {
         bucket,
         is_deleted: queries::bucket(view, id)?.is_none(),

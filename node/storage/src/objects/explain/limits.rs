@@ -12,6 +12,7 @@ use raft_types::records::{Action, BucketDocument, DocumentKind, ObjectRecord, Ve
 use raft_types::{BucketId, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
+use crate::lock_time::lock_time;
 use crate::objects::access::owned_bucket;
 use crate::objects::configuration::check_deletable;
 use crate::objects::decision::Decision;
@@ -113,7 +114,7 @@ impl Gateway {
         let stored = queries::lock_clock(tables).map_err(state_fault)?;
         Ok(match self.observe_lock_clock(stored, Duration::ZERO) {
             Some(Command::AdvanceLockClock(advance)) => Some(advance.to),
-            _ => stored,
+            _ => lock_time(tables, self.parts.metadata.agreed_now()).map_err(state_fault)?,
         })
     }
 }

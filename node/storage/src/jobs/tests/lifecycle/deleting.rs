@@ -1,17 +1,18 @@
 //! What runs of the job leave in the bucket.
 
-use raft_types::MillisUtc;
-use raft_types::commands::{AdvanceLockClock, JobChange};
+use raft_types::commands::{AdvanceLockClock, ChangeObject, JobChange, ObjectChange};
 use raft_types::current::Command;
 use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionEntry};
+use raft_types::{MillisUtc, ObjectKey};
 
 use super::{
-    CURRENT, KEEP_TWO, NONCURRENT, PAGE, UPLOADS, add_markers, configure, execute, go_to, midnight, put,
-    put_with, rule, set_rules, unversioned, versioned,
+    CURRENT, KEEP_TWO, NONCURRENT, PAGE, UPLOADS, add_markers, bucket, configure, execute, go_to, midnight,
+    put, put_with, rule, set_rules, unversioned, versioned,
 };
 use crate::jobs::lifecycle::Lifecycle;
 use crate::jobs::tests::running_job::RunningJob;
 use crate::jobs::{JobId, Progress};
+use crate::objects::history::KeyVersions;
 use crate::testing::{TestBody, World, bytes, until};
 
 pub(super) async fn run(world: &World) {
@@ -112,6 +113,35 @@ async fn locked_versions_survive() {
         let report = world.jobs.shown(JobId::Lifecycle);
         assert_eq!(report.held["protected by Object Lock"], protected);
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_lock_clock_ahead_allows_no_expiry_or_purge() {
+    let world = versioned().await;
+    for size in 1..=3 {
+        put(&world, "k", size).await;
+    }
+    world.clock.set(MillisUtc(midnight(30_001)));
+    configure(&world, Vec::new(), Some(BucketLock::default())).await;
+    let id = bucket(&world).0;
+    let key: ObjectKey = "k".parse().unwrap();
+    let now = world.metadata.agreed_now();
+    let read = || KeyVersions::read(&world.metadata.local(), id, &key, now).unwrap();
+    let version = read().versions[0];
+    let retention = retained(RetentionMode::Compliance, 30_000).retention.unwrap();
+    let command = Command::ChangeObject(Box::new(ChangeObject {
+        bucket: id,
+        key: "k".parse().unwrap(),
+        version,
+        change: ObjectChange::Retention(retention),
+        bypasses_governance: false,
+    }));
+    world.metadata.execute(command).await.unwrap();
+    assert_eq!(read().locked, Some(version));
+    set_rules(&world, &rule("", NONCURRENT)).await;
+    run(&world).await;
+    assert_eq!(contents(&world), ["k:3", "noncurrent k:1"]);
     world.finish().await;
 }
 

@@ -1,8 +1,9 @@
 //! A standby bucket that Alice owns, and to which Bob replicates.
 
 use raft_machine::queries;
+use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
-use raft_types::records::{MetadataPair, Retention, RetentionMode};
+use raft_types::records::{BucketLock, MetadataPair, Retention, RetentionMode};
 use raft_types::replication::{
     ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Replica, ReplicaAttributes,
     ReplicationChange, Report, Revisions,
@@ -224,4 +225,40 @@ async fn a_retention_without_a_revision_needs_its_permission() {
         legal_hold: false,
     }));
     request.by(&house, BOB).await.expect_error(403, "AccessDenied");
+}
+
+#[tokio::test]
+async fn a_compliance_retention_stays_while_the_lock_clock_is_ahead() {
+    let house = standby().await;
+    house.gateway.world().clock.set(MillisUtc(4_200_000_000_000));
+    let metadata = &house.gateway.world().metadata;
+    let found = queries::bucket_by_name(&metadata.local(), &"books".parse().unwrap());
+    let bucket = found.unwrap().unwrap().0;
+    let lock = Command::ConfigureBucket(Box::new(ConfigureBucket {
+        bucket: BucketTarget::Existing(bucket),
+        documents: Vec::new(),
+        lock: Some(BucketLock::default()),
+    }));
+    assert_eq!(metadata.execute(lock).await, Ok(Outcome::Done));
+    let held = Some(Retention {
+        mode: RetentionMode::Compliance,
+        until: MillisUtc(4_000_000_000_000),
+    });
+    for (revision, retention) in [(1, held), (2, None)] {
+        let request = peer(&PeerRequest::Attributes(ReplicaAttributes {
+            key: "a".parse().unwrap(),
+            origin: replica(1).origin,
+            version: None,
+            revisions: Revisions {
+                retention: revision,
+                ..Revisions::default()
+            },
+            tags: Vec::new(),
+            retention,
+            legal_hold: false,
+        }));
+        request.by(&house, BOB).await.expect(200);
+    }
+    let object = queries::current(&metadata.local(), bucket, &"a".parse().unwrap());
+    assert_eq!(object.unwrap().unwrap().attributes().unwrap().retention, held);
 }

@@ -1,0 +1,44 @@
+//! Reads the lock clock for checks above the state machine. It starts at cluster time, so it can be ahead.
+
+use raft_machine::{Fault, ReadTables, queries};
+use raft_types::MillisUtc;
+use raft_types::records::{ObjectRecord, Retention};
+
+/// The time by which retentions have ended: the lock clock, capped at agreed time.
+pub(crate) fn lock_time(tables: &impl ReadTables, agreed: MillisUtc) -> Result<Option<MillisUtc>, Fault> {
+    Ok(queries::lock_clock(tables)?.map(|stored| stored.min(agreed)))
+}
+
+/// A lock clock that is ahead of agreed time. Until cluster time returns, the state machine takes the retentions that
+/// end in between for ended, so the proposer of a command enforces them.
+#[derive(Clone, Copy)]
+pub(crate) struct LockClockLead {
+    agreed: MillisUtc,
+    stored: MillisUtc,
+}
+
+impl LockClockLead {
+    pub(crate) fn of(stored: Option<MillisUtc>, agreed: MillisUtc) -> Option<Self> {
+        stored
+            .filter(|stored| *stored > agreed)
+            .map(|stored| Self { agreed, stored })
+    }
+
+    pub(crate) fn read(tables: &impl ReadTables, agreed: MillisUtc) -> Result<Option<Self>, Fault> {
+        Ok(Self::of(queries::lock_clock(tables)?, agreed))
+    }
+
+    /// Whether a change weakens such a retention. `new` is `None` if the retention or the version would be removed.
+    pub(crate) fn forbids(
+        self,
+        object: &ObjectRecord,
+        new: Option<Retention>,
+        bypasses_governance: bool,
+    ) -> bool {
+        let Some(old) = object.attributes().and_then(|attributes| attributes.retention) else {
+            return false;
+        };
+        let is_extended = new.is_some_and(|new| new.mode == old.mode && new.until >= old.until);
+        !is_extended && old.until <= self.stored && old.is_binding(Some(self.agreed), bypasses_governance)
+    }
+}
