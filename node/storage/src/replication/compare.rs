@@ -7,6 +7,7 @@ use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revi
 
 use super::listing::{Histories, Local, Remote, Walk};
 use super::plain::{SUPERSEDED, retention_change};
+use super::send::was_stored_without_id;
 use super::{Error, Link};
 use crate::objects::export;
 
@@ -29,9 +30,15 @@ impl Link {
         let replicas = self.replicas(key);
         let now = self.gateway.parts.metadata.agreed_now();
         let newest_there = replicas.iter().rposition(Option::is_some);
+        let has_own_null = key
+            .here
+            .iter()
+            .filter_map(|local| local.pending.as_ref()?.failure.as_deref())
+            .any(was_stored_without_id);
         let unknown_top = key
             .there
             .last()
+            .filter(|top| !(has_own_null && top.id == "null"))
             .filter(|top| replicas.iter().flatten().all(|replica| replica.id != top.id));
         for (index, (local, replica)) in key.here.iter().zip(&replicas).enumerate() {
             let version = local.listed.version;

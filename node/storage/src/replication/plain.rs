@@ -106,9 +106,7 @@ impl Link {
             return Ok(None);
         };
         let is_same = match (&item.entry, &top.content) {
-            (VersionEntry::Object(object), Some((_, size)))
-                if *size == object.size && (top.id != "null" || is_folder(&item.key, *size)) =>
-            {
+            (VersionEntry::Object(object), Some((_, size))) if *size == object.size => {
                 let there = self.store.describe(item.key.as_str(), Some(&top.id)).await?;
                 export::is_current(&there.head, &export::details_of(object)?.head)
             }
@@ -118,7 +116,9 @@ impl Link {
         if !is_same && self.is_superseded(version, item.entry.modified(), &top) {
             return Err(Error::new(Scope::Version, SUPERSEDED));
         }
-        Ok(is_same.then_some(top.id))
+        // A null version with this content is no replica, because an unversioned write would replace it.
+        let is_replica = top.id != "null" || top.content.is_none() || is_folder(&item.key, item.size());
+        Ok((is_same && is_replica).then_some(top.id))
     }
 
     /// Whether `top`, which this cluster does not know, may be newer than a version that predates the rules or a

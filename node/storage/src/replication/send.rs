@@ -30,7 +30,11 @@ pub(super) fn is_final(failure: &str) -> bool {
 
 /// A version without an id is not retried, but still holds up the later ones of its key, which could destroy it.
 pub(crate) fn is_retried(failure: &str) -> bool {
-    !is_final(failure) && !failure.starts_with(UNVERSIONED_KEY)
+    !is_final(failure) && !was_stored_without_id(failure)
+}
+
+pub(super) fn was_stored_without_id(failure: &str) -> bool {
+    failure.starts_with(UNVERSIONED_KEY)
 }
 
 /// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
