@@ -13,7 +13,12 @@ fn needs_feature(yaml: &str) -> bool {
 
 #[track_caller]
 fn assert_one(found: &[String], start: &str) {
-    assert!(matches!(found, [only] if only.starts_with(start)), "{found:?}");
+    // The minimal file has no users.
+    let found: Vec<_> = found.iter().filter(|line| !line.starts_with("users:")).collect();
+    assert!(
+        matches!(found[..], [only] if only.starts_with(start)),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -63,7 +68,7 @@ fn degraded_reads_enabled_warns_of_revoked_keys() {
     assert!(on.warnings[0].message.contains("revoked keys"));
     let off = minimal("circuit_breaker: {degraded_reads_enabled: false}");
     assert_eq!(off.config.node.max_staleness, None);
-    assert_eq!(off.warnings, []);
+    assert_eq!(off.warnings, minimal("").warnings);
     assert_one(
         &problems_beside_minimal("circuit_breaker: {degraded_reads_enabled: true, degraded_reads: false}"),
         "circuit_breaker.degraded_reads_enabled: is an alias",

@@ -104,7 +104,7 @@ impl World {
         let outcome = self.call_admin(async |node| {
             let mut client = HistoryClient::new(node.channel());
             let mut page = RestoreObjectsRequest::default();
-            page.plan = Some(client.plan_restore(request).await.unwrap().into_inner());
+            page.plan = Some(client.plan_restore(request).await?.into_inner());
             client.restore_objects(page).await
         });
         Ok(outcome
