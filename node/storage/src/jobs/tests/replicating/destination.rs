@@ -163,9 +163,11 @@ impl PlainStore for Destination {
 
     fn describe<'a>(&'a self, key: &'a str, version: Option<&'a str>) -> Reply<'a, Details> {
         self.state.lock().reads += 1;
-        Box::pin(ready(Ok(self
-            .version(key, version.unwrap().parse().unwrap())
-            .details)))
+        let index = match version.unwrap() {
+            "null" => 0,
+            id => id.parse().unwrap(),
+        };
+        Box::pin(ready(Ok(self.version(key, index).details)))
     }
 
     fn document(&self, document: BucketDocument) -> Reply<'_, Option<Bytes>> {
