@@ -63,31 +63,31 @@ async fn use_up(clients: &[Client], is_used_up: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_budget_is_used_up_and_not_exceeded() {
-    let store = Store::s3("only").with("api_request_limit", 10_000);
+    let store = Store::s3("only").with("api_request_limit", 3_000);
     let cluster = cluster_with_one_object(&store, 100).await;
-    use_up(&clients(&cluster), || requests(&store) >= 9_950).await;
+    use_up(&clients(&cluster), || requests(&store) >= 2_985).await;
     until_problem(cluster.node(1), "has spent its monthly requests budget").await;
     cluster.client(1).put("/bucket/other", "body").await.expect(507);
     cluster.client(2).delete("/bucket/key").await.expect(204);
     cluster.assert_no_orphans().await;
-    assert!(requests(&store) <= 10_000, "{}", requests(&store));
+    assert!(requests(&store) <= 3_000, "{}", requests(&store));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_budget_is_not_exceeded_when_the_leader_is_killed() {
-    let store = Store::s3("only").with("api_request_limit", 10_000);
+    let store = Store::s3("only").with("api_request_limit", 3_000);
     let mut cluster = cluster_with_one_object(&store, 100).await;
     let (clients, leader) = (clients(&cluster), cluster.leader().await);
     let kill = async {
-        wait::until_true("half of the budget", TIMEOUT, || requests(&store) >= 5_000).await;
+        wait::until_true("half of the budget", TIMEOUT, || requests(&store) >= 1_500).await;
         cluster.node_mut(leader).kill();
         cluster.run_all().await;
     };
     tokio::join!(read_until_refused(&clients), kill);
     // The killed node forfeits its grant, which is at most a twelfth of the budget.
-    use_up(&clients, || requests(&store) >= 9_000).await;
+    use_up(&clients, || requests(&store) >= 2_700).await;
     cluster.assert_no_orphans().await;
-    assert!(requests(&store) <= 10_000, "{}", requests(&store));
+    assert!(requests(&store) <= 3_000, "{}", requests(&store));
 }
 
 #[tokio::test(flavor = "multi_thread")]
