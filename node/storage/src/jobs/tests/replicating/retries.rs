@@ -46,8 +46,8 @@ async fn only_requested_retries_use_the_last_quarter() {
     source.world.shutdown().await;
 }
 
-#[tokio::test]
-async fn version_stored_without_an_id_waits_for_its_rule() {
+/// The version is not sent again, and the destination has since enabled versions of its key.
+async fn with_version_stored_without_an_id() -> Source {
     let source = Source::new().await;
     source.there.state.lock().is_minio = true;
     source.step().await;
@@ -58,6 +58,21 @@ async fn version_stored_without_an_id_waits_for_its_rule() {
         assert_eq!(source.there.state.lock().writes, 1);
     }
     source.there.state.lock().is_minio = false;
+    source
+}
+
+#[tokio::test]
+async fn repair_settles_a_version_stored_without_an_id() {
+    let source = with_version_stored_without_an_id().await;
+    source.repair().await;
+    assert_eq!(source.backlog(), (0, 0));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn new_rule_settles_a_version_stored_without_an_id() {
+    let source = with_version_stored_without_an_id().await;
+    source.put_rules(String::new()).await;
     source.add_rule().await;
     source.step().await;
     assert_eq!(source.backlog(), (0, 0));
