@@ -68,7 +68,8 @@ impl Archive {
         }
     }
 
-    async fn collect(&mut self) {
+    /// Waits for the running check, which reads through every node.
+    pub async fn collect(&mut self) {
         for judged in std::mem::take(&mut self.judging).join_all().await {
             self.judged += judged;
         }

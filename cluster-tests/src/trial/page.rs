@@ -20,6 +20,8 @@ pub struct Page {
     bucket: Arc<str>,
     recorder: Recorder,
     keys: Arc<[Arc<str>]>,
+    /// The index of a node that may answer its own clients with 403.
+    forbidding: Option<usize>,
 }
 
 impl Page {
@@ -29,9 +31,15 @@ impl Page {
             bucket: Arc::from(bucket),
             recorder: Recorder::new(),
             keys: (0..keys).map(|n| Arc::from(format!("k{n}"))).collect(),
+            forbidding: None,
         };
         page.insist(s3, Method::PUT, &format!("/{bucket}"), &[200]).await;
         page
+    }
+
+    /// Accepts 403 from this node, whose wrong clock invalidates signatures. Such requests must still have no effect.
+    pub fn allow_forbidden_from(&mut self, node: usize) {
+        self.forbidding = Some(node);
     }
 
     /// Its keys.
@@ -66,7 +74,14 @@ impl Page {
 
     /// Checks the recorded history. CPU-intensive.
     pub fn judge(&self) -> Report {
-        check(&self.history(), &Limits::default())
+        let mut report = check(&self.history(), &Limits::default());
+        if let Some(node) = self.forbidding {
+            let allowed = format!("@n{}: 403 ", node + 1);
+            report
+                .refused
+                .retain(|refusal| refusal.contains("last@") || !refusal.contains(&allowed));
+        }
+        report
     }
 
     /// Deletes everything in it, and the bucket.

@@ -58,7 +58,11 @@ async fn run(test: &str, cases: Vec<(Fault, Role)>) -> BTreeMap<(Fault, Role), V
         }
         fault.prepare(&mut rig).await;
         rig.elect(if role == Role::Leader { VICTIM } else { 0 }).await;
-        let page = Page::open(&format!("page-{number}"), 16, &rig.clients[0]).await;
+        let mut page = Page::open(&format!("page-{number}"), 16, &rig.clients[0]).await;
+        if matches!(fault, Fault::ClockAhead | Fault::BootWithWrongClock) {
+            archive.collect().await;
+            page.allow_forbidden_from(VICTIM);
+        }
         let stalls = run_case(&mut rig, fault, &page, &mut rng).await;
         say(&format!(
             "{number}: {fault:?} of the {role:?}: longest requests {stalls:.1?}"
