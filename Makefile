@@ -214,6 +214,8 @@ campaign: test-deps optimized ## Check every response under kills and power cuts
 		HOLDFAST_KILLS=$(KILLS) HOLDFAST_POWER_CUTS=$(CUTS) HOLDFAST_REQUESTS=$(REQUESTS) HOLDFAST_BUDGET=$(BUDGET) \
 		HOLDFAST_LANES=$(LANES) HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/campaign" HOLDFAST_REQUIRE_FUSE=1 \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test campaign -- --nocapture $(CAMPAIGN_TEST)
+	HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" HOLDFAST_POWER_POINTS=every HOLDFAST_REQUIRE_FUSE=1 \
+		$(PREBUILT) $(CARGO) test --locked --workspace --test disks -- --nocapture a_short_workload
 
 # Half-failed disks, links and machines on a cluster from `init`: one round of all kinds, then more up to FAULTS.
 # HOLDFAST_BINARY names a binary to test instead of the optimized build.

@@ -1,5 +1,7 @@
 //! Power loss before and after every sync boundary of a short workload. Acknowledged writes survive byte for byte,
 //! and unacknowledged writes are atomic. Once the background jobs settle, the backend matches the metadata exactly.
+//!
+//! `make test-disks` cuts at an evenly spread random sample of the boundaries, and `make campaign` at all of them.
 
 use std::sync::Arc;
 
@@ -23,7 +25,7 @@ async fn a_short_workload_survives_a_power_cut_at_every_sync_boundary() {
         steps: every_kind_of_change,
         pace: Pace::OnceDeleted,
         cuts_at: |_| true,
-        ordinary: usize::MAX,
+        ordinary: 48,
     };
     campaign
         .run(&[
