@@ -193,10 +193,12 @@ impl Link {
         if is_folder(&item.key, object.size) {
             return Ok("null".to_owned());
         }
+        let record = queries::bucket(item.view.tables(), self.bucket)?;
+        let name = record.map_or_else(|| "BUCKET".to_owned(), |record| record.name.to_string());
         // A store can exempt single keys from versioning, which must not hold up the others.
         Err(Error::new(
             Scope::Version,
-            format!("{UNVERSIONED_KEY}, and save the rule again"),
+            format!("{UNVERSIONED_KEY}, and run `holdfast admin buckets replication verify {name} --repair`"),
         ))
     }
 }

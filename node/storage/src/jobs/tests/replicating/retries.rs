@@ -64,6 +64,9 @@ async fn with_version_stored_without_an_id() -> Source {
 #[tokio::test]
 async fn repair_settles_a_version_stored_without_an_id() {
     let source = with_version_stored_without_an_id().await;
+    let failure = source.verify().await.differences.remove(0).what;
+    let advice = "run `holdfast admin buckets replication verify bucket --repair`";
+    assert!(failure.ends_with(advice), "{failure}");
     source.repair().await;
     assert_eq!(source.backlog(), (0, 0));
     source.world.shutdown().await;
@@ -76,5 +79,27 @@ async fn new_rule_settles_a_version_stored_without_an_id() {
     source.add_rule().await;
     source.step().await;
     assert_eq!(source.backlog(), (0, 0));
+    source.world.shutdown().await;
+}
+
+/// The version predates the rule, and the destination lists another ETag for it, as it does under SSE-KMS.
+#[tokio::test]
+async fn own_null_version_does_not_count_as_newer() {
+    let source = Source::without_rule().await;
+    source.there.state.lock().is_minio = true;
+    source.write("content/", &[1]).await;
+    source.add_rule().await;
+    source.step().await;
+    assert_eq!(source.backlog(), (1, 1));
+    {
+        let mut there = source.there.state.lock();
+        there.is_minio = false;
+        let listed = &mut there.keys.get_mut("content/").unwrap()[0].0;
+        listed.tag = Some("0".repeat(32));
+        listed.modified_ms += 1000;
+    }
+    source.repair().await;
+    assert_eq!(source.backlog(), (0, 0));
+    assert_eq!(source.there.sizes("content/"), [1, 1]);
     source.world.shutdown().await;
 }
