@@ -246,7 +246,8 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
         ),
         Rejection::AheadOfClock => Error::refused(
             ErrorCode::RequestTimeTooSkewed,
-            "The version is dated more than 15 minutes ahead. Synchronize the clocks of both clusters.",
+            "The version is dated more than 15 minutes ahead. Synchronize the clocks of both clusters, \
+             and run `holdfast admin cluster upgrade` at the standby.",
         ),
         Rejection::ExternalContent => Error::refused(
             ErrorCode::InvalidRequest,

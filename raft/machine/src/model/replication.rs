@@ -10,8 +10,8 @@ use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, RetentionMode, VersionEntry, VersionName, Versioning,
 };
 use raft_types::replication::{
-    MAX_AHEAD, Origin, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent, ReplicationChange,
-    Revisions, TrackedRecord,
+    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
+    ReplicationChange, Revisions, TrackedRecord,
 };
 use raft_types::{BucketId, Committed, ETag, Gone, MillisUtc, ObjectKey, VersionId, limits};
 
@@ -170,7 +170,12 @@ impl Model {
 
     fn check_not_ahead(&self, origin: Origin, revisions: Revisions) -> Result<(), No> {
         let revised = revisions.tags.max(revisions.retention).max(revisions.legal_hold);
-        if origin.time.0.max(revised) > self.now.0 + MAX_AHEAD {
+        let limit = if self.has(Feature::ClockRewind) {
+            MAX_CLOCK_ERROR
+        } else {
+            MAX_AHEAD
+        };
+        if origin.time.0.max(revised) > self.now.0 + limit {
             return Err(Rejection::AheadOfClock.into());
         }
         Ok(())
@@ -304,7 +309,10 @@ impl Model {
             let wins_tie = new.revisions.retention == old.retention
                 && Some(retention.until) > stored.map(|stored| stored.until);
             let wins = retention.mode == RetentionMode::Compliance || wins_tie;
-            if wins && self.now < retention.until && stored != new.retention {
+            let ignores_time = self.has(Feature::ClockRewind)
+                && self.buckets[&bucket].lock.is_some()
+                && Some(retention.until) >= stored.map(|stored| stored.until);
+            if wins && (ignores_time || self.now < retention.until) && stored != new.retention {
                 changes.push(ObjectChange::Retention(retention));
             }
         }

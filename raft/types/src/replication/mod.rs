@@ -42,6 +42,10 @@ pub const MAX_REQUEST: usize = 64 << 10;
 /// Versions of a [`VersionPage`].
 pub const MAX_LISTED: usize = 500;
 
-/// How far a received time may be ahead of the cluster time, in milliseconds. A version from the future would outrank
-/// every write until then.
+/// How far a received time may be ahead of the cluster time below feature level 8, in milliseconds.
 pub const MAX_AHEAD: u64 = 15 * 60 * 1000;
+
+/// Replaces [`MAX_AHEAD`] from level 8, because a version keeps its origin after a wrong clock is corrected. The limit
+/// of 1,000 years only keeps later times from overflowing.
+#[doc(hidden)]
+pub const MAX_CLOCK_ERROR: u64 = 1000 * 365 * 24 * 60 * 60 * 1000;

@@ -1,6 +1,6 @@
 //! Gives local versions their origins, and queues them until the sender reports that they have arrived.
 
-use raft_types::current::Rejection;
+use raft_types::current::{Feature, Rejection};
 use raft_types::keys::VersionKey;
 use raft_types::replication::{
     MAX_MARKS, Mark, PendingKey, PendingRecord, Progress, ReceivedKey, SiteKey, SiteRecord, TrackedKey,
@@ -45,7 +45,7 @@ pub(in crate::apply) fn record<T: ReadTables>(
                 let time = context.now.max(site.earliest_origin);
                 let mut tracked = replication::written_here(&*context.tx, version, time)?;
                 if queries::clock_rewind(&*context.tx)?.is_some() {
-                    // Raising `earliest_origin` instead would make the receiver refuse every key as ahead of its clock.
+                    // Raising `earliest_origin` instead would make a receiver below level 8 refuse every key.
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
                 }
                 Some(tracked)
@@ -137,6 +137,10 @@ fn forget<T: ReadTables>(
 ) -> Result<(), Stop> {
     if let Some(tracked) = context.get(&TrackedKey { bucket, version })? {
         context.delete(&TrackedKey { bucket, version });
+        if tracked.remote.is_some() && queries::has_feature(&*context.tx, Feature::ClockRewind)? {
+            // The other site keeps this version, and must not put later writes beneath it if its origin is ahead.
+            site.earliest_origin = site.earliest_origin.max(tracked.origin.time);
+        }
         if tracked.received.is_some() {
             context.delete(&ReceivedKey {
                 bucket,

@@ -1,14 +1,14 @@
 //! Applies the other cluster's writes to a standby. None of them removes a version.
 
 use raft_types::commands::{AbortUpload, ChangeObject, ObjectChange, TagSet};
-use raft_types::current::{Outcome, Rejection};
+use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::VersionKey;
 use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, ObjectRecord, RetentionMode, VersionEntry, VersionName, Versioning,
 };
 use raft_types::replication::{
-    MAX_AHEAD, Origin, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes, ReplicaWrite,
-    ReplicatedContent, Revisions, SiteRecord, TrackedKey, TrackedRecord,
+    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes,
+    ReplicaWrite, ReplicatedContent, Revisions, SiteRecord, TrackedKey, TrackedRecord,
 };
 use raft_types::{BucketId, Committed, ETag, MillisUtc, VersionId};
 
@@ -18,7 +18,7 @@ use crate::apply::stop::Stop;
 use crate::apply::versions::{self, Place};
 use crate::apply::{attempts, bucket, commit, complete, configuration, events, named_key, upload};
 use crate::port::ReadTables;
-use crate::{replication, rows};
+use crate::{queries, replication, rows};
 
 /// Noncurrent entries that are searched for the place of a late version. An even older one goes beneath these.
 const MAX_DEPTH: usize = 1000;
@@ -78,16 +78,18 @@ fn check_clock<T: ReadTables>(
     origin: Origin,
     revisions: Revisions,
 ) -> Result<(), Stop> {
+    let limit = if queries::has_feature(&*context.tx, Feature::ClockRewind)? {
+        MAX_CLOCK_ERROR
+    } else {
+        MAX_AHEAD
+    };
     let times = [
         origin.time.0,
         revisions.tags,
         revisions.retention,
         revisions.legal_hold,
     ];
-    if times
-        .iter()
-        .any(|time| *time > context.now.plus_millis(MAX_AHEAD).0)
-    {
+    if times.iter().any(|time| *time > context.now.plus_millis(limit).0) {
         return Err(Rejection::AheadOfClock.into());
     }
     Ok(())
@@ -239,17 +241,22 @@ fn committed(entry: &VersionEntry) -> Outcome {
 
 /// Whether a retention applies even without a newer revision. The sender cannot give up a compliance retention, so
 /// the sites agree only if it wins. Of two retentions with the same revision, the longer one wins.
+///
+/// `now` may be ahead, so with `accepts_ended` a retention that seems to have ended counts if it shortens nothing.
 fn retention_prevails(
     new: &ReplicaAttributes,
     entry: &VersionEntry,
     held: Revisions,
     now: MillisUtc,
+    accepts_ended: bool,
 ) -> bool {
     let VersionEntry::Object(object) = entry else {
         return false;
     };
     let stored = object.attributes().and_then(|attributes| attributes.retention);
-    let Some(retention) = new.retention.filter(|retention| retention.until > now) else {
+    let counts =
+        |until: MillisUtc| until > now || (accepts_ended && stored.is_none_or(|old| old.until <= until));
+    let Some(retention) = new.retention.filter(|retention| counts(retention.until)) else {
         return false;
     };
     match retention.mode {
@@ -281,7 +288,9 @@ pub(super) fn attributes<T: ReadTables>(
         tracked.received = Some(context.now);
         context.put(&index, &ReceivedRecord { version });
     }
-    let prevails = retention_prevails(&new, &entry, tracked.revisions, context.now);
+    let accepts_ended = queries::has_feature(&*context.tx, Feature::ClockRewind)?
+        && queries::bucket(&*context.tx, bucket)?.is_some_and(|record| record.lock.is_some());
+    let prevails = retention_prevails(&new, &entry, tracked.revisions, context.now, accepts_ended);
     let held = &mut tracked.revisions;
     let retention = new
         .retention

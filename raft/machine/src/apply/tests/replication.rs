@@ -12,8 +12,8 @@ use raft_types::document::PutDocument;
 use raft_types::named_key::{KeyName, MIN_WAIT, NAMED_BIT, NamedKeyChange, NamedVersion, SECRETS};
 use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionName, Versioning};
 use raft_types::replication::{
-    ListedVersion, MAX_AHEAD, Mark, Marks, Origin, Progress, ReplicaAttributes, ReplicaWrite,
-    ReplicatedContent, ReplicationChange, SiteRecord,
+    ListedVersion, MAX_AHEAD, MAX_CLOCK_ERROR, Mark, Marks, Origin, Progress, ReplicaAttributes,
+    ReplicaWrite, ReplicatedContent, ReplicationChange, SiteRecord,
 };
 use raft_types::{ClusterId, FeatureLevel, KeyVersion, MillisUtc, VersionId};
 
@@ -34,8 +34,13 @@ fn rule(machine: &Machine, text: &str) -> Command {
 
 /// A cluster whose bucket has Object Lock and a rule.
 fn cluster(id: u8) -> Machine {
+    cluster_at(id, bind().feature_level)
+}
+
+fn cluster_at(id: u8, feature_level: Option<FeatureLevel>) -> Machine {
     let mut machine = Machine::founded(BindCluster {
         cluster: ClusterId([id; 16]),
+        feature_level,
         ..bind()
     });
     machine.session = machine.open_session(1, 1);
@@ -292,13 +297,17 @@ fn late_versions_keep_their_order_and_leave_the_past_alone() {
 }
 
 #[test]
-fn a_version_from_the_future_is_rejected() {
-    let (mut primary, mut standby) = pair();
-    primary.now.0 += MAX_AHEAD + 1;
-    assert_eq!(
-        send(&mut standby, &put(&mut primary), false),
-        Outcome::Rejected(Rejection::AheadOfClock)
-    );
+fn a_version_too_far_ahead_is_rejected() {
+    for (level, limit) in [(7, MAX_AHEAD), (8, MAX_CLOCK_ERROR)] {
+        let mut primary = cluster(1);
+        let mut standby = cluster_at(2, Some(FeatureLevel(level)));
+        demote(&mut standby);
+        primary.now.0 += limit + 1;
+        assert_eq!(
+            send(&mut standby, &put(&mut primary), false),
+            Outcome::Rejected(Rejection::AheadOfClock)
+        );
+    }
 }
 
 #[test]
@@ -571,4 +580,45 @@ fn after_a_rewind_a_write_outranks_only_its_own_key() {
     let other = machine.put("other").1.version;
     let tracked = replication::tracked(&machine.tables, machine.bucket, other, MillisUtc(0)).unwrap();
     assert_eq!(tracked.origin.time, right);
+}
+
+#[test]
+fn a_future_version_arrives_and_hides_no_later_write() {
+    for is_deleted in [false, true] {
+        let (mut primary, mut standby) = pair();
+        let right = primary.now;
+        primary.now.0 += 2 * MAX_AHEAD;
+        let during = put(&mut primary);
+        super::rewinds::rewind(&mut primary, right);
+        send(&mut standby, &during, false);
+        primary.done(sent(&primary, &during));
+        if is_deleted {
+            primary.delete(KEY, Some(VersionName::Id(during.version)));
+        }
+        let after = put(&mut primary);
+        send(&mut standby, &after, false);
+        assert_eq!(origins(&standby), [after.replica.origin, during.replica.origin]);
+        change(&mut standby, ReplicationChange::Promote);
+        assert!(put(&mut standby).replica.origin > after.replica.origin);
+    }
+}
+
+#[test]
+fn a_standby_that_is_ahead_takes_a_stronger_retention() {
+    for level in [7, 8] {
+        let mut standby = cluster_at(2, Some(FeatureLevel(level)));
+        demote(&mut standby);
+        let mut version = put(&mut cluster(1));
+        send(&mut standby, &version, false);
+        let until = standby.now.plus_millis(MAX_AHEAD);
+        standby.now.0 += 2 * MAX_AHEAD;
+        for mode in [RetentionMode::Governance, RetentionMode::Compliance] {
+            version.retention = Some(Retention { mode, until });
+            send_attributes(&mut standby, &version, None);
+            assert_eq!(
+                versions(&standby)[0].retention,
+                version.retention.filter(|_| level == 8)
+            );
+        }
+    }
 }

@@ -5,7 +5,7 @@ use raft_types::commands::SetVersioning;
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{VersionName, Versioning};
 use raft_types::replication::{
-    MAX_AHEAD, Origin, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent, ReplicationChange,
+    MAX_CLOCK_ERROR, Origin, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent, ReplicationChange,
     Revisions,
 };
 use raft_types::{BucketId, ClusterId, ETag, IncarnationCounter, MillisUtc, ObjectKey, SessionId, VersionId};
@@ -84,7 +84,7 @@ impl History {
 
     /// A new origin, often next to one of the key's; or one that the key has already.
     fn some_replica_origin(&mut self, key: &ObjectKey, dice: &mut Dice) -> Origin {
-        let ahead = dice.one(&[0, 0, 0, 0, 0, 5000, MAX_AHEAD, MAX_AHEAD + 1]);
+        let ahead = dice.one(&[0, 0, 0, 0, 0, 5000, MAX_CLOCK_ERROR, MAX_CLOCK_ERROR + 1]);
         let fresh = Origin {
             time: self.at.now.plus_millis(ahead),
             // On either side of this cluster's id.
