@@ -56,7 +56,11 @@ impl Link {
         if object.size == 0 {
             self.check_versioning().await?;
         }
-        self.upload(item, object, &version).await.map(Progress::Sent)
+        let id = self.upload(item, object, &version).await?;
+        if self.omits_retention(item, object, &version) {
+            return Ok(Progress::Outdated(id));
+        }
+        Ok(Progress::Sent(id))
     }
 
     /// Holds back a body's last piece until a plain destination confirms that versioning is enabled. Without versioning,
@@ -146,7 +150,14 @@ impl Link {
         if is_changed(revisions.tags) || (there.tags.is_empty() && !here.tags.is_empty()) {
             store.put_attribute(key, id, Attribute::Tags(here.tags)).await?;
         }
-        let now = self.gateway.parts.metadata.agreed_now();
+        let mut now = self.gateway.parts.metadata.agreed_now();
+        if here
+            .retention
+            .is_some_and(|held| !export::is_in_force(&held, now))
+        {
+            // Agreed time may be ahead. If the store refuses the date, it is retried until the lock clock passes it.
+            now = self.gateway.lock_time(item.view.tables())?.unwrap_or(now);
+        }
         if let Some(change) = retention_change(
             here.retention,
             there.retention,

@@ -157,11 +157,20 @@ impl Link {
             .push((REPLICA_HEADER, hex::encode(replica.encode())));
         let id = self.upload(item, object, &version).await?;
         // The peer ignores a repeated upload, even one with newer attributes.
-        if item.is_revised() && self.store_at_peer(attributes(item, Some(&id))).await.is_err() {
+        let is_outdated = item.is_revised() || self.omits_retention(item, object, &version);
+        if is_outdated && self.store_at_peer(attributes(item, Some(&id))).await.is_err() {
             // The next try sends only the attributes, and reports their failure.
             return Ok(Progress::Outdated(id));
         }
         Ok(Progress::Sent(id))
+    }
+
+    /// Whether the upload lacks a retention that has ended only by agreed time, which may be ahead.
+    pub(super) fn omits_retention(&self, item: &Item, object: &ObjectRecord, upload: &NewVersion) -> bool {
+        let held = object.attributes().and_then(|attributes| attributes.retention);
+        // If the lock clock cannot be read, the retention counts as binding.
+        let now = || self.gateway.lock_time(item.view.tables()).unwrap_or_default();
+        upload.details.retention.is_none() && held.is_some_and(|held| held.is_binding(now(), false))
     }
 
     async fn store_at_peer(&self, request: PeerRequest) -> Result<String, Error> {

@@ -110,7 +110,7 @@ impl Gateway {
     }
 
     /// The time to which a deletion would first advance the lock clock.
-    fn lock_time(&self, tables: &impl ReadTables) -> Result<Option<MillisUtc>, Error> {
+    pub(crate) fn lock_time(&self, tables: &impl ReadTables) -> Result<Option<MillisUtc>, Error> {
         let stored = queries::lock_clock(tables).map_err(state_fault)?;
         Ok(match self.observe_lock_clock(stored, Duration::ZERO) {
             Some(Command::AdvanceLockClock(advance)) => Some(advance.to),

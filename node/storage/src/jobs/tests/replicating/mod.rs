@@ -1,5 +1,6 @@
 //! The `replicate-buckets` job. Versions are told apart by their sizes.
 
+mod clocks;
 mod destination;
 mod guards;
 mod named_keys;
