@@ -20,7 +20,7 @@ use raft_types::commands::{
 use raft_types::current::Command;
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketLock, TransferPhase, TransferProgress, TransferSpec, Versioning};
-use raft_types::{BackendName, TransferId};
+use raft_types::{BackendName, MillisUtc, TransferId};
 
 use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::objects::{Source, Stores, Verifier};
@@ -580,5 +580,35 @@ async fn hidden_keys_name_a_bucket() {
     let fixture = Fixture::migration().await;
     assert_eq!(fixture.hidden("other/dir/f").await, "");
     assert!(fixture.hidden("dir/f").await.contains("names no bucket"));
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn a_lock_clock_ahead_lets_no_transfer_weaken_a_retention() {
+    let until = MillisUtc(4_000_000_000_000);
+    let mut fixture = Fixture::migration().await;
+    fixture.world.clock.set(MillisUtc(4_200_000_000_000));
+    fixture.enable_lock(BucketLock::default()).await;
+    fixture.store.details.lock().retention = Some(Retention {
+        is_compliance: true,
+        until_ms: until.0,
+    });
+    fixture.write("k", "text");
+    fixture.start().await;
+
+    fixture.store.details.lock().retention = Some(Retention {
+        is_compliance: false,
+        until_ms: until.0 + 5000,
+    });
+    fixture.source.spec.refreshes_attributes = true;
+    assert_eq!(fixture.start().await.skipped, 1);
+
+    fixture.store.details.lock().retention = None;
+    fixture.source.spec.updates = true;
+    fixture.lose("k").await;
+    assert_eq!(fixture.start().await.copied.objects, 1);
+    let copy = fixture.world.rows().current.into_values().next().unwrap();
+    assert_eq!(copy.attributes().unwrap().retention.unwrap().until, until);
+    assert!(queries::lock_clock(&fixture.world.metadata.local()).unwrap() > Some(until));
     fixture.finish().await;
 }

@@ -116,3 +116,23 @@ async fn a_locked_version_is_not_weakened() {
     assert_eq!(due(&world, 9), [(1, Glacier), (2, Glacier), (3, Glacier)]);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_lock_clock_ahead_allows_no_weaker_class() {
+    let world = versioned().await;
+    configure(&world, Vec::new(), Some(BucketLock::default())).await;
+    put_with(&world, "k", 1, retained(RetentionMode::Compliance, 20)).await;
+    set_rules(&world, &rule(ANY_SIZE, STEPS)).await;
+    go_to(&world, 30);
+    let to = MillisUtc(midnight(30));
+    execute(&world, Command::AdvanceLockClock(AdvanceLockClock { to })).await;
+    world.change_policy(|policy| {
+        for class in [StorageClass::Standard, StandardIa] {
+            policy.classes.defined.entry(class).or_default().factor = Some(2);
+        }
+    });
+    assert_eq!(due(&world, 9), [(1, StandardIa)]);
+    assert_eq!(due(&world, 21), [(1, Glacier)]);
+    world.change_policy(|policy| policy.classes.defined.clear());
+    world.finish().await;
+}

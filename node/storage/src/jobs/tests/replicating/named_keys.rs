@@ -1,5 +1,6 @@
 //! Versions whose named key is destroyed, or missing from their metadata.
 
+use raft_types::MillisUtc;
 use raft_types::commands::{CopyReference, NewObject};
 use raft_types::current::Command;
 use raft_types::named_key::{Grantee, KeyName, MIN_WAIT};
@@ -7,6 +8,7 @@ use raft_types::named_key::{Grantee, KeyName, MIN_WAIT};
 use super::Source;
 use crate::jobs::named_keys::DestroyKeys;
 use crate::jobs::tests::scanned_rows::rows_of_step;
+use crate::keys::named::NamedKeyError;
 use crate::testing::{bytes, log};
 
 /// A source whose object `a` is under a key that the bucket has no grant on.
@@ -71,5 +73,17 @@ async fn destruction_is_audited_and_holds_up_no_later_version() {
     source.step().await;
     assert_eq!(source.there.sizes("a"), [2]);
     assert_eq!(source.backlog(), (1, 1));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_lock_clock_ahead_allows_no_destruction() {
+    let (source, name) = Box::pin(source_with_key()).await;
+    source.world.clock.set(MillisUtc(4_200_000_000_000));
+    super::clocks::retain(&source, MillisUtc(4_000_000_000_000)).await;
+    let scheduled = source.world.keys.schedule_destruction(&name, MIN_WAIT).await;
+    assert!(matches!(scheduled, Err(NamedKeyError::Locked(_, 1))));
+    let destroyed = source.world.keys.destroy_named(&name).await;
+    assert!(matches!(destroyed, Err(NamedKeyError::Locked(_, 1))));
     source.world.shutdown().await;
 }
