@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "this crate reads the machine's clocks")]
 
 mod fake;
+pub mod host;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
