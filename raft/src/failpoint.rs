@@ -44,7 +44,7 @@ pub async fn reach(points: Points) -> Verdict {
     let Some(socket) = armed(points) else {
         return Verdict::Pass;
     };
-    let held = tokio::task::spawn_blocking(move || wait_at(&socket));
+    let held = raft_time::spawn_blocking(move || wait_at(&socket));
     held.await.unwrap_or(Verdict::Pass)
 }
 

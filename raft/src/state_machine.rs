@@ -101,7 +101,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let store = Arc::clone(&self.store);
         let snapshots = Arc::clone(&self.snapshots);
         let last = meta.last_log_id;
-        let installed = tokio::task::spawn_blocking(move || snapshots.install(&store, last, &snapshot))
+        let installed = raft_time::spawn_blocking(move || snapshots.install(&store, last, &snapshot))
             .await
             .map_err(io::Error::other)?;
         installed.map_err(|error| {

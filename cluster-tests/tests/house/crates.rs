@@ -12,6 +12,9 @@ const UNIFY: &str = "cluster-tests-unify";
 /// Every crate may import the test kit, as a dev-dependency or through its `testing` feature.
 const KIT: &str = "cluster-tests-kit";
 
+/// It makes keys predictable, so no binary that a user runs may link it.
+const INTERPOSE: &str = "cluster-tests-interpose";
+
 /// For each crate of the workspace, the crates of the workspace that it may import.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
@@ -96,6 +99,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "cluster-tests-fuzz",
         &["api-s3", "node-crypto", "raft-types", KIT],
     ),
+    (INTERPOSE, &[]),
     ("cluster-tests-powercut", &[]),
     ("cluster-tests-provider", &[]),
     (
@@ -146,6 +150,7 @@ const LOWER: &[&str] = &[
 /// What tests may import beyond that, and why.
 const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[
     ("node", "api", "a test imports every released path"),
+    ("node", INTERPOSE, "the combined test is a simulation"),
     (
         "node",
         "cluster-tests-provider",
@@ -243,6 +248,20 @@ fn what_is_for_tests_is_compiled_for_tests_only() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn only_the_tests_of_node_link_seeded_randomness() {
+    for package in &metadata().packages {
+        for dependency in package
+            .dependencies
+            .iter()
+            .filter(|dependency| dependency.name == INTERPOSE)
+        {
+            assert_eq!(package.name.as_str(), "node");
+            assert_eq!(dependency.kind, DependencyKind::Development);
+        }
+    }
 }
 
 #[test]

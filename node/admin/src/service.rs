@@ -72,7 +72,7 @@ impl AdminService {
     ) -> Result<R, Error> {
         let view = self.metadata.view(self.metadata.barrier()).await;
         let view = view.map_err(|_| no_leader())?;
-        let answered = tokio::task::spawn_blocking(move || question(view.tables()));
+        let answered = raft_time::spawn_blocking(move || question(view.tables()));
         match timeout(LONGEST_QUERY, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(Error::Internal("the metadata query panicked".to_owned())),

@@ -53,6 +53,7 @@ pub mod findings;
 pub mod fs;
 pub mod guard;
 mod head;
+mod host;
 #[doc(hidden)]
 pub mod https;
 pub mod identity;

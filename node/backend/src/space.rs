@@ -46,7 +46,7 @@ pub(crate) struct Preallocation {
 
 impl Preallocation {
     pub(crate) fn new(file: impl AsFd, bytes: u64) -> Option<Self> {
-        let file_system = rustix::fs::fstatvfs(file).ok()?.f_fsid;
+        let file_system = crate::host::fstatvfs(file).ok()?.f_fsid;
         *PREALLOCATED.lock().entry(file_system).or_default() += bytes;
         Some(Self { file_system, bytes })
     }
@@ -69,6 +69,9 @@ impl Reserve {
     /// # Errors
     /// The path is not accessible, or the file system reports no size.
     pub fn measure(&self, path: &Path) -> io::Result<Space> {
+        if raft_time::host::simulator().is_some() {
+            return self.measure_open(std::fs::File::open(path)?);
+        }
         self.space(&rustix::fs::statvfs(path)?)
     }
 
@@ -77,7 +80,7 @@ impl Reserve {
     /// # Errors
     /// The file system reports no size.
     pub fn measure_open(&self, file: impl AsFd) -> io::Result<Space> {
-        self.space(&rustix::fs::fstatvfs(file)?)
+        self.space(&crate::host::fstatvfs(file)?)
     }
 
     fn space(&self, stat: &StatVfs) -> io::Result<Space> {

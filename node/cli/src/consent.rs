@@ -9,7 +9,7 @@ const CONSENT: &str = "yes";
 
 /// Prompts for confirmation of `deed`. Reads on a blocking thread, so the connection to the node stays alive.
 pub(crate) async fn obtain(deed: &'static str) -> Result<(), AdminError> {
-    let answered = tokio::task::spawn_blocking(move || prompt(deed)).await;
+    let answered = raft_time::spawn_blocking(move || prompt(deed)).await;
     let consents = answered
         .map_err(io::Error::other)
         .flatten()

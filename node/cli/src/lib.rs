@@ -164,9 +164,7 @@ enum OutputFormat {
 /// Runs an admin command.
 pub fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
     let way = arguments.node.way()?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
+    let runtime = raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())
         .map_err(AdminError::Start)?;
     runtime.block_on(Box::pin(tree::execute(&way, arguments)))
 }

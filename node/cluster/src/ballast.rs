@@ -33,7 +33,7 @@ pub async fn keep(data_dir: PathBuf) {
     loop {
         next_tick(INTERVAL).await;
         let data_dir = data_dir.clone();
-        let adjusted = tokio::task::spawn_blocking(move || adjust(&data_dir)).await;
+        let adjusted = raft_time::spawn_blocking(move || adjust(&data_dir)).await;
         if matches!(adjusted, Ok(Err(error)) if error.kind() == std::io::ErrorKind::Unsupported) {
             return;
         }

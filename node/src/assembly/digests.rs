@@ -13,7 +13,7 @@ impl Digests {
     /// Hashes the whole view in the background and logs the digest. The view stays open until the thread finishes.
     pub(super) fn log(&self, view: View) {
         let busy = Arc::clone(&self.0);
-        tokio::task::spawn_blocking(move || {
+        raft_time::spawn_blocking(move || {
             let Some(_one) = busy.try_lock() else {
                 tracing::warn!("a state digest is already being computed");
                 return;

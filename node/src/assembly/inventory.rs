@@ -50,7 +50,7 @@ async fn serve(socket: &Path, metadata: &Metadata) -> Result<(), Failure> {
     loop {
         let (mut test, _) = listener.accept().await?;
         let view = metadata.local();
-        let inventory = tokio::task::spawn_blocking(move || take(&view)).await??;
+        let inventory = raft_time::spawn_blocking(move || take(&view)).await??;
         // The write fails if the test has disconnected.
         let _ = test.write_all(inventory.to_string().as_bytes()).await;
     }

@@ -43,10 +43,10 @@ pub(super) async fn open_store(
         fatal,
     };
     let path = options.path.clone();
-    tokio::task::spawn_blocking(move || node_cluster::ballast::release_if_needed(&path)).await?;
+    raft_time::spawn_blocking(move || node_cluster::ballast::release_if_needed(&path)).await?;
     let mut store = match peering {
         Some(peering) => Store::open_or_heal(options, peering, out_of_service).await?,
-        None => tokio::task::spawn_blocking(move || Store::open(options)).await??,
+        None => raft_time::spawn_blocking(move || Store::open(options)).await??,
     };
     if let Some(limit) = local.settings().max_round_trip {
         store.set_max_round_trip(limit);

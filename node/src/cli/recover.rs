@@ -65,8 +65,8 @@ pub(super) fn load(config: &Path) -> Result<Config, IncarnationError> {
     Ok(config)
 }
 
-pub(super) fn runtime() -> Result<tokio::runtime::Runtime, IncarnationError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+pub(super) fn runtime() -> Result<raft_time::host::Runtime, IncarnationError> {
+    let runtime = raft_time::host::Runtime::build(tokio::runtime::Builder::new_multi_thread().enable_all());
     runtime.map_err(IncarnationError::Runtime)
 }
 

@@ -35,9 +35,8 @@ pub(super) fn health(url: &Uri) -> Result<(), Error> {
         .enable_http1()
         .build();
     let client = Client::builder(TokioExecutor::new()).build::<_, Empty<bytes::Bytes>>(connector);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime =
+        raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())?;
     match runtime.block_on(async { tokio::time::timeout(TIMEOUT, client.get(url.clone())).await }) {
         Ok(Ok(response)) if response.status() == 200 => Ok(()),
         Ok(Ok(response)) => Err(format!("{url} answers {}", response.status()).into()),

@@ -35,7 +35,7 @@ impl DiskGauge {
         if !self.is_measuring.swap(true, Ordering::Relaxed) {
             let gauge = Arc::clone(self);
             let reserve = reserve.clone();
-            tokio::task::spawn_blocking(move || {
+            raft_time::spawn_blocking(move || {
                 gauge.measure(&reserve);
                 gauge.is_measuring.store(false, Ordering::Relaxed);
             });

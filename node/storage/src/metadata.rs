@@ -403,7 +403,7 @@ impl RequestView {
         R: Send + 'static,
     {
         let view = self.clone();
-        let answered = tokio::task::spawn_blocking(move || {
+        let answered = raft_time::spawn_blocking(move || {
             let answer = query(&view, &context);
             answer.map(|answer| (context, answer))
         });

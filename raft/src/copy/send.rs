@@ -42,7 +42,7 @@ impl MetadataHandle {
         let shared = self.shared();
         let state = Arc::clone(&shared.state);
         let snapshots = Arc::clone(&shared.snapshots);
-        let copied = tokio::task::spawn_blocking(move || StateCopy::of(snapshots.copy(&state)?));
+        let copied = raft_time::spawn_blocking(move || StateCopy::of(snapshots.copy(&state)?));
         copied.await.map_err(|error| failed(error.to_string()))?
     }
 }

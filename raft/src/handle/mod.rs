@@ -386,7 +386,7 @@ impl MetadataHandle {
     /// Returns an unused boot: first the one from opening the directory, then new ones, each persisted before use.
     pub(crate) async fn next_boot(&self) -> Result<Boot, Error> {
         let shared = Arc::clone(&self.shared);
-        let counted = self.shared.runtime.spawn_blocking(move || {
+        let counted = raft_time::host::spawn_blocking_on(&self.shared.runtime, move || {
             let mut boots = shared.boots.lock();
             let boot = boots.unused.take().map_or_else(|| boots.count(), Ok)?;
             match shared.registered_boot() {

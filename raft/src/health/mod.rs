@@ -166,7 +166,7 @@ impl Known {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = raft_time::spawn_blocking(work).await;
     done.map_err(|error| Error::Start {
         what: "a thread for the data directory",
         source: std::io::Error::other(error),

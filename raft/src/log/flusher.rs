@@ -37,6 +37,8 @@ impl Waiter {
 pub(crate) struct Flusher {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    /// Replaces the thread in a simulation.
+    inline: Option<Mutex<Worker>>,
 }
 
 struct Shared {
@@ -67,10 +69,18 @@ impl Flusher {
             shared: Arc::clone(&shared),
             fatal,
             metrics,
+            sync: Box::new(sync),
         };
+        if raft_time::host::simulator().is_some() {
+            return Ok(Self {
+                shared,
+                thread: Mutex::new(None),
+                inline: Some(Mutex::new(worker)),
+            });
+        }
         let thread = std::thread::Builder::new()
             .name("raft-log-sync".into())
-            .spawn(move || worker.run(sync))
+            .spawn(move || worker.run())
             .map_err(|source| Error::Start {
                 what: "the log sync thread",
                 source,
@@ -78,6 +88,7 @@ impl Flusher {
         Ok(Self {
             shared,
             thread: Mutex::new(Some(thread)),
+            inline: None,
         })
     }
 
@@ -89,6 +100,10 @@ impl Flusher {
             drop(queue);
             waiter.complete(Err(refusal));
             return;
+        }
+        if let Some(worker) = &self.inline {
+            drop(queue);
+            return worker.lock().flush(&mut vec![waiter]);
         }
         queue.waiting.push(waiter);
         drop(queue);
@@ -127,29 +142,34 @@ struct Worker {
     shared: Arc<Shared>,
     fatal: Fatal,
     metrics: LogMetrics,
+    sync: Box<dyn Fn() -> Result<(), String> + Send>,
 }
 
 impl Worker {
-    fn run(self, sync: impl Fn() -> Result<(), String>) {
+    fn run(self) {
         // Swapped with the queue's, so that neither allocates once they have grown.
         let mut batch = Vec::new();
         while self.take(&mut batch) {
-            let started = raft_time::monotonic();
-            let result = match failpoint::reach_blocking(&["cp_s2"]) {
-                Verdict::Pass => sync(),
-                Verdict::Fail => Err("sync failure injected by a test".to_owned()),
-            };
-            self.metrics.syncs.increment(1);
-            self.metrics.sync_seconds.record(started.age());
-            // Below 2^52 in any case.
-            self.metrics.writes_per_sync.record(batch.len() as f64);
-            if let Err(message) = &result {
-                self.shared.queue.lock().failure = Some(message.clone());
-                self.fatal.trigger(&FatalCause::LogSync(message.clone()));
-            }
-            for waiter in batch.drain(..) {
-                waiter.complete(result.clone().map_err(io::Error::other));
-            }
+            self.flush(&mut batch);
+        }
+    }
+
+    fn flush(&self, batch: &mut Vec<Waiter>) {
+        let started = raft_time::monotonic();
+        let result = match failpoint::reach_blocking(&["cp_s2"]) {
+            Verdict::Pass => (self.sync)(),
+            Verdict::Fail => Err("sync failure injected by a test".to_owned()),
+        };
+        self.metrics.syncs.increment(1);
+        self.metrics.sync_seconds.record(started.age());
+        // Below 2^52 in any case.
+        self.metrics.writes_per_sync.record(batch.len() as f64);
+        if let Err(message) = &result {
+            self.shared.queue.lock().failure = Some(message.clone());
+            self.fatal.trigger(&FatalCause::LogSync(message.clone()));
+        }
+        for waiter in batch.drain(..) {
+            waiter.complete(result.clone().map_err(io::Error::other));
         }
     }
 

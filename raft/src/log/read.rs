@@ -114,7 +114,7 @@ impl LogStore {
             return Ok(entries);
         }
         let inner = std::sync::Arc::clone(&self.inner);
-        tokio::task::spawn_blocking(move || inner.read(start, end, limit))
+        raft_time::spawn_blocking(move || inner.read(start, end, limit))
             .await
             .map_err(io::Error::other)?
     }

@@ -51,7 +51,7 @@ pub(super) async fn compute(handle: MetadataHandle) {
         };
         let index = view.applied_index();
         let running = Arc::downgrade(&running);
-        let scan = tokio::task::spawn_blocking(move || view.checksum(|| running.strong_count() > 0));
+        let scan = raft_time::spawn_blocking(move || view.checksum(|| running.strong_count() > 0));
         match scan.await {
             Ok(Ok(Some(value))) => shared.health.known.lock().checksum = Some(StateChecksum { index, value }),
             Ok(Err(error)) => tracing::error!(%error, "cannot checksum the metadata"),

@@ -163,7 +163,7 @@ impl Node {
     /// If RocksDB reports an error.
     pub async fn compact_state(&self) -> Result<u64, Error> {
         let generation = self.state.generation();
-        let compacted = tokio::task::spawn_blocking(move || {
+        let compacted = raft_time::spawn_blocking(move || {
             generation
                 .compact()
                 .and_then(|()| generation.file_bytes())
@@ -201,7 +201,7 @@ impl Node {
         let state = Arc::clone(&self.state);
         let health = shared.has_peers().then(|| Arc::clone(&shared.health));
         let runtime = self.runtime.take();
-        let closed = tokio::task::spawn_blocking(move || {
+        let closed = raft_time::spawn_blocking(move || {
             if let Some(runtime) = runtime {
                 runtime.shutdown_timeout(RUNTIME_LIMIT);
             }

@@ -3,7 +3,8 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use raft_time::host::{self, Runtime};
+use tokio::runtime::{Builder, Handle};
 
 use crate::error::Error;
 
@@ -17,15 +18,12 @@ pub(super) struct RaftRuntime(Option<Runtime>);
 impl RaftRuntime {
     /// Starts its threads, at least one.
     pub(super) fn start(worker_threads: usize) -> Result<(Self, Handle), Error> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(worker_threads.max(1))
-            .thread_name("raft")
-            .enable_all()
-            .build()
-            .map_err(|source| Error::Start {
-                what: "the Raft runtime",
-                source,
-            })?;
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(worker_threads.max(1)).thread_name("raft");
+        let runtime = Runtime::build(builder.enable_all()).map_err(|source| Error::Start {
+            what: "the Raft runtime",
+            source,
+        })?;
         let handle = runtime.handle().clone();
         Ok((Self(Some(runtime)), handle))
     }
@@ -39,6 +37,9 @@ impl RaftRuntime {
 impl Drop for RaftRuntime {
     fn drop(&mut self) {
         let Some(runtime) = self.0.take() else { return };
+        if host::simulator().is_some() {
+            return drop(runtime);
+        }
         // Tokio does not allow a blocking shutdown in async code, so use another thread.
         let (ended, wait) = mpsc::channel();
         let ending = std::thread::Builder::new().spawn(move || {

@@ -175,7 +175,7 @@ impl OpenFile {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = raft_time::spawn_blocking(work).await;
     done.map_err(io::Error::other)
         .and_then(|done| done)
         .map_err(|error| match error.kind() {

@@ -97,7 +97,7 @@ impl Feed {
                 continue;
             }
             let path = self.snapshot.path().join(&file.name);
-            let opened = tokio::task::spawn_blocking(move || File::open(path)).await;
+            let opened = raft_time::spawn_blocking(move || File::open(path)).await;
             let opened = Arc::new(
                 opened
                     .map_err(io::Error::other)
@@ -132,7 +132,7 @@ impl Feed {
 }
 
 async fn read(file: Arc<File>, offset: u64, length: u64) -> Result<Bytes, CallFailed> {
-    let read = tokio::task::spawn_blocking(move || {
+    let read = raft_time::spawn_blocking(move || {
         let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
         file.read_exact_at(&mut bytes, offset)?;
         Ok(Bytes::from(bytes))

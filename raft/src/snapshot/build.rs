@@ -47,9 +47,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let built = snapshots.build(&store);
             built.inspect_err(|error| fatal.trigger(&FatalCause::Snapshot(error.to_string())))
         };
-        let built = tokio::task::spawn_blocking(build)
-            .await
-            .map_err(io::Error::other)?;
+        let built = raft_time::spawn_blocking(build).await.map_err(io::Error::other)?;
         built.map_err(io::Error::other)?.into_snapshot()
     }
 }

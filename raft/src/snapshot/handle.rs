@@ -130,7 +130,7 @@ impl Drop for BackgroundRelease {
     fn drop(&mut self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let snapshot = self.0.take();
-            runtime.spawn_blocking(move || drop(snapshot));
+            raft_time::host::spawn_blocking_on(&runtime, move || drop(snapshot));
         }
     }
 }

@@ -9,9 +9,11 @@ use std::thread::JoinHandle;
 
 use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
+use parking_lot::Mutex;
 use raft_machine::apply::{RecoveryStep, recover};
 use raft_machine::{Effect, EntryContext, Halt, HotRows, Transaction};
 use raft_time::Age as _;
+use raft_time::host::{self, Simulator};
 use raft_types::MillisUtc;
 use raft_types::current::Outcome;
 use rocksdb::WriteBatch;
@@ -71,10 +73,19 @@ struct Job {
 pub(crate) struct Applier {
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
+    /// Replaces the thread in a simulation.
+    inline: Option<(Arc<StateStore>, Mutex<Option<ApplyCache>>)>,
 }
 
 impl Applier {
     pub(crate) fn start(store: Arc<StateStore>) -> Result<Self, Error> {
+        if host::simulator().is_some() {
+            return Ok(Self {
+                jobs: None,
+                thread: None,
+                inline: Some((store, Mutex::new(None))),
+            });
+        }
         // At most one job is ever in it: openraft waits for one apply before the next.
         let (jobs, received) = mpsc::channel::<Job>();
         let thread = std::thread::Builder::new()
@@ -94,11 +105,17 @@ impl Applier {
         Ok(Self {
             jobs: Some(jobs),
             thread: Some(thread),
+            inline: None,
         })
     }
 
     /// Applies `entries` and responds to their proposers.
     pub(crate) async fn apply(&self, entries: Vec<ToApply>) -> Result<(), ApplyError> {
+        if let Some((store, cache)) = &self.inline {
+            let delay = host::simulator().map(Simulator::delay).ok_or(ApplyError::Gone)?;
+            delay.await;
+            return apply_entries(store, entries, &mut cache.lock());
+        }
         let (done, applied) = oneshot::channel();
         let jobs = self.jobs.as_ref().ok_or(ApplyError::Gone)?;
         jobs.send(Job { entries, done }).map_err(|_| ApplyError::Gone)?;

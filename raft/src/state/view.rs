@@ -128,6 +128,10 @@ impl View {
     /// Runs a query on a view that reads only what is in memory. `None` if that was not enough: then
     /// whatever the query answered is void, and it is to be run where it may wait for the disk.
     pub fn try_in_memory<R>(&self, query: impl FnOnce(&View) -> R) -> Option<R> {
+        // The contents of RocksDB's cache depend on its threads, so they would not replay.
+        if let Some(simulator) = raft_time::host::simulator() {
+            return simulator.is_cached().then(|| query(self));
+        }
         let missed = Arc::new(AtomicBool::new(false));
         let view = Self {
             reach: ReadScope::Memory(Arc::clone(&missed)),
@@ -151,7 +155,7 @@ impl View {
             return answer;
         }
         let view = self.clone();
-        tokio::task::spawn_blocking(move || query(&view))
+        raft_time::spawn_blocking(move || query(&view))
             .await
             .map_err(|error| Fault::Storage(StorageFault::new("query", error)))?
     }

@@ -5,6 +5,7 @@
 use std::cell::Cell;
 use std::io;
 use std::os::fd::BorrowedFd;
+use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
@@ -56,7 +57,7 @@ pub enum Access {
     Read,
     /// Before this many bytes are preallocated.
     Allocate(u64),
-    /// Before this many bytes are written.
+    /// Before a change that appends this many bytes. 0 for preallocated bytes, an overwrite or a hole.
     Write(u64),
     /// After a change, which has set the modification time from the real clock.
     Written,
@@ -106,31 +107,37 @@ where
     })
 }
 
+/// Replaces `tokio::fs`: runs a function of `std::fs` as blocking work.
+pub async fn fs<T: Send + 'static>(
+    call: fn(PathBuf) -> io::Result<T>,
+    path: impl Into<PathBuf>,
+) -> io::Result<T> {
+    let path = path.into();
+    spawn_blocking(move || call(path)).await?
+}
+
 /// A tokio runtime, or one that the simulator owns. Dropping it drops its tasks.
 #[derive(Debug)]
 pub struct Runtime {
     real: Option<tokio::runtime::Runtime>,
-    simulated: Option<u64>,
+    /// The simulator's id, if it is not real.
+    id: Option<u64>,
     handle: Handle,
 }
 
 impl Runtime {
     /// See [`Builder::build`]. A simulator ignores `builder`.
     pub fn build(builder: &mut Builder) -> io::Result<Self> {
-        if let Some(simulator) = simulator() {
-            let (id, handle) = simulator.start_runtime();
-            return Ok(Self {
-                real: None,
-                simulated: Some(id),
-                handle,
-            });
+        if let Some((id, handle)) = simulator().map(Simulator::start_runtime) {
+            let real = None;
+            let id = Some(id);
+            return Ok(Self { real, id, handle });
         }
-        let real = builder.build()?;
-        Ok(Self {
-            handle: real.handle().clone(),
-            real: Some(real),
-            simulated: None,
-        })
+        let runtime = builder.build()?;
+        let handle = runtime.handle().clone();
+        let real = Some(runtime);
+        let id = None;
+        Ok(Self { real, id, handle })
     }
 
     /// The handle that spawns tasks on this runtime.
@@ -144,7 +151,7 @@ impl Runtime {
             return real.block_on(future);
         }
         let mut output = None;
-        if let Some((simulator, id)) = simulator().zip(self.simulated) {
+        if let Some((simulator, id)) = simulator().zip(self.id) {
             let future = Box::pin(future);
             simulator.block_on(id, pin!(async { output = Some(future.await) }));
         }
@@ -161,7 +168,7 @@ impl Runtime {
 
 impl Drop for Runtime {
     fn drop(&mut self) {
-        if let Some((simulator, id)) = simulator().zip(self.simulated) {
+        if let Some((simulator, id)) = simulator().zip(self.id) {
             simulator.stop_runtime(id);
         }
     }
@@ -214,6 +221,16 @@ mod tests {
         let runtime = Runtime::build(&mut Builder::new_current_thread()).unwrap();
         let work = spawn_blocking_on(runtime.handle(), || thread::current().id());
         runtime.block_on(work).unwrap()
+    }
+
+    #[tokio::test]
+    async fn file_calls_return_their_results() {
+        let reads = tokio::spawn(async {
+            let root = PathBuf::from("/");
+            assert!(fs(std::fs::exists, root.as_path()).await.unwrap());
+            fs(std::fs::read_to_string, &root).await.unwrap_err().kind()
+        });
+        assert_eq!(reads.await.unwrap(), io::ErrorKind::IsADirectory);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! tokio's clock stays allowed, because the node's runtime can pause it.
 
 #![doc(hidden)]
-#![allow(clippy::disallowed_methods, reason = "this crate reads the machine's clocks")]
+#![allow(clippy::disallowed_methods, reason = "this crate wraps those methods")]
 
 mod fake;
 pub mod host;
@@ -16,6 +16,7 @@ use raft_types::MillisUtc;
 
 pub use fake::FakeClock;
 use fake::{Installed, installed};
+pub use host::spawn_blocking;
 
 /// Tells the time.
 pub trait Clock: Send + Sync + 'static {

@@ -187,7 +187,7 @@ async fn scan(metadata: &Metadata) -> Result<Census, node_server::lifecycle::Ass
     let mut after = None;
     loop {
         let view = metadata.local();
-        let page = tokio::task::spawn_blocking(move || {
+        let page = raft_time::spawn_blocking(move || {
             let blobs = queries::blobs_after(&view, after, PAGE)?;
             for (blob, record) in &blobs {
                 count(&view, *blob, record, &mut placements)?;

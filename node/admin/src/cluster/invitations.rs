@@ -4,6 +4,7 @@
 //! differently, so a join token cannot fetch the cluster's keys. Redeeming it revokes the row, which only one machine
 //! can do.
 
+use std::fs::read_to_string;
 use std::time::Duration;
 
 use api_admin::port as admin;
@@ -20,10 +21,10 @@ use node_crypto::Purpose;
 use node_server::lifecycle::{AssembleError, chain};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
+use raft_time::host;
 use raft_types::commands::{IssueToken, RetireNode, RevokeToken};
 use raft_types::current::{Command, Feature};
 use raft_types::{JoinToken, NodeId, NodeName};
-use tokio::fs::read_to_string;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -76,8 +77,8 @@ impl AdminService {
             self.replaceable(old).await?;
         }
         let cluster = self.cluster_config()?;
-        let authority = read_to_string(&cluster.tls.ca_file).await.map_err(failed)?;
-        let token = Token::new(&authority, false).map_err(failed)?;
+        let authority = host::fs(read_to_string, &cluster.tls.ca_file).await;
+        let token = Token::new(&authority.map_err(failed)?, false).map_err(failed)?;
         let row = self.row_of(token.secret);
         let issue = IssueToken {
             id: row.id,
@@ -159,10 +160,10 @@ impl AdminService {
     async fn serve_machine(&self, connection: TcpStream) -> Result<(), AssembleError> {
         let from = connection.peer_addr()?;
         let files = self.cluster_config()?.tls;
-        let key = zeroize::Zeroizing::new(read_to_string(files.key_file).await?);
+        let key = zeroize::Zeroizing::new(host::fs(read_to_string, files.key_file).await?);
         let acceptor = Acceptor::new(
-            &read_to_string(files.ca_file).await?,
-            &read_to_string(files.cert_file).await?,
+            &host::fs(read_to_string, files.ca_file).await?,
+            &host::fs(read_to_string, files.cert_file).await?,
             &key,
         )?;
         let (mut stream, secret) = timeout(TIMEOUT, acceptor.accept(connection)).await??;

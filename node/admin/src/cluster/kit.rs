@@ -42,7 +42,7 @@ impl AdminService {
         let config = self.config.lock().clone();
         let cluster = self.agreement.describe(&config.cluster).map_err(refused)?;
         let domain = self.keys.masters.domain;
-        let read = tokio::task::spawn_blocking(move || {
+        let read = raft_time::spawn_blocking(move || {
             let masters = node_identity::master_keys::load(&config.node, domain)?;
             let secret = node_identity::secret::of_earlier_incarnation(&config.node)?;
             Ok::<_, AssembleError>((Bundle::of(&config, cluster)?, masters, secret))
@@ -109,7 +109,7 @@ impl AdminService {
 
     async fn kit_fingerprint(&self) -> Result<Vec<u8>, Error> {
         let authority = match self.cluster_config() {
-            Ok(cluster) => tokio::fs::read_to_string(cluster.tls.ca_file)
+            Ok(cluster) => raft_time::host::fs(std::fs::read_to_string, cluster.tls.ca_file)
                 .await
                 .unwrap_or_default(),
             Err(_) => String::new(),

@@ -82,7 +82,7 @@ impl AdminService {
 
     async fn check_authority_key(&self) {
         let cluster = self.config.lock().node.cluster.clone();
-        let check = tokio::task::spawn_blocking(move || {
+        let check = raft_time::spawn_blocking(move || {
             let cluster = cluster?;
             let key = cluster.ca_key_file.filter(|key| key.exists())?;
             let error = Authority::read(&cluster.tls.ca_file, &key).err()?;

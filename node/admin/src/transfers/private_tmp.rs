@@ -5,8 +5,8 @@ use node_backend::plain::Location;
 
 pub(super) async fn check_target(target: &Location) -> Result<(), Error> {
     // A system without this file has no systemd.
-    let mountinfo = tokio::fs::read("/proc/self/mountinfo").await.unwrap_or_default();
-    if is_private(target, &String::from_utf8_lossy(&mountinfo)) {
+    let mountinfo = raft_time::host::fs(std::fs::read, "/proc/self/mountinfo").await;
+    if is_private(target, &String::from_utf8_lossy(&mountinfo.unwrap_or_default())) {
         return Err(Error::Refused(format!(
             "{target} is in systemd's PrivateTmp, which is deleted when the service stops; export to a directory \
              outside /tmp and /var/tmp, and add it to ReadWritePaths with `systemctl edit holdfast`"

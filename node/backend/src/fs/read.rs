@@ -247,6 +247,7 @@ fn size_of_file(file: &OwnedFd) -> Result<u64, Failure> {
 /// Reads a file range, blocking on the disk.
 pub(super) fn read_part(file: &OwnedFd, part: Range<u64>) -> Result<Bytes, Failure> {
     let length = length_of(&part)?;
+    crate::host::access(file, raft_time::host::Access::Read).map_err(Failure::reading("read"))?;
     let mut buffer = Vec::with_capacity(length);
     while buffer.len() < length {
         let offset = part.start + buffer.len() as u64;

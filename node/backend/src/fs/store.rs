@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::future::join;
+use raft_time::host::Access;
 use raft_types::checksum::Crc64;
 use rustix::fd::OwnedFd;
 use rustix::fs::{AtFlags, FallocateFlags, RenameFlags};
@@ -22,6 +23,7 @@ use super::tree::{InlineReads, Tree, sync_folder};
 use crate::body::{Body, BodyError};
 use crate::budget::{BodyMemory, SMALL_BATCH, Taken};
 use crate::error::ErrorKind;
+use crate::host;
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
 use crate::space::Preallocation;
 
@@ -154,7 +156,7 @@ pub(super) fn verify(checksum: Crc64, options: PutOptions) -> Result<(), Failure
 }
 
 fn sync_file(file: &OwnedFd) -> Result<(), Failure> {
-    rustix::fs::fdatasync(file).map_err(Failure::changing("sync the file"))
+    host::fdatasync(file).map_err(Failure::changing("sync the file"))
 }
 
 /// Takes the file that was held between two steps.
@@ -294,7 +296,8 @@ impl Pending {
 
     fn reserve(&mut self, length: u64) -> Result<(), Failure> {
         let Some(file) = &self.file else { return Ok(()) };
-        match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, length) {
+        let allocate = || rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, length);
+        match host::change(file, Access::Allocate(length), allocate) {
             // Only a promise of room is worth an error; a file system without promises has none.
             Err(errno @ (Errno::NOSPC | Errno::DQUOT)) => {
                 Err(Failure::changing("preallocate disk space")(errno))
@@ -318,7 +321,9 @@ impl Pending {
             let mut slices: Vec<IoSlice<'_>> = filled.map(|piece| IoSlice::new(piece)).collect();
             let mut slices = slices.as_mut_slice();
             while !slices.is_empty() {
-                match rustix::io::writev(file, slices) {
+                let length = slices.iter().map(|slice| slice.len() as u64).sum();
+                let growth = if self.preallocation.is_some() { 0 } else { length };
+                match host::change(file, Access::Write(growth), || rustix::io::writev(file, slices)) {
                     Ok(0) => return Err(Failure::changing("write")(Errno::IO)),
                     Ok(written) => IoSlice::advance_slices(&mut slices, written),
                     Err(Errno::INTR) => {}

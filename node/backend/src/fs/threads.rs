@@ -179,6 +179,16 @@ enum Unless {
 impl Shared {
     /// Queues a job and starts a thread if none is idle. Returns whether the job was queued.
     fn submit(shared: &Arc<Self>, job: Arc<dyn Run>, unless: Unless) -> bool {
+        if let Some(simulator) = raft_time::host::simulator() {
+            let work = move || {
+                let could_wait = MAY_WAIT.replace(true);
+                job.run();
+                drop(job);
+                MAY_WAIT.set(could_wait);
+            };
+            simulator.defer(&shared.name, Box::new(work));
+            return true;
+        }
         let mut pool = shared.pool.lock();
         if unless == Unless::Stalled && pool.is_stalled(shared.limits) {
             return false;

@@ -105,8 +105,9 @@ impl Tree {
         let tag = getrandom::u64().map_err(|_| Failure::of(ErrorKind::Unavailable))?;
         let lookup = probe_lookup(&root);
         let inline = match lookup {
-            Lookup::Openat2 => classify(&root)?,
-            Lookup::Walk => InlineReads::Never,
+            // A simulation must not depend on the page cache or on the type of the file system.
+            Lookup::Openat2 if raft_time::host::simulator().is_none() => classify(&root)?,
+            Lookup::Openat2 | Lookup::Walk => InlineReads::Never,
         };
         let durable = DurableFolders::default();
         let tags = AtomicU64::new(0);

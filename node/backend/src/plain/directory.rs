@@ -12,6 +12,7 @@ use bytes::Bytes;
 use cap_std::fs::{Dir, File, Metadata, MetadataExt, OpenOptions};
 use futures_util::stream;
 use md5::{Digest, Md5};
+use raft_time::host::Access;
 use raft_types::BackendName;
 use raft_types::address::{FOLDER, IDENTITY_KEY};
 use serde::{Deserialize, Serialize};
@@ -99,7 +100,7 @@ impl Directory {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
         use io::ErrorKind as Io;
-        let done = tokio::task::spawn_blocking(work)
+        let done = raft_time::spawn_blocking(work)
             .await
             .unwrap_or_else(|panic| Err(io::Error::other(panic)));
         done.map_err(|error| {
@@ -337,7 +338,9 @@ impl Temporary {
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.written.update(bytes);
-        self.file.write_all(bytes)
+        crate::host::access(&self.file, Access::Write(bytes.len() as u64))?;
+        self.file.write_all(bytes)?;
+        Ok(crate::host::access(&self.file, Access::Written)?)
     }
 
     /// Syncs the file and reads it back.

@@ -159,6 +159,6 @@ pub(super) async fn system_roots() -> Result<Arc<Trust>, BoxError> {
 }
 
 async fn read_roots() -> Result<Arc<Trust>, BoxError> {
-    let roots = tokio::task::spawn_blocking(Trust::system).await??;
+    let roots = raft_time::spawn_blocking(Trust::system).await??;
     Ok(Arc::new(roots))
 }

@@ -20,11 +20,11 @@ use prost::Message;
 use raft::{LogSegment, View};
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
+use raft_time::spawn_blocking;
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use raft_types::records::Identity;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 use super::Backup;
 use super::archive::{FILE_BYTES, Kind, Name};

@@ -17,8 +17,8 @@ use tokio::sync::mpsc;
 
 use super::seal::SealedPieces;
 
-/// Channel capacity in pieces. A slow consumer applies backpressure instead of growing memory.
-const PIECES_WAITING: usize = 2;
+/// Channel capacity in pieces, including the one being sealed. A slow consumer applies backpressure.
+const PIECES_WAITING: usize = 3;
 
 type Pieces = mpsc::Receiver<io::Result<Option<Bytes>>>;
 
@@ -82,16 +82,7 @@ impl Backup {
         getrandom::fill(&mut id).map_err(BackupError::Random)?;
         let pieces = SealedPieces::new(copy, Arc::clone(&self.secret), id);
         let (sender, receiver) = mpsc::channel(PIECES_WAITING);
-        // The task exits when the stream is dropped, because its next send fails.
-        tokio::task::spawn_blocking(move || {
-            for piece in pieces {
-                if sender.blocking_send(piece.map(Some)).is_err() {
-                    return;
-                }
-            }
-            // A receiver that is already gone needs no end marker.
-            let _ = sender.blocking_send(Ok(None));
-        });
+        tokio::spawn(send_pieces(pieces, sender));
         let pieces = stream::unfold(Some(receiver), next_piece).boxed();
         Ok(BackupStream { about, pieces })
     }
@@ -111,7 +102,26 @@ impl Backup {
     }
 }
 
-/// Receives the next piece from the sealing thread, which sends `None` after the last one.
+/// Runs until the pieces end or the stream is dropped. Reading `pieces` blocks, and so does dropping it.
+async fn send_pieces(
+    mut pieces: impl Iterator<Item = io::Result<Bytes>> + Send + 'static,
+    sender: mpsc::Sender<io::Result<Option<Bytes>>>,
+) {
+    loop {
+        let permit = sender.clone().reserve_owned().await;
+        let sent = raft_time::spawn_blocking(move || {
+            let permit = permit.ok()?;
+            let piece = pieces.next();
+            let rest = piece.is_some().then_some(pieces);
+            permit.send(piece.transpose());
+            rest
+        });
+        let Ok(Some(rest)) = sent.await else { return };
+        pieces = rest;
+    }
+}
+
+/// Receives the next piece from the sealing task, which sends `None` after the last one.
 async fn next_piece(pieces: Option<Pieces>) -> Option<(io::Result<Bytes>, Option<Pieces>)> {
     let mut pieces = pieces?;
     match pieces.recv().await {

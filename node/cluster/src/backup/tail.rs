@@ -37,7 +37,7 @@ impl Tail {
     /// Reads the entries that were applied since, up to the size of a file.
     pub(super) async fn follow(mut self, metadata: &Metadata) -> Result<Self, Error> {
         let metadata = metadata.clone();
-        tokio::task::spawn_blocking(move || {
+        raft_time::spawn_blocking(move || {
             let applied = metadata.applied_index();
             while !self.has_gap && self.segment.end() <= applied && !self.is_full() {
                 self.has_gap = !metadata.handle().read_log_into(&mut self.segment, |proposal| {

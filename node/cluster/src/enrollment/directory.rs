@@ -37,7 +37,7 @@ pub(crate) async fn try_write(path: &Path) -> io::Result<std::fs::Metadata> {
         file.sync_data()?;
         file.metadata()
     };
-    tokio::task::spawn_blocking(write).await?
+    raft_time::spawn_blocking(write).await?
 }
 
 /// The error says how to make the directory usable.
@@ -45,12 +45,12 @@ pub async fn inspect(path: &Path) -> Result<Directory, String> {
     let inspect = async {
         let written = try_write(path).await.map_err(|error| advice(path, &error))?;
         let mut is_in_data_dir = false;
-        let real = tokio::fs::canonicalize(path)
+        let real = raft_time::host::fs(std::fs::canonicalize, path)
             .await
             .map_err(|error| advice(path, &error))?;
         for folder in real.ancestors() {
             if folder != real
-                && tokio::fs::try_exists(folder.join(".holdfast/identity"))
+                && raft_time::host::fs(std::fs::exists, folder.join(".holdfast/identity"))
                     .await
                     .unwrap_or(false)
             {
@@ -60,14 +60,14 @@ pub async fn inspect(path: &Path) -> Result<Directory, String> {
                     folder.display()
                 ));
             }
-            is_in_data_dir |= tokio::fs::try_exists(folder.join("raftlog/CURRENT"))
+            is_in_data_dir |= raft_time::host::fs(std::fs::exists, folder.join("raftlog/CURRENT"))
                 .await
                 .unwrap_or(false);
         }
         let label = label_of(path).await.map_err(|error| error.to_string())?;
         Ok(Directory {
             device: written.dev(),
-            is_on_root: tokio::fs::metadata("/")
+            is_on_root: raft_time::host::fs(std::fs::metadata, "/")
                 .await
                 .is_ok_and(|root| root.dev() == written.dev()),
             label,

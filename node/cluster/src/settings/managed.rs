@@ -116,5 +116,5 @@ async fn save(agreement: &Agreement, own: &ClusterSettings) -> Result<(), Assemb
         ..agreement.describe(own)?
     };
     let text = saved.seal(&agreement.secret)?;
-    Ok(tokio::task::spawn_blocking(move || write_file(&path, &text, 0o600, Existing::Replace)).await??)
+    Ok(raft_time::spawn_blocking(move || write_file(&path, &text, 0o600, Existing::Replace)).await??)
 }

@@ -301,7 +301,7 @@ impl Console {
         let password = Secret::new(password);
         // Checked whatever the name, so that the time taken does not reveal it.
         let matches =
-            tokio::task::spawn_blocking(move || match expected.expose().parse::<bcrypt::HashParts>() {
+            raft_time::spawn_blocking(move || match expected.expose().parse::<bcrypt::HashParts>() {
                 Ok(_) => bcrypt::verify(password.expose(), expected.expose()).unwrap_or(false),
                 Err(_) => password == expected,
             });

@@ -19,7 +19,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
         return Ok(html! {});
     }
     let view = context.tables();
-    let records = tokio::task::spawn_blocking(move || records_after(&view, None, usize::MAX)).await;
+    let records = raft_time::spawn_blocking(move || records_after(&view, None, usize::MAX)).await;
     let mut rows = Vec::new();
     for (id, record) in records.map_err(Problem::internal)?.map_err(fault)? {
         if let Some(deleted) = &record.deleted

@@ -52,7 +52,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let (status, redundancy) = status?;
     // No read barrier, because this page must work without a leader.
     let view = context.tables();
-    let totals = tokio::task::spawn_blocking(move || Totals::read(&view)).await;
+    let totals = raft_time::spawn_blocking(move || Totals::read(&view)).await;
     let totals = totals.map_err(Problem::internal)?.map_err(fault)?;
     let voters = || {
         status

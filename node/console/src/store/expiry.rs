@@ -68,7 +68,7 @@ impl Store {
             shows_uploads,
         };
         let policy = self.shared.parts().backends.policy();
-        let scan = tokio::task::spawn_blocking(move || query.run(&policy.automation, view.tables()));
+        let scan = raft_time::spawn_blocking(move || query.run(&policy.automation, view.tables()));
         Ok(scan.await.map_err(Problem::internal)?.map_err(fault)?)
     }
 }

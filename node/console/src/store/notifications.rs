@@ -28,7 +28,7 @@ impl Store {
         let gateway = self.gateway().clone();
         let text = Box::pin(gateway.bucket_rules(view, self.caller.clone(), resource, KIND)).await?;
         let name = raft_types::BucketName::new(bucket.as_str()).map_err(|_| Error::NoSuchBucket)?;
-        let reading = tokio::task::spawn_blocking(move || -> Result<Notifications, Error> {
+        let reading = raft_time::spawn_blocking(move || -> Result<Notifications, Error> {
             let found = queries::bucket_by_name(&tables, &name).map_err(|_| Error::Internal)?;
             let (id, record) = found.ok_or(Error::NoSuchBucket)?;
             let targets = gateway.targets.event_targets(&record);

@@ -191,7 +191,7 @@ async fn check_users(metadata: &Metadata, users: FileUsers) -> Result<(), NameEr
     record_early_grantees(metadata).await?;
     let view = metadata.local();
     check_key_grants(&view, &users)?;
-    match tokio::task::spawn_blocking(move || inherited_right(&view, users)).await?? {
+    match raft_time::spawn_blocking(move || inherited_right(&view, users)).await?? {
         None => Ok(()),
         Some((name, right)) => Err(NameError::Taken(format!(
             "a new user {name} would inherit the rights of an earlier user of that name: {right}. Choose another \
@@ -228,7 +228,7 @@ async fn record_early_grantees(metadata: &Metadata) -> Result<(), NameError> {
     if !queries::has_feature(&view, Feature::Tenants)? || are_grantees_recorded(&view)? {
         return Ok(());
     }
-    for name in tokio::task::spawn_blocking(move || queries::object_grantees(&view))
+    for name in raft_time::spawn_blocking(move || queries::object_grantees(&view))
         .await??
         .keys()
     {

@@ -98,7 +98,7 @@ async fn round_trip(
     // Requests are rare, and a client for each one picks up a renewed CA file.
     let url = url.to_owned();
     let ca_file = issuer.ca_file.clone();
-    let trust = tokio::task::spawn_blocking(move || Trust::for_url(&url, ca_file.as_deref())).await??;
+    let trust = raft_time::spawn_blocking(move || Trust::for_url(&url, ca_file.as_deref())).await??;
     let client: Client<_, Full<Bytes>> = Client::builder(TokioExecutor::new())
         .pool_max_idle_per_host(0)
         .build(https::connector(trust)?);

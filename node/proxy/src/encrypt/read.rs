@@ -323,7 +323,7 @@ impl Encrypting {
         let open = move || {
             CipherTime::decrypting(true).measure(|| options.keys.open_legacy(&wrapped, derivation, object))
         };
-        let plaintext = tokio::task::spawn_blocking(open)
+        let plaintext = raft_time::spawn_blocking(open)
             .await
             .map_err(|_| ErrorCode::InternalError)?
             .map_err(failure)?;

@@ -236,7 +236,7 @@ impl Restore {
         others.are_gone(self.about.cluster)?;
         let newest = newest_incarnation(config, self.about.cluster).await?;
         let beginning = beginning(local, newest.as_ref());
-        let restored = tokio::task::spawn_blocking(move || {
+        let restored = raft_time::spawn_blocking(move || {
             read(&self.file, &self.secret, |copy| {
                 Ok(store.restore(copy, &beginning))
             })
@@ -291,7 +291,7 @@ pub async fn open_folder(local: &NodeConfig, path: &Path) -> Result<Store, NewLi
         node_name: local.name.clone(),
         fatal: Fatal::abort(),
     };
-    let opened = tokio::task::spawn_blocking(move || Store::open(options)).await;
+    let opened = raft_time::spawn_blocking(move || Store::open(options)).await;
     Ok(opened.map_err(|error| raft::Error::NewLife(error.to_string()))??)
 }
 

@@ -91,7 +91,7 @@ impl Running<'_> {
     /// Takes over what can be taken over; what is refused leaves what there was.
     async fn reload_settings(&self) -> Result<(), String> {
         let reload = Arc::clone(&self.reload);
-        let loaded = match tokio::task::spawn_blocking(move || reload()).await {
+        let loaded = match raft_time::spawn_blocking(move || reload()).await {
             Ok(Ok(loaded)) => loaded,
             Ok(Err(problems)) => {
                 for problem in problems.iter() {
@@ -112,7 +112,7 @@ impl Running<'_> {
         let lifecycle = Arc::clone(&self.lifecycle);
         let node = loaded.config.node.clone();
         let taken =
-            tokio::task::spawn_blocking(move || lifecycle.reconfigure_node(&node).map_err(|error| error.0));
+            raft_time::spawn_blocking(move || lifecycle.reconfigure_node(&node).map_err(|error| error.0));
         if let Err(error) = taken.await.unwrap_or_else(|error| Err(error.to_string())) {
             tracing::error!(%error, "reload failed; keeping the current configuration");
             return Err(error);
@@ -193,7 +193,7 @@ async fn renewed<E>(reload: impl FnOnce() -> Result<(), E> + Send + 'static) -> 
 where
     E: Display + Send + 'static,
 {
-    let why = match tokio::task::spawn_blocking(reload).await {
+    let why = match raft_time::spawn_blocking(reload).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),

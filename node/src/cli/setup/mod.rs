@@ -110,8 +110,8 @@ fn peer(text: &str) -> Result<(String, String), Error> {
     Ok((NodeName::new(name)?.to_string(), address.to_owned()))
 }
 
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
+fn runtime() -> std::io::Result<raft_time::host::Runtime> {
+    raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())
 }
 
 impl Machine {

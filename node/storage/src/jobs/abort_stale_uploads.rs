@@ -41,7 +41,7 @@ impl Job for AbortStaleUploads {
         }
         let view = shared.metadata.local();
         let now = shared.metadata.expiry_now();
-        let stale = tokio::task::spawn_blocking(move || stale_uploads(&view, timeout, now, BATCH)).await??;
+        let stale = raft_time::spawn_blocking(move || stale_uploads(&view, timeout, now, BATCH)).await??;
         let is_last_batch = stale.len() < BATCH;
         self.scanned = Some(raft_time::monotonic());
         for target in stale.into_iter().take_while(|_| !*stopped.borrow()) {

@@ -176,7 +176,7 @@ impl Shared {
         limit: usize,
     ) -> Result<Vec<(BlobId, BlobRecord)>, JobError> {
         let view = self.metadata.local();
-        Ok(tokio::task::spawn_blocking(move || queries::blobs_after(&view, after, limit.max(1))).await??)
+        Ok(raft_time::spawn_blocking(move || queries::blobs_after(&view, after, limit.max(1))).await??)
     }
 
     pub(super) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {

@@ -187,7 +187,7 @@ impl Run<'_> {
                 limit: PAGE,
             };
             let view = self.shared.metadata.local();
-            let page = tokio::task::spawn_blocking(move || queries::list_versions(&view, &query)).await??;
+            let page = raft_time::spawn_blocking(move || queries::list_versions(&view, &query)).await??;
             next = page.next;
             let objects = page.entries.into_iter().filter_map(|entry| match entry {
                 VersionListEntry::Version {
@@ -228,7 +228,7 @@ impl Run<'_> {
             let view = self.shared.metadata.local();
             let range = RemovedVersionKey::with_prefix(bucket, b"");
             let read = move || history::removed_versions(&view, &range, after.as_ref(), PAGE);
-            let page = tokio::task::spawn_blocking(read).await??;
+            let page = raft_time::spawn_blocking(read).await??;
             after = page.last().map(|(key, _)| key.clone());
             if after.is_none() {
                 return Ok(());
@@ -295,10 +295,10 @@ impl Run<'_> {
         let view = self.shared.metadata.local();
         let encrypts = self.encrypts;
         let mut total = 0;
-        for (bucket, record) in tokio::task::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
+        for (bucket, record) in raft_time::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
             let view = self.shared.metadata.local();
             let versions =
-                tokio::task::spawn_blocking(move || count_unconverted(&view, bucket, encrypts)).await??;
+                raft_time::spawn_blocking(move || count_unconverted(&view, bucket, encrypts)).await??;
             if versions > 0 {
                 tracing::warn!(bucket = %record.name, versions, "cannot convert a deleted bucket; undelete it or let its history expire");
             }
@@ -340,7 +340,7 @@ impl Run<'_> {
             }
             Ok(count)
         };
-        tokio::task::spawn_blocking(count).await?
+        raft_time::spawn_blocking(count).await?
     }
 
     /// Returns whether anything was rewritten.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use raft::View;
 use raft_machine::{Fault, history, queries};
+use raft_time::spawn_blocking;
 use raft_types::commands::{ControlJob, JobChange, MergeTimeMarks, MoveCursor, RewindClock};
 use raft_types::current::{Command, Feature};
 use raft_types::{BucketId, Record};
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::runner::{Job, Scope, Turn};

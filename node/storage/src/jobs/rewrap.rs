@@ -193,7 +193,7 @@ async fn check_buckets(shared: &Shared) -> Result<u64, JobError> {
         tokio::task::yield_now().await;
     }
     let view = shared.metadata.local();
-    for (bucket, record) in tokio::task::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
+    for (bucket, record) in raft_time::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
         stale += BucketKeyState::read(&shared.metadata.local(), bucket, &record)?.map_or(0, |key| key.stale);
     }
     if let Some(error) = failure {

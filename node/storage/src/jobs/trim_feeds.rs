@@ -25,7 +25,7 @@ impl Job for TrimFeeds {
             let mut last: Option<Due> = None;
             while !*stopped.borrow() {
                 let reader = shared.clone();
-                let found = tokio::task::spawn_blocking(move || find_due(&reader, bucket)).await??;
+                let found = raft_time::spawn_blocking(move || find_due(&reader, bucket)).await??;
                 // Stop without progress, and leave what was delivered meanwhile to the next pass.
                 let goes_on =
                     |due: &Due| last.is_none_or(|last| last.first < due.first && due.first < last.delivered);

@@ -160,7 +160,7 @@ async fn compress_frame(
     mut compressor: Compressor,
     content: Bytes,
 ) -> Result<(Compressor, Bytes), WriteError> {
-    let task = tokio::task::spawn_blocking(move || {
+    let task = raft_time::spawn_blocking(move || {
         let compressed = compressor.compress(&content);
         (compressor, compressed.map_or(content, Bytes::from))
     });

@@ -44,7 +44,7 @@ impl Gateway {
             (checks, guarded)
         };
         let (results, guarded) = if is_costly {
-            tokio::task::spawn_blocking(check)
+            raft_time::spawn_blocking(check)
                 .await
                 .map_err(|_| Error::Internal)?
         } else {

@@ -119,7 +119,7 @@ impl Access {
         }
         let settings = Arc::clone(&self.settings);
         let tables = view.tables().clone();
-        let read = tokio::task::spawn_blocking(move || settings.read(&tables)).await;
+        let read = raft_time::spawn_blocking(move || settings.read(&tables)).await;
         // The thread panicked, or the process is going down.
         match read.map_err(|_| Error::Internal)? {
             Ok(granted) => {

@@ -52,8 +52,7 @@ impl Source {
             let bucket = self.bucket;
             let key = key.clone();
             let versions = versions.to_vec();
-            let search =
-                tokio::task::spawn_blocking(move || has_lost_version(&view, bucket, &key, &versions));
+            let search = raft_time::spawn_blocking(move || has_lost_version(&view, bucket, &key, &versions));
             has_loss |= search.await.map_err(|_| Error::Internal)??;
         }
         if has_loss {

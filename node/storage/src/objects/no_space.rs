@@ -318,7 +318,7 @@ impl WantedSpace<'_> {
 
     async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<Outlook, Error> {
         let parts = Arc::clone(&self.gateway.parts);
-        let outlook = tokio::task::spawn_blocking(move || Outlook::of(&parts, &demand, fence, free));
+        let outlook = raft_time::spawn_blocking(move || Outlook::of(&parts, &demand, fence, free));
         outlook.await.map_err(|_| Error::Internal)?.map_err(state_fault)
     }
 

@@ -47,7 +47,7 @@ impl Verifier {
         let view = self.gateway.parts.metadata.local();
         let bucket = self.transfer.bucket;
         let stripped = self.spec.prefixes().1.to_owned();
-        let search = tokio::task::spawn_blocking(move || -> Result<Search, RewriteError> {
+        let search = raft_time::spawn_blocking(move || -> Result<Search, RewriteError> {
             for history in page.entries {
                 if lacks_old_version(&view, bucket, &stripped, &history)? {
                     return Ok(Search::Found(history.key));

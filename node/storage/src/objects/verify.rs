@@ -254,7 +254,7 @@ impl Matcher {
         versions: Vec<Version>,
     ) -> Result<Verdict, RewriteError> {
         let view = gateway.parts.metadata.local();
-        let matching = tokio::task::spawn_blocking(move || self.pair_up(&view, versions));
+        let matching = raft_time::spawn_blocking(move || self.pair_up(&view, versions));
         matching.await.map_err(|_| Error::Internal)?
     }
 

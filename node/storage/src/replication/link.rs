@@ -200,7 +200,7 @@ impl Link {
         let gateway = self.gateway.clone();
         let bucket = self.bucket;
         let read = move || gateway.replication_report(&gateway.parts.metadata.local(), bucket);
-        let report = tokio::task::spawn_blocking(read).await??;
+        let report = raft_time::spawn_blocking(read).await??;
         match self.call(PeerRequest::Report(report)).await? {
             PeerResponse::Gaps(gaps) => Ok(gaps),
             _ => Err(Error::unexpected_response()),

@@ -172,7 +172,7 @@ impl<'a> Walk<'a> {
             let view = self.view.clone();
             let after = self.here.after.clone();
             let read = move || link.local_page(&view, after.as_ref());
-            let (page, next) = tokio::task::spawn_blocking(read).await??;
+            let (page, next) = raft_time::spawn_blocking(read).await??;
             self.here.fill(page, next);
         }
         Ok(())

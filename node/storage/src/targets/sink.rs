@@ -137,7 +137,7 @@ pub(super) async fn within<T>(
 /// Missing CA certificates are an error only if the broker's settings require TLS.
 pub(super) async fn tls_config(broker: &Broker) -> Result<ClientConfig, String> {
     let scheme = if broker.tls { "https://" } else { "http://" };
-    let loading = tokio::task::spawn_blocking(move || Trust::for_url(scheme, None));
+    let loading = raft_time::spawn_blocking(move || Trust::for_url(scheme, None));
     let trust = loading.await.map_err(|error| chain(&error))??;
     https::tls_config(trust).map_err(|error| chain(&error))
 }

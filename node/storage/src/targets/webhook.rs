@@ -13,7 +13,7 @@ pub(crate) type Client = hyper_util::client::legacy::Client<https::Connector, Fu
 
 pub(crate) async fn client(webhook: &Webhook) -> Result<Client, String> {
     let url = webhook.url.to_string();
-    let loading = tokio::task::spawn_blocking(move || Trust::for_url(&url, None));
+    let loading = raft_time::spawn_blocking(move || Trust::for_url(&url, None));
     let trust = loading.await.map_err(|error| error.to_string())??;
     let connector = https::connector(trust).map_err(|error| error.to_string())?;
     Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector))

@@ -324,7 +324,7 @@ impl Cluster {
 async fn open_when_free(open: OpenOptions) -> Result<Store, raft::Error> {
     loop {
         let open = open.clone();
-        match tokio::task::spawn_blocking(move || Store::open(open))
+        match raft_time::spawn_blocking(move || Store::open(open))
             .await
             .unwrap()
         {

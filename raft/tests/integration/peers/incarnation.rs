@@ -14,7 +14,7 @@ async fn recover(cluster: &Cluster, number: usize) -> NewLife {
         address: format!("{}.example.com:9100", cluster.name(number)),
         ..Beginning::default()
     };
-    tokio::task::spawn_blocking(move || store.recover(&beginning))
+    raft_time::spawn_blocking(move || store.recover(&beginning))
         .await
         .unwrap()
         .unwrap()

@@ -41,6 +41,9 @@ impl HashPool {
         let pool = Self {
             shared: Arc::new(Shared::default()),
         };
+        if raft_time::host::simulator().is_some() {
+            return Ok(pool);
+        }
         for number in 0..threads.get() {
             let shared = Arc::clone(&pool.shared);
             thread::Builder::new()
@@ -52,6 +55,10 @@ impl HashPool {
 
     /// Queues work for a pool thread.
     pub(super) fn submit(&self, work: Arc<Work>) {
+        if raft_time::host::simulator().is_some() {
+            while work.go_on() {}
+            return;
+        }
         self.shared.queue.lock().jobs.push_back(work);
         self.shared.filled.notify_one();
     }

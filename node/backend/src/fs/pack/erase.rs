@@ -94,7 +94,8 @@ fn erase_durably(pack: &Pack, slots: &[Header], records: &[Header]) -> Result<()
 /// Empties the file before unlinking it, so that a missing pack never returns with records after a power cut.
 fn remove(tree: &Tree, path: &str, pack: &Pack) -> Result<(), Failure> {
     let failed = Failure::changing("remove a pack");
-    rustix::fs::ftruncate(&pack.file, 0).map_err(&failed)?;
+    let truncate = || rustix::fs::ftruncate(&pack.file, 0);
+    crate::host::change(&pack.file, raft_time::host::Access::Write(0), truncate).map_err(&failed)?;
     pack.sync()?;
     let folder = tree.open_folder(parent_of(path)).map_err(&failed)?;
     rustix::fs::unlinkat(&folder, name_of(path), AtFlags::empty()).map_err(&failed)?;
@@ -142,5 +143,6 @@ fn punch(pack: &Pack, range: Range<u64>) -> Result<(), Errno> {
         return Err(Errno::RANGE);
     }
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-    rustix::fs::fallocate(&pack.file, flags, start, end - start)
+    let punch = || rustix::fs::fallocate(&pack.file, flags, start, end - start);
+    crate::host::change(&pack.file, raft_time::host::Access::Write(0), punch)
 }

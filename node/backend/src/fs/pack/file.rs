@@ -12,6 +12,7 @@ use crate::error::{Class, ErrorKind};
 use crate::fs::failure::Failure;
 use crate::fs::read::read_part;
 use crate::fs::tree::Tree;
+use crate::host;
 
 /// The unit in which file systems allocate space and disks fail.
 pub(super) const BLOCK: u64 = 4_096;
@@ -81,7 +82,11 @@ impl Pack {
     pub(super) fn write(&self, mut offset: u64, mut bytes: &[u8]) -> Result<(), Failure> {
         let failed = Failure::changing("write to a pack");
         while !bytes.is_empty() {
-            let written = retry_on_intr(|| rustix::io::pwrite(&self.file, bytes, offset)).map_err(&failed)?;
+            // Overwriting needs no space, so deletes work on a full disk.
+            let growth = (offset + bytes.len() as u64).saturating_sub(offset.max(self.size));
+            let access = raft_time::host::Access::Write(growth);
+            let write = || retry_on_intr(|| rustix::io::pwrite(&self.file, bytes, offset));
+            let written = host::change(&self.file, access, write).map_err(&failed)?;
             if written == 0 {
                 return Err(failed(Errno::IO));
             }
@@ -93,7 +98,7 @@ impl Pack {
 
     /// Keeps the lock, so that no append comes between a failure and its mark.
     pub(super) fn sync(&self) -> Result<(), Failure> {
-        rustix::fs::fdatasync(&self.file).map_err(|errno| {
+        host::fdatasync(&self.file).map_err(|errno| {
             if let Err(cause) = rustix::fs::fchmod(&self.file, self.mode | SYNC_FAILED) {
                 tracing::warn!(%cause, "failed to close a pack to appends after a failed sync");
             }

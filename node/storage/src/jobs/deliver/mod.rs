@@ -108,7 +108,7 @@ impl Deliver {
         for bucket in changed {
             let gateway = shared.gateway.clone();
             let view = view.clone();
-            let mut deliveries = tokio::task::spawn_blocking(move || load(&gateway, &view, bucket)).await??;
+            let mut deliveries = raft_time::spawn_blocking(move || load(&gateway, &view, bucket)).await??;
             for old in self.buckets.remove(&bucket).unwrap_or_default() {
                 if let Some(new) = deliveries
                     .iter_mut()

@@ -65,7 +65,7 @@ impl Worker {
     /// Returns the number of messages, and whether to stop.
     async fn deliver(&self, size: u64) -> Result<(usize, bool), AnyError> {
         let worker = self.clone();
-        let read = tokio::task::spawn_blocking(move || worker.read(size)).await??;
+        let read = raft_time::spawn_blocking(move || worker.read(size)).await??;
         let Some(batch) = read else {
             return Ok((0, true));
         };

@@ -129,7 +129,7 @@ impl History {
         }
         let now = Now::of(&shared.metadata);
         let (due, rows) =
-            tokio::task::spawn_blocking(move || due::buckets(&view, has_new_default, now)).await??;
+            raft_time::spawn_blocking(move || due::buckets(&view, has_new_default, now)).await??;
         JobId::History.count_scanned(rows);
         self.scanned_default = default;
         // A millisecond of rest for each row keeps the cost of idling independent of the number of buckets.

@@ -73,8 +73,7 @@ impl Relief {
         let mut relief = std::mem::take(self);
         let context = shared.clone();
         let stop = stopped.clone();
-        let (cuts, relief) =
-            tokio::task::spawn_blocking(move || (relief.plan(&context, stop), relief)).await?;
+        let (cuts, relief) = raft_time::spawn_blocking(move || (relief.plan(&context, stop), relief)).await?;
         *self = relief;
         let cuts = cuts?;
         let Some(pass) = pass.filter(|_| !cuts.is_empty()) else {

@@ -81,7 +81,7 @@ impl Job for Lifecycle {
         let view = shared.metadata.local();
         let first = BucketName::new(&*progress.walk.after_bucket).ok();
         let buckets =
-            tokio::task::spawn_blocking(move || queries::buckets_after(&view, first.as_ref(), usize::MAX))
+            raft_time::spawn_blocking(move || queries::buckets_after(&view, first.as_ref(), usize::MAX))
                 .await??;
         let mut pass = None;
         let mut saved = raft_time::monotonic();
@@ -120,7 +120,7 @@ impl Job for Lifecycle {
                 let view = shared.metadata.local();
                 let pass = &*pass.get_or_insert_with(|| shared.begin_pass(JobId::Lifecycle, None));
                 let (expired, mut scan) =
-                    tokio::task::spawn_blocking(move || (scan.next_page(&view), scan)).await?;
+                    raft_time::spawn_blocking(move || (scan.next_page(&view), scan)).await?;
                 let Some(expired) = expired? else {
                     baselines.end_scan(scan);
                     break;

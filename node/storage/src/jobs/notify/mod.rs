@@ -191,7 +191,7 @@ async fn deliver_page(
             .map(|number| queries::events(&view, number))
             .collect::<Result<Vec<_>, Fault>>()
     };
-    let rows = tokio::task::spawn_blocking(read).await??;
+    let rows = raft_time::spawn_blocking(read).await??;
     let hasher = RandomState::new();
     let mut lanes = vec![Vec::new(); LANES as usize];
     for (number, row) in (first..)

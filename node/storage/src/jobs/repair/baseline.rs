@@ -92,7 +92,7 @@ impl Baseline {
         }
         JobId::Replicate.count_scanned(written.len());
         let began = raft_time::monotonic();
-        let check = tokio::task::spawn_blocking(move || -> Result<Option<(Batch, u64)>, Fault> {
+        let check = raft_time::spawn_blocking(move || -> Result<Option<(Batch, u64)>, Fault> {
             Ok(plan_rows(&view, &policies, &written)?.zip(count_awaiting(&view)?))
         });
         let Some((work, awaiting_repair)) = check.await??.filter(|(work, _)| self.accepts_work(work)) else {

@@ -52,7 +52,7 @@ impl SafetyStop {
         } else {
             let shared = shared.clone();
             let rows = rows.to_vec();
-            tokio::task::spawn_blocking(move || files_of(&shared, &rows)).await??
+            raft_time::spawn_blocking(move || files_of(&shared, &rows)).await??
         };
         let now = shared.metadata.agreed_now();
         let record = shared.job_record(JobId::Repair)?;

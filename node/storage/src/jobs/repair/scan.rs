@@ -59,7 +59,7 @@ impl Scan {
         let lane = self.lane;
         let after = self.after;
         let limit = context.settings().batch_size.max(1);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = raft_time::spawn_blocking(move || {
             let began = raft_time::monotonic();
             let view = context.shared.metadata.local();
             let policies = context.policies(&view)?;

@@ -125,7 +125,7 @@ impl ReplicateBuckets {
         let view = shared.metadata.local();
         let mut buckets = BTreeMap::new();
         if shared.metadata.leads() {
-            buckets = tokio::task::spawn_blocking(move || with_rules(&view)).await??;
+            buckets = raft_time::spawn_blocking(move || with_rules(&view)).await??;
         }
         for (bucket, (name, _)) in &self.shown {
             if !buckets.contains_key(bucket) {

@@ -204,5 +204,5 @@ async fn read(
     after: Option<VersionId>,
 ) -> Result<Vec<(VersionId, PendingRecord)>, Error> {
     let view = view.clone();
-    Ok(tokio::task::spawn_blocking(move || replication::pending(&view, bucket, after, PAGE)).await??)
+    Ok(raft_time::spawn_blocking(move || replication::pending(&view, bucket, after, PAGE)).await??)
 }

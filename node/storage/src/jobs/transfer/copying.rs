@@ -27,7 +27,7 @@ impl Run {
         let bucket = self.key.bucket;
         let after = step.progress.after.clone();
         let page =
-            tokio::task::spawn_blocking(move || queries::origins_after(&view, bucket, &after, TRANSFER_KEYS));
+            raft_time::spawn_blocking(move || queries::origins_after(&view, bucket, &after, TRANSFER_KEYS));
         let page = page.await.map_err(|_| api_s3::port::Error::Internal)??;
         step.next = page
             .last()
@@ -166,7 +166,7 @@ impl Run {
             limit: TRANSFER_KEYS,
         };
         let view = self.shared.metadata.local();
-        let page = tokio::task::spawn_blocking(move || queries::list_objects(&view, &query));
+        let page = raft_time::spawn_blocking(move || queries::list_objects(&view, &query));
         let page = page.await.map_err(|_| api_s3::port::Error::Internal)??;
         let mut keys = Vec::new();
         for entry in page.entries {

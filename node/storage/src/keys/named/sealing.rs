@@ -142,7 +142,7 @@ impl BucketKeys {
             return Ok(0);
         }
         let view = self.metadata.local();
-        let rows = tokio::task::spawn_blocking(move || named_keys::key_rows(&view, None));
+        let rows = raft_time::spawn_blocking(move || named_keys::key_rows(&view, None));
         let rows = rows.await.map_err(|_| KeysError::Ended)??;
         let mut stale = 0;
         for (place, row) in rows {
