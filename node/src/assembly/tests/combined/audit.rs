@@ -15,7 +15,7 @@ use super::past_actions::delete_snapshot;
 use super::world::World;
 
 pub(super) fn check_when_quiet(world: &mut World) {
-    world.journal.push("end".to_owned());
+    world.log("end");
     heal(world);
     world.allow_class_moves();
     world.end_quarantines();

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cluster_tests_kit::wait;
 use raft_machine::queries;
 
 use super::accidents::heal;
 use super::past::PAST;
+use super::sim;
 use super::world::{DAY, World};
 
 /// The bit of a seed that adds [`wrong_clock`].
@@ -26,7 +26,7 @@ pub(super) fn wrong_clock(world: &mut World) -> Option<()> {
     world.clock.set_ahead(Duration::ZERO);
     // Covers the real time that the expiry clock has measured meanwhile.
     world.advance(Duration::from_mins(10));
-    wait::blocking(Duration::from_secs(30), Duration::from_millis(200), || {
+    sim::wait(Duration::from_secs(30), Duration::from_millis(200), || {
         (queries::clock(&world.node().view()).unwrap().0 <= world.now()).then_some(())
     })
     .expect("cluster time returns");

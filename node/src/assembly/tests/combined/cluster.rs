@@ -13,12 +13,19 @@ use super::world::World;
 /// The bit of a seed that selects three nodes.
 pub(super) const THREE_NODES: u64 = 16;
 
-pub(super) const NAMES: [&str; 3] = ["node", "second", "third"];
+/// A world uses as many as it has addresses.
+pub(super) const NAMES: [&str; 5] = ["node", "second", "third", "fourth", "fifth"];
 
 /// A port below the ephemeral range, on a loopback address that only this process uses.
 pub(super) fn new_address() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    // Simulated addresses are private to the process anyway, and must be the same in a replay.
+    let process = if super::sim::is_active() {
+        1
+    } else {
+        std::process::id()
+    };
+    let [_, high, middle, low] = process.to_be_bytes();
     let port = 20_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 10_000;
     (Ipv4Addr::new(127, 64 | high, middle, low), port).into()
 }
@@ -37,7 +44,8 @@ impl World {
             .unwrap()
         };
         pki("init --cluster holdfast");
-        for name in NAMES {
+        let names = &NAMES[..self.addresses.len()];
+        for name in names {
             pki(&format!("issue {name}"));
         }
         let lines: Vec<_> = self.addresses.iter().map(ToString::to_string).collect();
@@ -46,7 +54,7 @@ impl World {
             let third = self.new_backend();
             self.backends().push(third);
         }
-        for (backend, owner) in self.backends().iter_mut().zip(NAMES.iter().cycle()) {
+        for (backend, owner) in self.backends().iter_mut().zip(names.iter().cycle()) {
             backend["type"] = json!("node");
             backend["node"] = json!(owner);
         }
@@ -80,7 +88,7 @@ impl World {
         self.path("offline-config")
     }
 
-    fn own_path(&self, name: &str, index: usize) -> PathBuf {
+    pub(super) fn own_path(&self, name: &str, index: usize) -> PathBuf {
         if index == 0 {
             self.path(name)
         } else {

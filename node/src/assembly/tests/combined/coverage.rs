@@ -6,11 +6,13 @@ use cluster_tests_kit::replica;
 use raft_machine::invariants::World as Rows;
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, ReplicaState};
+use serde::{Deserialize, Serialize};
 
 use super::audit::stored_attempts;
+use super::sim;
 use super::world::World;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Event {
     Compressed,
     /// A blob had all its shards and no whole replica.
@@ -47,6 +49,25 @@ pub(super) struct Coverage {
 }
 
 impl World {
+    /// Counts the jobs that have processed an item since their node started. Returns the names of all jobs.
+    pub(super) fn record_jobs(&self) -> Vec<String> {
+        if !self.node.as_ref().is_some_and(|node| node.is_up(0)) {
+            return Vec::new();
+        }
+        let mut names = Vec::new();
+        for job in self
+            .call_admin(async |mut node| node.jobs().await)
+            .unwrap_or_default()
+        {
+            let name = format!("job {}", job.name);
+            if job.items > 0 {
+                sim::reach(&name);
+            }
+            names.push(name);
+        }
+        names
+    }
+
     pub(super) fn record_coverage(&mut self) {
         let rows = Rows::read(&self.node().view()).unwrap();
         for backend in rows.backends.values() {

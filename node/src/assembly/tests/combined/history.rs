@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fastrand::Rng;
+use serde::{Deserialize, Serialize};
 
 use super::classes::CLASSES;
 use super::clocks::CLOCKS;
@@ -12,11 +13,13 @@ use super::coverage::Event;
 use super::named_keys::NAMED;
 use super::past::PAST;
 use super::standby::{STANDBY, check_standby};
+use super::timed::{self, TIMED};
 use super::world::World;
-use super::{ACTIONS, CLASS_ACTIONS, CLOCK_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, STANDBY_ACTIONS};
+use super::{
+    ACTIONS, CLASS_ACTIONS, CLOCK_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, STANDBY_ACTIONS, runner, sim,
+};
 
 const LENGTH: usize = 50;
-const SHRINK_TIME: Duration = Duration::from_secs(20);
 
 pub(super) struct Action {
     pub(super) weight: usize,
@@ -27,24 +30,43 @@ pub(super) struct Action {
 #[derive(Clone)]
 pub(super) struct History {
     /// Chooses the first configuration.
-    seed: u64,
+    pub(super) seed: u64,
     /// Each action has a seed of its own, so removing one changes the others as little as possible.
     steps: Vec<(&'static Action, u16)>,
 }
 
-struct Failure {
-    steps_begun: usize,
-    journal: Vec<String>,
-    message: String,
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) failure: Option<Failure>,
+    pub(super) events: BTreeSet<Event>,
+    /// The actions, jobs, faults and checks of this kind of world.
+    pub(super) reachable: BTreeSet<String>,
+    pub(super) reached: BTreeSet<String>,
+    /// Equal for equal simulations.
+    pub(super) digest: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Failure {
+    /// Identifies the check that failed. `None` after a hang, which takes too long to repeat.
+    pub(super) check: Option<String>,
+    pub(super) steps_begun: usize,
+    pub(super) journal: String,
+    pub(super) message: String,
 }
 
 fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
+    let (basic, seed) = if seed & TIMED > 0 {
+        (timed::ACTIONS, 0)
+    } else {
+        (ACTIONS, seed)
+    };
     let further = if seed & CLASSES > 0 { CLASS_ACTIONS } else { &[] };
     let named = if seed & NAMED > 0 { NAMED_ACTIONS } else { &[] };
     let past = if seed & PAST > 0 { PAST_ACTIONS } else { &[] };
     let standby = if seed & STANDBY > 0 { STANDBY_ACTIONS } else { &[] };
     let clocks = if seed & CLOCKS > 0 { CLOCK_ACTIONS } else { &[] };
-    ACTIONS
+    basic
         .iter()
         .chain(further)
         .chain(past)
@@ -86,65 +108,140 @@ impl History {
         }
     }
 
-    pub(super) fn check(mut self) -> BTreeSet<Event> {
-        let failure = match self.run() {
-            Ok(events) => return events,
-            Err(failure) => failure,
-        };
-        let Failure { journal, message, .. } = self.shrink(failure);
-        let words: Vec<_> = self
+    /// Uses real threads, unless the world exists only in the simulator.
+    pub(super) fn check(self) -> BTreeSet<Event> {
+        if self.seed & TIMED > 0 {
+            self.simulate().events
+        } else {
+            self.check_with(Self::run).events
+        }
+    }
+
+    pub(super) fn simulate(self) -> Report {
+        self.check_with(runner::run_in_child)
+    }
+
+    fn check_with(self, run: fn(&Self) -> Report) -> Report {
+        let mut report = run(&self);
+        if let Some(failure) = report.failure.take() {
+            panic!("{}", self.explain(failure, run));
+        }
+        report
+    }
+
+    /// The inverse of [`Self::parse`].
+    pub(super) fn words(&self) -> String {
+        let words = self
             .steps
             .iter()
-            .map(|(action, seed)| format!("{}:{seed}", action.name))
-            .collect();
-        panic!(
-            "shortened history:\n{}\n{message}\nscenario: ({}, {:?})",
-            journal.join("\n"),
-            self.seed,
-            words.join(" ")
-        );
+            .map(|(action, seed)| format!("{}:{seed}", action.name));
+        Vec::from_iter(words).join(" ")
     }
 
-    fn run(&self) -> Result<BTreeSet<Event>, Failure> {
-        let mut world = World::new(self.seed);
+    /// Shortens a history that has failed, and describes the result.
+    pub(super) fn explain(mut self, failure: Failure, run: fn(&Self) -> Report) -> String {
+        let Failure { journal, message, .. } = self.shrink(failure, run);
+        format!(
+            "shortened history:\n{journal}\n{message}\nscenario: ({}, {:?})",
+            self.seed,
+            self.words()
+        )
+    }
+
+    /// Runs on this thread.
+    pub(super) fn run(&self) -> Report {
+        let mut world = None;
         let mut steps_begun = 0;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let mut consumers = super::feeds::Consumers::default();
-            for (action, seed) in &self.steps {
-                steps_begun += 1;
-                world.rng = Rng::with_seed((*seed).into());
-                world.journal.push(action.name.to_owned());
-                (action.run)(&mut world);
-                consumers.check(&world);
-                world.end_action();
-            }
-            check_standby(&mut world);
-            super::audit::check_when_quiet(&mut world);
-            std::mem::take(&mut world.coverage.events)
+            let report = self.play(world.insert(World::new(self.seed)), &mut steps_begun);
+            world = None;
+            report
         }));
-        outcome.map_err(|panic| Failure {
-            steps_begun,
-            journal: std::mem::take(&mut world.journal),
-            message: panic.downcast::<String>().map(|text| *text).unwrap_or_default(),
-        })
+        let record = sim::take_record();
+        let mut report = outcome.unwrap_or_else(|panic| {
+            let literal = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+            let failure = Failure {
+                check: Some(record.panicked_at),
+                steps_begun,
+                journal: world
+                    .as_ref()
+                    .map(|world| world.journal.join("\n"))
+                    .unwrap_or_default(),
+                message: panic
+                    .downcast_ref::<String>()
+                    .cloned()
+                    .or(literal)
+                    .unwrap_or_default(),
+            };
+            Report {
+                failure: Some(failure),
+                ..Report::default()
+            }
+        });
+        report.reached = record.reached;
+        report.digest = record.digest;
+        if sim::is_active() {
+            // A failed simulation cannot run the shutdown of its nodes.
+            std::mem::forget(world);
+        }
+        report
     }
 
-    /// Removes ever shorter runs of actions while the history still fails.
-    fn shrink(&mut self, mut failure: Failure) -> Failure {
-        let deadline = Instant::now() + SHRINK_TIME;
+    fn play(&self, world: &mut World, steps_begun: &mut usize) -> Report {
+        let is_timed = self.seed & TIMED > 0;
+        let label = |action: &Action| format!("action {}", action.name);
+        let mut consumers = super::feeds::Consumers::default();
+        for (action, seed) in &self.steps {
+            *steps_begun += 1;
+            world.rng = Rng::with_seed((*seed).into());
+            sim::reseed((*seed).into());
+            world.log(action.name);
+            if (action.run)(world).is_some() {
+                sim::reach(&label(action));
+            }
+            if is_timed {
+                timed::after_action(world);
+            } else {
+                consumers.check(world);
+                world.end_action();
+            }
+            world.node().trace();
+        }
+        let mut reachable: BTreeSet<_> = actions_of(self.seed).map(label).collect();
+        if is_timed {
+            timed::finish(world);
+            reachable.extend(timed::REACHABLE.iter().map(|name| (*name).to_owned()));
+            reachable.extend(world.record_jobs());
+        } else {
+            check_standby(world);
+            super::audit::check_when_quiet(world);
+        }
+        Report {
+            events: std::mem::take(&mut world.coverage.events),
+            reachable,
+            ..Report::default()
+        }
+    }
+
+    /// Removes ever shorter runs of actions while the same check still fails.
+    fn shrink(&mut self, mut failure: Failure, run: fn(&Self) -> Report) -> Failure {
+        if failure.check.is_none() {
+            return failure;
+        }
+        let deadline = Instant::now() + runner::shrink_time();
         self.steps.truncate(failure.steps_begun);
         for length in [16, 8, 4, 2, 1] {
             let mut start = 0;
             while start + length < self.steps.len() && Instant::now() < deadline {
                 let mut shorter = self.clone();
                 shorter.steps.drain(start..start + length);
-                match shorter.run() {
-                    Ok(_) => start += length,
-                    Err(found) => {
+                match run(&shorter).failure {
+                    Some(found) if found.check == failure.check => {
                         shorter.steps.truncate(found.steps_begun);
                         *self = shorter;
                         failure = found;
                     }
+                    _ => start += length,
                 }
             }
         }

@@ -4,8 +4,16 @@
 //! signed S3 requests, and operators run command lines. After every action, all that clients can see must equal the
 //! [`model`]. After every recovery, all jobs run before the comparison.
 //!
+//! [`sim`] runs the same histories on one thread in virtual time, and also those of [`timed`], whose jobs run by themselves.
+//!
 //! To add a feature, write an action that uses it and updates `World::model`, and list it in [`ACTIONS`]. An action
 //! that does not apply returns `None`, so any subset of a history can run.
+
+macro_rules! actions {
+    ($($weight:literal $module:ident::$name:ident,)+) => {
+        &[$(Action { weight: $weight, name: stringify!($name), run: $module::$name },)+]
+    };
+}
 
 mod abandonment;
 mod accidents;
@@ -39,28 +47,24 @@ mod recoveries;
 mod redundancy;
 mod revocations;
 mod rules;
+mod runner;
 mod salvages;
 mod scenarios;
+mod sim;
+mod simulated;
 mod standby;
 mod tenants;
+mod timed;
 mod transfer_rules;
 mod transfers;
 mod undeletes;
 mod websites;
 mod world;
 
-use std::time::{Duration, Instant};
-
 use classes::CLASSES;
 use coverage::Event;
 use history::{Action, History};
 use past::PAST;
-
-macro_rules! actions {
-    ($($weight:literal $module:ident::$name:ident,)+) => {
-        &[$(Action { weight: $weight, name: stringify!($name), run: $module::$name },)+]
-    };
-}
 
 const ACTIONS: &[Action] = actions! {
     24 clients::put,
@@ -192,26 +196,7 @@ fn with_history_fixed_seeds() {
 }
 
 #[test]
-#[ignore = "run by `make test-combined`"]
+#[ignore = "run by `make simulate` and `make test-combined`"]
 fn new_seeds() {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let first = number("HOLDFAST_SEED").unwrap_or_else(|| fastrand::u32(..).into());
-    if let Ok(steps) = std::env::var("HOLDFAST_HISTORY") {
-        History::parse(first, &steps).check();
-        return;
-    }
-    let end = Instant::now() + Duration::from_mins(number("HOLDFAST_MINUTES").unwrap_or(0));
-    let nodes = |seed: &u64| if seed & cluster::THREE_NODES > 0 { 3 } else { 1 };
-    let wanted = number("HOLDFAST_NODES");
-    assert!(matches!(wanted, None | Some(1 | 3)), "NODES must be 1 or 3");
-    let seeds = (first..).filter(|seed| wanted.is_none_or(|wanted| nodes(seed) == wanted));
-    let features = PAST | named_keys::NAMED | clocks::CLOCKS;
-    let variants = |seed: u64| [seed, seed ^ features, seed ^ features ^ standby::STANDBY];
-    for (count, seed) in (1..).zip(seeds.flat_map(variants)) {
-        History::generate(seed).check();
-        println!("seed {seed} passed; {count} histories so far");
-        if Instant::now() >= end {
-            break;
-        }
-    }
+    runner::explore();
 }

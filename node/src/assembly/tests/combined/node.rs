@@ -4,13 +4,14 @@ use std::cell::Cell;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_s3::s3::{RequestObserver, RequestRecord, S3Service};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use cluster_tests_kit::sigv4::{self, Signer};
-use cluster_tests_kit::wait;
+use futures_util::FutureExt;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
 use node_cluster::backup::position::Position;
@@ -21,29 +22,44 @@ use node_storage::objects::Gateway;
 use raft::{Clock, FakeClock, View};
 use raft_types::current::{Command, Outcome};
 use sha2::{Digest, Sha256};
-use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
 
 use super::link::Link;
+use super::sim::{self, Host};
 use crate::assembly::{NodeAssembly, RunningNode};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
+/// The pause between the steps of a job that a command waits for.
+pub(super) const STEP_PAUSE: Duration = Duration::from_millis(20);
+/// How long the test waits in place of a step, when jobs run on their timers.
+const JOB_TIME: Duration = Duration::from_secs(1);
+/// Longer than the default `backup.log_interval`.
+const BACKUP_TIME: Duration = Duration::from_secs(35);
+
+type Started = Result<(S3Service<Gateway>, Arc<RunningNode>), String>;
 
 /// The node that operators use, and its peers. Clients use them all in turn.
 pub(super) struct Node {
-    members: Vec<Member>,
+    slots: Vec<Slot>,
     requests: Cell<usize>,
 }
 
 /// A node that has no cluster yet.
 pub(super) struct Waiting {
-    _runtime: Runtime,
+    _runtime: Host,
+}
+
+enum Slot {
+    Down,
+    Starting(JoinHandle<Started>, Host),
+    Up(Box<Member>),
 }
 
 struct Member {
     s3: S3Service<Gateway>,
     running: Arc<RunningNode>,
-    runtime: Runtime,
+    runtime: Host,
 }
 
 #[derive(Debug)]
@@ -60,46 +76,76 @@ impl RequestObserver for Unobserved {
     fn finished(&self, _: &RequestRecord) {}
 }
 
+/// Whether jobs run on their timers. Otherwise the test steps them, and has installed its own clock.
+pub(super) fn is_timed() -> bool {
+    sim::is_active() && !raft_time::inherited().is_shared()
+}
+
 fn load(file: &Path) -> Config {
     let mut config = Loader::new()
         .file(file)
         .load()
         .unwrap_or_else(|problems| panic!("{problems}"))
         .config;
-    // Every backup step writes what has changed.
-    config.node.backup.log_interval = Duration::ZERO;
+    if !is_timed() {
+        // Every backup step writes what has changed.
+        config.node.backup.log_interval = Duration::ZERO;
+    }
     config
 }
 
-fn runtime(clock: &Arc<FakeClock>) -> Runtime {
-    let clock = Arc::clone(clock);
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .on_thread_start(move || clock.install())
-        .enable_all()
-        .build()
-        .unwrap()
-}
-
-async fn assemble(config: Config) -> (S3Service<Gateway>, Arc<RunningNode>) {
-    let schedule = if config.node.cluster.is_some() {
+/// Starts a node on a new host of its name. The threads of a real host get `clock`.
+fn launch(file: &Path, clock: &Arc<FakeClock>) -> (JoinHandle<Started>, Host) {
+    let config = load(file);
+    let schedule = if is_timed() {
+        Schedule::Timed
+    } else if config.node.cluster.is_some() {
         Schedule::SteppedWithPeers
     } else {
         Schedule::Stepped
     };
+    let clock = Arc::clone(clock);
+    let runtime = Host::with_thread_start(config.node.name.as_str(), move || clock.install());
+    (runtime.spawn(assemble(config, schedule)), runtime)
+}
+
+async fn assemble(config: Config, schedule: Schedule) -> Started {
     let assembly = NodeAssembly {
         observer: Arc::new(Unobserved),
     };
-    let started = tokio::time::timeout(PATIENCE, Box::pin(assembly.start_with(config, schedule))).await;
-    started.expect("the node starts").unwrap()
+    let started = Box::pin(assembly.start_with(config, schedule)).await;
+    started.map_err(|error| node_server::lifecycle::chain(&*error))
 }
 
 impl Waiting {
     pub(super) fn start(file: &Path, clock: &Arc<FakeClock>, socket: &Path) -> Self {
-        let runtime = runtime(clock);
-        runtime.spawn(assemble(load(file)));
-        wait::blocking(PATIENCE, POLL, || socket.exists().then_some(())).unwrap();
+        let (_, runtime) = launch(file, clock);
+        sim::wait(PATIENCE, POLL, || socket.exists().then_some(())).unwrap();
         Self { _runtime: runtime }
+    }
+}
+
+impl Slot {
+    fn member(&self) -> Option<&Member> {
+        match self {
+            Self::Up(member) => Some(member),
+            Self::Down | Self::Starting(..) => None,
+        }
+    }
+
+    /// Adopts a finished start. The error is why a real process would have exited.
+    fn poll(&mut self) -> Result<(), String> {
+        *self = match std::mem::replace(self, Self::Down) {
+            Self::Starting(start, runtime) if start.is_finished() => {
+                let (s3, running) = runtime.block_on(start).unwrap()?;
+                Self::Up(Box::new(Member { s3, running, runtime }))
+            }
+            other => other,
+        };
+        let failure = self
+            .member()
+            .and_then(|member| member.running.failed().now_or_never());
+        failure.map_or(Ok(()), |failure| Err(failure.to_string()))
     }
 }
 
@@ -115,9 +161,13 @@ impl Member {
             .to_vec()
     }
 
+    fn job(&self, name: &str) -> SteppedJob {
+        self.jobs().into_iter().find(|job| job.name == name).unwrap()
+    }
+
     /// Applies everything that is committed.
     fn catch_up(&self) -> View {
-        wait::blocking(PATIENCE, POLL, || {
+        sim::wait(PATIENCE, POLL, || {
             self.runtime.block_on(self.running.metadata.handle().read()).ok()
         })
         .unwrap()
@@ -143,47 +193,104 @@ impl Member {
 
 impl Node {
     pub(super) fn start(files: &[PathBuf], clock: &Arc<FakeClock>) -> Self {
-        let runtimes: Vec<_> = files.iter().map(|_| runtime(clock)).collect();
-        let starts: Vec<_> = runtimes
-            .iter()
-            .zip(files)
-            .map(|(runtime, file)| runtime.spawn(assemble(load(file))))
-            .collect();
-        let members = runtimes.into_iter().zip(starts).map(|(runtime, start)| {
-            let (s3, running) = runtime.block_on(start).unwrap();
+        let starts: Vec<_> = files.iter().map(|file| launch(file, clock)).collect();
+        let slots = starts.into_iter().map(|(start, runtime)| {
+            let started = runtime.block_on(async { tokio::time::timeout(PATIENCE, start).await });
+            let (s3, running) = started.expect("the node starts").unwrap().unwrap();
             runtime.block_on(running.settings.follow()).unwrap();
-            Member { s3, running, runtime }
+            Slot::Up(Box::new(Member { s3, running, runtime }))
         });
         let node = Self {
-            members: members.collect(),
+            slots: slots.collect(),
             requests: Cell::new(0),
         };
         if files.len() > 1 {
-            wait::blocking(PATIENCE, POLL, || {
+            sim::wait(PATIENCE, POLL, || {
                 node.own().sees_voters(files.len()).then_some(())
             })
             .expect("all nodes vote");
         }
-        node.confirm_time(clock);
+        if !is_timed() {
+            node.confirm_time(clock);
+        }
         node
+    }
+
+    /// Ends a member at once. Unlike after SIGKILL, its destructors run.
+    pub(super) fn kill(&mut self, index: usize) {
+        if let Slot::Up(member) = std::mem::replace(&mut self.slots[index], Slot::Down) {
+            let Member { s3, running, runtime } = *member;
+            let _host = runtime.enter();
+            // A reference cycle through the parts would keep the database locked.
+            let parts = running.parts.lock().take();
+            drop((parts, s3, running));
+        }
+    }
+
+    /// Shuts a member down, as SIGTERM does.
+    pub(super) fn stop(&mut self, index: usize) {
+        if let Some(Member { runtime, running, .. }) = self.slots[index].member() {
+            runtime.block_on(running.prepare_stop());
+            runtime.block_on(running.stop());
+        }
+        self.kill(index);
+    }
+
+    /// Begins to start a simulated member, which may be new. [`Self::poll_members`] adopts it.
+    pub(super) fn boot(&mut self, index: usize, file: &Path) {
+        if index >= self.slots.len() {
+            self.slots.resize_with(index + 1, || Slot::Down);
+        }
+        self.kill(index);
+        let (start, runtime) = launch(file, &Arc::default());
+        self.slots[index] = Slot::Starting(start, runtime);
+    }
+
+    /// Adopts the members that have started. Kills those that have failed, and returns them with the reason.
+    pub(super) fn poll_members(&mut self) -> Vec<(usize, String)> {
+        let mut exited = Vec::new();
+        for index in 0..self.slots.len() {
+            if let Err(reason) = self.slots[index].poll() {
+                self.kill(index);
+                exited.push((index, reason));
+            }
+        }
+        exited
+    }
+
+    pub(super) fn is_up(&self, index: usize) -> bool {
+        self.slots.get(index).and_then(Slot::member).is_some()
+    }
+
+    /// Those that are up.
+    fn members(&self) -> impl Iterator<Item = &Member> {
+        self.slots.iter().filter_map(Slot::member)
+    }
+
+    /// Adds the progress of each member to the digest of the run.
+    pub(super) fn trace(&self) {
+        for member in self.members() {
+            let applied = member.running.metadata.local().applied_index();
+            sim::trace(&format!("applied {applied:?}"));
+        }
     }
 
     /// Makes up the downtime, so that expiry follows the test's clock.
     fn confirm_time(&self, clock: &FakeClock) {
         self.commit(self.own().read_clocks().set_expiry(clock.now()));
-        for member in &self.members {
+        for member in self.members() {
             // No job runs by itself, so this starts the measurement.
             member.read_clocks();
         }
     }
 
     fn own(&self) -> &Member {
-        &self.members[0]
+        self.members().next().expect("a node is up")
     }
 
     /// Waits until every node can use these backends.
     pub(super) fn await_backends(&self, names: &[&str]) {
-        for member in &self.members {
+        for member in self.members() {
             let backends = Arc::clone(
                 &member
                     .running
@@ -208,16 +315,19 @@ impl Node {
                     }
                     None => true,
                 };
-                wait::blocking(PATIENCE, POLL, || is_ready().then_some(())).expect(name);
+                sim::wait(PATIENCE, POLL, || is_ready().then_some(())).expect(name);
             }
         }
     }
 
     pub(super) fn reload(&self, files: &[PathBuf]) {
-        for (member, file) in self.members.iter().zip(files) {
+        for (slot, file) in self.slots.iter().zip(files) {
+            let Some(member) = slot.member() else { continue };
             let config = load(file);
             member.catch_up();
+            let host = member.runtime.enter();
             member.running.reconfigure_node(&config.node).unwrap();
+            drop(host);
             member
                 .runtime
                 .block_on(member.running.reconfigure(&config.cluster))
@@ -237,7 +347,7 @@ impl Node {
 
     /// Stops without a last backup, which is all that a crash changes once the metadata is lost too.
     pub(super) fn crash(self) {
-        for member in &self.members {
+        for member in self.members() {
             member.running.parts.lock().as_mut().unwrap().shipper = None;
         }
     }
@@ -256,13 +366,41 @@ impl Node {
     }
 
     pub(super) fn run_job(&self, name: &str) {
-        for member in &self.members {
+        if is_timed() {
+            sim::sleep(JOB_TIME);
+            return;
+        }
+        for member in self.members() {
             if name == "report" {
                 member.catch_up();
             }
-            let job = member.jobs().into_iter().find(|job| job.name == name).unwrap();
-            member.runtime.block_on(job.step());
+            member.runtime.block_on(member.job(name).step());
         }
+    }
+
+    /// Steps a job on every simulated member while `command` runs.
+    pub(super) fn run_job_during<T>(&self, name: &str, command: impl FnOnce() -> T) -> T {
+        if is_timed() {
+            return command();
+        }
+        let is_done = Arc::new(AtomicBool::new(false));
+        let repeat = |member: &Member| {
+            let job = member.job(name);
+            let is_done = Arc::clone(&is_done);
+            member.runtime.spawn(async move {
+                while !is_done.load(Ordering::Relaxed) {
+                    job.step().await;
+                    tokio::time::sleep(STEP_PAUSE).await;
+                }
+            })
+        };
+        let tasks: Vec<_> = self.members().map(repeat).collect();
+        let result = command();
+        is_done.store(true, Ordering::Relaxed);
+        for task in tasks {
+            sim::finish(task);
+        }
+        result
     }
 
     pub(super) fn with_keys<T>(&self, call: impl AsyncFnOnce(&node_storage::keys::BucketKeys) -> T) -> T {
@@ -291,7 +429,11 @@ impl Node {
     }
 
     pub(super) fn try_back_up(&self) -> Result<(), node_server::lifecycle::AssembleError> {
-        for member in &self.members {
+        if is_timed() {
+            sim::sleep(BACKUP_TIME);
+            return Ok(());
+        }
+        for member in self.members() {
             let shipper = member
                 .running
                 .parts
@@ -318,7 +460,7 @@ impl Node {
     }
 
     pub(super) fn end_epoch(&self) {
-        for member in &self.members {
+        for member in self.members() {
             member.running.epochs.rotate();
         }
     }
@@ -326,66 +468,102 @@ impl Node {
     /// `line` is a method and a target.
     pub(super) fn send(
         &self,
-        (key, secret): (&str, &str),
+        key: (&str, &str),
         line: &str,
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Response {
-        let (method, target) = line.split_once(' ').unwrap();
-        let mut headers = sigv4::headers(headers);
-        headers.insert("host", "localhost".parse().unwrap());
-        headers.insert("content-length", body.len().into());
-        let is_whole_put = method == "PUT" && !body.is_empty() && !target.contains("uploadId");
-        if is_whole_put || target.ends_with("?delete=") {
-            headers.insert(
-                "x-amz-checksum-sha256",
-                BASE64_STANDARD.encode(Sha256::digest(body)).parse().unwrap(),
-            );
-        }
-        Signer::new(key, secret, "us-east-1", jiff::Timestamp::now()).sign(
-            method,
-            target,
-            &mut headers,
-            "UNSIGNED-PAYLOAD",
-        );
-        let connection = api_s3::port::Connection {
-            address: None,
-            is_https: true,
-        };
-        let request = Request::builder()
-            .method(method)
-            .uri(target)
-            .extension(connection);
-        let mut request = request.body(Full::new(Bytes::copy_from_slice(body))).unwrap();
-        *request.headers_mut() = headers;
-        self.handle(request)
+        self.handle(signed(key, line, headers, body))
+    }
+
+    /// Starts a request on one member, unless that is down. A kill cancels the task, and leaves the outcome unknown.
+    pub(super) fn begin(
+        &self,
+        index: usize,
+        key: (&str, &str),
+        line: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Option<JoinHandle<Response>> {
+        let member = self.slots.get(index)?.member()?;
+        let request = signed(key, line, headers, body);
+        Some(member.runtime.spawn(respond(member.s3.clone(), request)))
     }
 
     pub(super) fn handle(&self, request: Request<Full<Bytes>>) -> Response {
         self.requests.update(|count| count + 1);
-        let member = &self.members[self.requests.get() % self.members.len()];
-        let (head, body) = member
-            .runtime
-            .block_on(Box::pin(member.s3.handle(request)))
-            .into_parts();
-        let body = member.runtime.block_on(body.collect());
-        Response {
-            status: if body.is_ok() { head.status.as_u16() } else { 500 },
-            headers: head.headers,
-            body: body.map(|body| body.to_bytes()).unwrap_or_default(),
-        }
+        let turn = self.requests.get() % self.members().count().max(1);
+        let member = self.members().nth(turn).expect("a node is up");
+        member.runtime.block_on(respond(member.s3.clone(), request))
     }
+}
+
+fn signed(
+    (key, secret): (&str, &str),
+    line: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Request<Full<Bytes>> {
+    let (method, target) = line.split_once(' ').unwrap();
+    let mut headers = sigv4::headers(headers);
+    headers.insert("host", "localhost".parse().unwrap());
+    headers.insert("content-length", body.len().into());
+    let is_whole_put = method == "PUT" && !body.is_empty() && !target.contains("uploadId");
+    if is_whole_put || target.ends_with("?delete=") {
+        headers.insert(
+            "x-amz-checksum-sha256",
+            BASE64_STANDARD.encode(Sha256::digest(body)).parse().unwrap(),
+        );
+    }
+    Signer::new(key, secret, "us-east-1", jiff::Timestamp::now()).sign(
+        method,
+        target,
+        &mut headers,
+        "UNSIGNED-PAYLOAD",
+    );
+    let connection = api_s3::port::Connection {
+        address: None,
+        is_https: true,
+    };
+    let request = Request::builder()
+        .method(method)
+        .uri(target)
+        .extension(connection);
+    let mut request = request.body(Full::new(Bytes::copy_from_slice(body))).unwrap();
+    *request.headers_mut() = headers;
+    request
+}
+
+async fn respond(s3: S3Service<Gateway>, request: Request<Full<Bytes>>) -> Response {
+    let line = format!("{} {}", request.method(), request.uri().path());
+    let (head, body) = Box::pin(s3.handle(request)).await.into_parts();
+    let body = body.collect().await;
+    let response = Response {
+        status: if body.is_ok() { head.status.as_u16() } else { 500 },
+        headers: head.headers,
+        body: body.map(|body| body.to_bytes()).unwrap_or_default(),
+    };
+    let version = ["etag", "x-amz-version-id"].map(|name| response.header(name));
+    sim::trace(&format!("{line}: {} {version:?}", response.status));
+    response
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
+        if sim::is_active() && std::thread::panicking() {
+            // A second panic would abort the process.
+            std::mem::forget(std::mem::take(&mut self.slots));
+        }
         let stop = |member: &Member| {
             let running = Arc::clone(&member.running);
             member.runtime.spawn(async move { running.stop().await })
         };
-        let stops: Vec<_> = self.members.iter().map(stop).collect();
-        for (member, stop) in self.members.iter().zip(stops) {
+        let stops: Vec<_> = self.members().map(stop).collect();
+        for (member, stop) in self.members().zip(stops) {
             member.runtime.block_on(stop).unwrap();
+        }
+        for index in 0..self.slots.len() {
+            self.kill(index);
         }
     }
 }

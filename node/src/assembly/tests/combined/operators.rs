@@ -35,7 +35,7 @@ pub(super) fn wait_a_month(world: &mut World) -> Option<()> {
 pub(super) fn add_backend(world: &mut World) -> Option<()> {
     let owner = world
         .is_cluster()
-        .then(|| json!(world.rng.choice(super::cluster::NAMES)));
+        .then(|| json!(world.rng.choice(&super::cluster::NAMES[..world.addresses.len()])));
     add_disk(world, owner);
     Some(())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_tests_kit::replica;
-use cluster_tests_kit::wait::{self, SOON};
+use cluster_tests_kit::wait::SOON;
 use node_crypto::shard::STORED_BLOCK_LEN;
 use raft_machine::invariants::World as Rows;
 use raft_machine::queries;
@@ -17,6 +17,7 @@ use super::classes::{CLASSES, CODED};
 use super::clients::put_coded_text;
 use super::coverage::{Event, is_encoded};
 use super::operators::wait_a_month;
+use super::sim;
 use super::world::World;
 
 /// Each shard has a second block, even after compression.
@@ -83,7 +84,7 @@ fn put_and_encode(world: &mut World) -> Option<BlobId> {
     let after = Rows::read(&world.node().view()).unwrap().blobs;
     let blob = after.keys().find(|key| !before.contains_key(*key)).unwrap().blob;
     // The PUT may still be writing its second replica.
-    let encoded = wait::blocking(SOON, POLL, || {
+    let encoded = sim::wait(SOON, POLL, || {
         world.node().run_job("repair");
         world.node().run_job("replicate");
         is_encoded(&row(world, blob)).then_some(())
@@ -105,7 +106,7 @@ fn corrupt_data_shards(world: &mut World, blob: BlobId, blocks: [u64; 2]) {
     world.check();
     run_scrub(world);
     // A background task marks the suspects.
-    let marked = wait::blocking(SOON, POLL, || (row(world, blob).redundancy() == 0).then_some(()));
+    let marked = sim::wait(SOON, POLL, || (row(world, blob).redundancy() == 0).then_some(()));
     assert!(marked.is_some(), "still recoverable: {:?}", row(world, blob));
     world.check();
 }

@@ -16,24 +16,33 @@ use tempfile::TempDir;
 use tokio::net::UnixStream;
 
 use super::classes::{CLASSES, COLD};
-use super::cluster::{NAMES, THREE_NODES, new_address};
+use super::cluster::{THREE_NODES, new_address};
 use super::coverage::Coverage;
 use super::model::{Name, Object, State, Version};
-use super::node::{Node, Response};
+use super::node::{Node, Response, STEP_PAUSE, is_timed};
 use super::past::PAST;
+use super::runner;
+use super::sim::{self, Host};
 use super::standby::{self, STANDBY, Standby};
+use super::timed::{self, TIMED, Timed};
 
 pub(super) const OWNER: &str = "owner";
-const SECRET: &str = "secret-of-the-owner";
+pub(super) const SECRET: &str = "secret-of-the-owner";
 /// In January 2060. Requests check retention dates against the real time, so the fake time must be later.
 const START: MillisUtc = MillisUtc(2_841_000_000_000);
 pub(super) const DAY: Duration = Duration::from_hours(24);
 /// Enough rounds of all jobs for the longest chain of work, the removal of a backend.
 const ROUNDS: usize = 12;
+/// With timed jobs, a longer time passes in jumps.
+const LONGEST_SLEEP: Duration = Duration::from_mins(2);
+/// Enough for an election, after a jump has fired every timeout.
+const AFTER_JUMP: Duration = Duration::from_secs(10);
 
 pub(super) struct World {
     pub(super) node: Option<Node>,
     pub(super) standby: Option<Standby>,
+    pub(super) timed: Timed,
+    pub(super) seed: u64,
     folder: TempDir,
     pub(super) clock: Arc<FakeClock>,
     /// The peer address of each node; empty for a single node.
@@ -41,7 +50,7 @@ pub(super) struct World {
     pub(super) config: Value,
     pub(super) rng: Rng,
     pub(super) journal: Vec<String>,
-    serial: u8,
+    serial: u32,
     pub(super) fault: Option<Fault>,
     pub(super) coverage: Coverage,
     pub(super) model: State,
@@ -80,16 +89,20 @@ pub(super) enum Fault {
 
 impl World {
     /// The lowest bits of the seed choose encryption, a restore window, single copies of backups, storage classes
-    /// and three nodes. [`PAST`] turns history on.
+    /// and three nodes. [`PAST`] turns history on. With [`TIMED`], the other bits only seed the choice of a world.
     pub(super) fn new(seed: u64) -> Self {
         let clock = Arc::new(FakeClock::default());
         clock.set(START);
-        clock.install();
+        if seed & TIMED == 0 {
+            clock.install();
+        }
         let mut world = Self {
             node: None,
             standby: None,
+            timed: Timed::default(),
+            seed,
             // Syncs would take most of the time, and nothing here depends on them.
-            folder: cluster_tests_kit::data::scratch_folder(),
+            folder: runner::scratch_folder(),
             clock,
             addresses: Vec::new(),
             config: Value::Null,
@@ -126,6 +139,12 @@ impl World {
             "disk_reserve": "1MiB",
             "backup": {"enabled": true},
         });
+        if seed & TIMED > 0 {
+            sim::set_disks(timed::disks::space, timed::disks::access);
+            timed::configure(&mut world);
+            world.start();
+            return world;
+        }
         world.config["backup"]["restore_window"] = json!(if seed & 2 > 0 { "24h" } else { "0s" });
         world.config["backup"]["copies"] = json!(if seed & 4 > 0 { 1 } else { 2 });
         if seed & PAST > 0 {
@@ -135,7 +154,7 @@ impl World {
             world.configure_classes();
         }
         if seed & THREE_NODES > 0 {
-            world.addresses.extend(NAMES.map(|_| new_address()));
+            world.addresses.extend([(); 3].map(|()| new_address()));
             world.configure_cluster();
         }
         if seed & STANDBY > 0 {
@@ -221,7 +240,14 @@ impl World {
     }
 
     pub(super) fn note(&mut self, text: &str) {
-        self.journal.push(format!("    {text}"));
+        self.log(&format!("    {text}"));
+    }
+
+    pub(super) fn log(&mut self, line: &str) {
+        if runner::prints_journal() {
+            sim::print(line);
+        }
+        self.journal.push(line.to_owned());
     }
 
     pub(super) fn write_config(&self) -> PathBuf {
@@ -279,13 +305,19 @@ impl World {
         serde_json::from_str(&output).unwrap_or_default()
     }
 
+    /// Runs a command at one node, which may be down.
+    pub(super) fn try_admin_at(&mut self, index: usize, words: &str) -> Result<String, String> {
+        self.note(&format!("admin at {index}: {words}"));
+        let data = self.own_path("data", index);
+        crate::cli::captured::run(&format!(
+            "holdfast admin --json --data-dir {} {words}",
+            data.display()
+        ))
+    }
+
     /// Uses the admin API, for what the command line does not write to standard output.
     pub(super) fn call_admin<T>(&self, call: impl AsyncFnOnce(AdminClient) -> T) -> T {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
-        runtime.block_on(async {
+        Host::new("operator").block_on(async {
             let stream = UnixStream::connect(self.path("data/admin.sock")).await.unwrap();
             call(AdminClient::over(stream).await.unwrap()).await
         })
@@ -294,25 +326,47 @@ impl World {
     /// Runs a command that waits for a job.
     pub(super) fn admin_beside(&mut self, job: &str, words: &str) -> Result<String, String> {
         let line = self.admin_line(words);
+        if sim::is_active() {
+            return self
+                .node()
+                .run_job_during(job, || crate::cli::captured::run(&line));
+        }
         let command = std::thread::spawn(move || crate::cli::captured::run(&line));
         while !command.is_finished() {
             self.node().run_job(job);
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(STEP_PAUSE);
         }
         command.join().unwrap()
     }
 
     pub(super) fn now(&self) -> u64 {
-        self.clock.now().0
+        if is_timed() {
+            sim::now()
+        } else {
+            self.clock.now().0
+        }
     }
 
     pub(super) fn advance(&self, time: Duration) {
-        self.clock.advance(time);
+        if !is_timed() {
+            self.clock.advance(time);
+            return;
+        }
+        let mut left = time;
+        while left > LONGEST_SLEEP {
+            // Scrub makes up no more than a day.
+            let part = left.min(DAY);
+            sim::jump(part - AFTER_JUMP);
+            sim::sleep(AFTER_JUMP);
+            left -= part;
+        }
+        sim::sleep(left);
     }
 
     /// Runs all jobs and the backup until they change nothing more. Work that is blocked may keep retrying.
     pub(super) fn settle(&mut self) {
-        for _ in 0..ROUNDS {
+        let rounds = if is_timed() { 1 } else { ROUNDS };
+        for _ in 0..rounds {
             let before = self.node().view().applied_index();
             self.advance(Duration::from_secs(1));
             for job in self.node().jobs() {

@@ -1,0 +1,48 @@
+//! Fixed histories in the simulator.
+
+use std::time::Duration;
+
+use super::cluster::THREE_NODES;
+use super::history::History;
+use super::sim;
+use super::timed::TIMED;
+use super::world::{OWNER, SECRET, World};
+
+fn check_replay(history: History) {
+    assert_eq!(history.clone().simulate().digest, history.simulate().digest);
+}
+
+#[test]
+fn a_killed_node_starts_again() {
+    sim::run(1, || {
+        let mut world = World::new(THREE_NODES);
+        world.send("PUT /data", &[], b"").ok();
+        world.send("PUT /data/key", &[], b"kept").ok();
+        let files = world.write_configs();
+        let node = world.node.as_mut().unwrap();
+        for (index, file) in files.iter().enumerate() {
+            let cut_off = node.begin(index, (OWNER, SECRET), "GET /data/key", &[], b"");
+            node.kill(index);
+            assert!(sim::finish(cut_off.unwrap()).is_none());
+            node.boot(index, file);
+            let response = sim::wait(Duration::from_mins(2), Duration::from_millis(200), || {
+                let exited = node.poll_members();
+                assert!(exited.is_empty(), "{exited:?}");
+                let read = node.begin(index, (OWNER, SECRET), "GET /data/key", &[], b"")?;
+                sim::finish(read).filter(|response| response.status == 200)
+            });
+            assert_eq!(response.expect("the node serves again").text(), "kept");
+        }
+    });
+}
+
+#[test]
+fn a_stepped_history_replays_exactly() {
+    let steps = "toggle_versioning put upload_in_parts restart delete rebalance restore put";
+    check_replay(History::parse(THREE_NODES + 3, steps));
+}
+
+#[test]
+fn slow_a_timed_history_replays_exactly() {
+    check_replay(History::generate(TIMED + 1));
+}
