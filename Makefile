@@ -149,11 +149,16 @@ check-api: build-deps ## Compare the public Rust API with the releases, or with 
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
 
 # Runs the combined test on new seeds for MINUTES. SEED=N MINUTES=0 replays one, and HISTORY="put:1 restore" a history.
-# NODES=1 or NODES=3 selects the seeds with that many nodes.
-.PHONY: test-combined
-test-combined: build-deps ## Run random histories of all features (MINUTES, SEED, HISTORY, NODES)
-	HOLDFAST_NODES="$(NODES)" HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) $(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") \
-		$(PREBUILT) $(CARGO) test --locked --workspace --lib -- --ignored --nocapture combined::new_seeds
+# NODES=1 or NODES=3 selects the stepped worlds with that many nodes, and WORLDS=stepped or WORLDS=timed one kind of world.
+NEW_SEEDS = HOLDFAST_NODES="$(NODES)" HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) \
+	$(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") $(if $(WORLDS),HOLDFAST_SIM_WORLDS=$(WORLDS)) \
+	$(PREBUILT) $(CARGO) test --locked --workspace --lib -- --ignored --nocapture combined::new_seeds
+.PHONY: simulate test-combined
+simulate: build-deps ## Simulate random histories in virtual time (MINUTES, SEED, HISTORY, NODES, WORLDS)
+	$(NEW_SEEDS)
+
+test-combined: build-deps ## Run random histories of all features on real threads (MINUTES, SEED, HISTORY, NODES)
+	HOLDFAST_SIM_REAL=1 $(NEW_SEEDS)
 
 # Tests every crash point in every mode, or only those in POINTS, for example POINTS=p5,r1:partition.
 crash-points: test-deps ## Inject a failure at every crash point (POINTS)
