@@ -43,6 +43,12 @@ fn a_stepped_history_replays_exactly() {
 }
 
 #[test]
+fn a_timed_history_keeps_the_promises() {
+    let steps = "put_and_read kill_node put_and_read end_faults pass_hours";
+    History::parse(TIMED + 1, steps).simulate();
+}
+
+#[test]
 fn slow_a_timed_history_replays_exactly() {
     check_replay(History::generate(TIMED + 1));
 }

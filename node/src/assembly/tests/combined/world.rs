@@ -42,7 +42,6 @@ pub(super) struct World {
     pub(super) node: Option<Node>,
     pub(super) standby: Option<Standby>,
     pub(super) timed: Timed,
-    pub(super) seed: u64,
     folder: TempDir,
     pub(super) clock: Arc<FakeClock>,
     /// The peer address of each node; empty for a single node.
@@ -100,7 +99,6 @@ impl World {
             node: None,
             standby: None,
             timed: Timed::default(),
-            seed,
             // Syncs would take most of the time, and nothing here depends on them.
             folder: runner::scratch_folder(),
             clock,
@@ -143,6 +141,7 @@ impl World {
             sim::set_disks(timed::disks::space, timed::disks::access);
             timed::configure(&mut world);
             world.start();
+            timed::after_action(&mut world);
             return world;
         }
         world.config["backup"]["restore_window"] = json!(if seed & 2 > 0 { "24h" } else { "0s" });
