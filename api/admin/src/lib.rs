@@ -60,6 +60,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ),
     ("usage.proto", include_str!("../../proto/usage.proto")),
     ("users.proto", include_str!("../../proto/users.proto")),
+    ("teams.proto", include_str!("../../proto/teams.proto")),
     ("replication.proto", include_str!("../../proto/replication.proto")),
     ("websites.proto", include_str!("../../proto/websites.proto")),
 ];

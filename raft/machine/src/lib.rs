@@ -25,6 +25,8 @@ pub mod named_keys;
 pub mod queries;
 #[doc(hidden)]
 pub mod replication;
+#[doc(hidden)]
+pub mod teams;
 
 mod clock;
 mod compat;

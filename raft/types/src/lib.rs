@@ -37,6 +37,8 @@ pub mod rfc2047;
 #[doc(hidden)]
 pub mod rules;
 #[doc(hidden)]
+pub mod teams;
+#[doc(hidden)]
 pub mod website;
 
 mod compat;

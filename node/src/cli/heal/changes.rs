@@ -82,6 +82,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
             format!("bucket {}: owner {}", bucket(set.bucket), set.owner),
         ),
         Command::PutUser(put) => ("access", user(&put)),
+        Command::PutEntity(put) => ("access", format!("rights of {} {}", put.kind.name(), put.name)),
         Command::RevokeRoleSessions(revoke) => {
             ("access", format!("revoked the sessions of role {}", revoke.role))
         }

@@ -28,6 +28,7 @@ mod delete;
 mod document;
 mod drain;
 mod dropped;
+mod entity;
 mod events;
 mod feed;
 mod history;

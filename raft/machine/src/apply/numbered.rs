@@ -186,6 +186,7 @@ fn dispatch<T: ReadTables>(
         Command::ClearBucketKey(command) => convert::clear_key(context, &command),
         Command::ChangeTransfer(command) => transfer::change(context, *command),
         Command::PutUser(command) => user::put(context, *command),
+        Command::PutEntity(command) => super::entity::put(context, *command),
         Command::RevokeRoleSessions(command) => role::revoke(context, &command),
         Command::PutFormerName(command) => user::put_former_name(context, command),
         Command::SetBucketOwner(command) => bucket::set_owner(context, command),

@@ -11,6 +11,7 @@ use raft_types::records::{
     UserRecord, VersionEntry,
 };
 use raft_types::replication::{Role, SiteKey};
+use raft_types::teams::{EntityKey, EntityRecord};
 use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, PrincipalName, TokenId};
 
@@ -45,6 +46,9 @@ pub enum Revocation {
     /// Frees a website's host name.
     #[doc(hidden)]
     Host(String),
+    /// Replaces or deletes a group, a named policy, or what a user has of them.
+    #[doc(hidden)]
+    Entity(EntityKey, Option<EntityRecord>),
 }
 
 pub(super) fn apply<T: ReadTables>(
@@ -103,6 +107,7 @@ pub(super) fn apply<T: ReadTables>(
             context.put(&SiteKey { bucket }, &site);
         }
         Revocation::Host(host) => context.delete(&WebsiteHostKey { host }),
+        Revocation::Entity(key, entity) => super::entity::store(context, &key, entity.as_ref()),
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),
     }

@@ -4,6 +4,7 @@ use raft_types::commands::{LogOut, PutFormerName, PutPerson, PutUser};
 use raft_types::current::{Feature, Outcome, PersonKey, Rejection};
 use raft_types::keys::{FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table};
 use raft_types::records::{LogoutRecord, UserRecord};
+use raft_types::teams::EntityKind;
 use raft_types::{Record, limits};
 
 use super::context::Context;
@@ -31,7 +32,14 @@ pub(super) fn put<T: ReadTables>(
             let revision = context.index;
             context.put(&key, &UserRecord { revision, ..user });
         }
-        None => context.delete(&key),
+        None => {
+            context.delete(&key);
+            // There is no such row below level 8, so earlier logs replay unchanged.
+            let entity = EntityKind::User.key(key.name.as_str());
+            if context.get(&entity)?.is_some() {
+                super::entity::store(context, &entity, None);
+            }
+        }
     }
     context.changed(Table::Principals);
     Ok(Outcome::Done)

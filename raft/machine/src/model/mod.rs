@@ -559,6 +559,7 @@ impl Model {
             | Command::LogOut(_)
             | Command::PutFormerName(_)
             | Command::PutUser(_)
+            | Command::PutEntity(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),
             _ => unreachable!("clippy checks that every command has an arm"),
         }

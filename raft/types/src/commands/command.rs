@@ -10,6 +10,7 @@ use crate::document::PutDocument;
 use crate::feed::{ChangeFeed, FeedChange};
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
+use crate::teams::PutEntity;
 use crate::website::AssignHost;
 
 extensible! {
@@ -214,6 +215,8 @@ extensible! {
         260 => RewindClock(RewindClock),
         /// Orders a bucket's history again after a rewind.
         261 => MergeTimeMarks(MergeTimeMarks),
+        /// Stores or deletes a group, a named policy, or what a user has of them.
+        272 => PutEntity(Box<PutEntity>),
     }
 }
 
@@ -306,6 +309,7 @@ impl Command {
             | Command::RewrapDataKeys(_)
             | Command::ClearBucketKey(_)
             | Command::PutUser(_)
+            | Command::PutEntity(_)
             | Command::LogOut(_)
             | Command::ConfigureBucket(_)
             | Command::ChangeObject(_)

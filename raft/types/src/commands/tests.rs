@@ -755,3 +755,39 @@ fn clock_rewind_encoding_is_stable() {
         "080212100000000100000000000003e8000000021803"
     );
 }
+
+#[test]
+fn entity_encoding_is_stable() {
+    use crate::teams::{EntityKind, EntityRecord, NamedText, PlaceGrant, PutEntity};
+    let text = NamedText {
+        name: "n".to_owned(),
+        text: "t".to_owned(),
+        created: crate::MillisUtc(1),
+    };
+    let entity = EntityRecord {
+        revision: 1,
+        created: crate::MillisUtc(2),
+        path: "/".to_owned(),
+        description: "d".to_owned(),
+        tags: vec![text.clone()],
+        groups: vec!["g".to_owned()],
+        attached: vec!["p".to_owned()],
+        grants: vec![PlaceGrant {
+            place: "b".to_owned(),
+            write: true,
+        }],
+        documents: vec![text],
+        default_version: "v".to_owned(),
+        last_version: 3,
+    };
+    let command = Command::PutEntity(Box::new(PutEntity {
+        kind: EntityKind::Group,
+        name: "a".to_owned(),
+        table_revision: 4,
+        entity: Some(entity),
+    }));
+    let encoded = "821139080212016118042230\
+        080110021a012f2201642a080a016e12017418013201673a017042050a016210014a080a016e12017418015201765803";
+    assert_eq!(hex::encode(command.encode()), encoded);
+    assert_eq!(Command::decode(command.encode()).unwrap(), command);
+}

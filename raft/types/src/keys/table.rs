@@ -135,6 +135,8 @@ extensible! {
         0x84 => SiteReports,
         /// Named keys for SSE-KMS.
         0x88 => NamedKeys,
+        /// Groups, named policies, and what managed users have of them.
+        0x98 => Entities,
     }
 }
 
@@ -189,6 +191,7 @@ impl Table {
             Table::FormerNames => "former_names",
             Table::Relabels => "relabels",
             Table::People => "people",
+            Table::Entities => "entities",
             Table::History => "history",
             Table::RemovedVersions => "removed_versions",
             Table::Removals => "removals",

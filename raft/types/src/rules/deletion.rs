@@ -84,6 +84,7 @@ impl TableDeletion {
             | Table::Nodes
             | Table::NodeNames
             | Table::Principals
+            | Table::Entities
             | Table::Settings
             | Table::Tokens
             | Table::Logouts

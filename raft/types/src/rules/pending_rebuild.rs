@@ -96,6 +96,7 @@ impl PendingRebuild {
             | Command::RewrapBucketKeys(_)
             | Command::RewrapDataKeys(_)
             | Command::PutUser(_)
+            | Command::PutEntity(_)
             | Command::LogOut(_)
             | Command::AdvanceLockClock(_)
             | Command::RewindClock(_)

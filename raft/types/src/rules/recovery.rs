@@ -126,7 +126,7 @@ impl Table {
             Self::NamedKeys => OnRestore::Carried(Carried::NamedKeys),
             Self::WebsiteHosts => OnRestore::Carried(Carried::WebsiteHosts),
             Self::Sites => OnRestore::Carried(Carried::ReplicationRoles),
-            Self::Principals => OnRestore::Carried(Carried::Users),
+            Self::Principals | Self::Entities => OnRestore::Carried(Carried::Users),
             Self::Settings => OnRestore::Carried(Carried::Settings),
             Self::Logouts => OnRestore::Carried(Carried::Logouts),
             Self::Tokens => OnRestore::Carried(Carried::JoinTokens),
@@ -230,6 +230,7 @@ impl Table {
             | Self::Grants
             | Self::Reservations
             | Self::Principals
+            | Self::Entities
             | Self::Settings
             | Self::Tokens
             | Self::Logouts

@@ -12,6 +12,7 @@ mod copies;
 mod declarations;
 mod deletion;
 mod drains;
+mod entities;
 mod epochs;
 mod feed;
 mod fixture;
