@@ -50,6 +50,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("named_keys.proto", include_str!("../../proto/named_keys.proto")),
     ("placement.proto", include_str!("../../proto/placement.proto")),
     ("safety.proto", include_str!("../../proto/safety.proto")),
+    ("secrets.proto", include_str!("../../proto/secrets.proto")),
     ("sign_on.proto", include_str!("../../proto/sign_on.proto")),
     ("targets.proto", include_str!("../../proto/targets.proto")),
     ("tenants.proto", include_str!("../../proto/tenants.proto")),

@@ -26,6 +26,8 @@ pub mod queries;
 #[doc(hidden)]
 pub mod replication;
 #[doc(hidden)]
+pub mod secrets;
+#[doc(hidden)]
 pub mod teams;
 
 mod clock;

@@ -54,6 +54,8 @@ pub use address::{AttemptAddress, BlobAttempt, PhysicalKey};
 pub use codec::{DecodeError, Record};
 #[doc(hidden)]
 pub use commands::named_key;
+#[doc(hidden)]
+pub use commands::secrets;
 pub use commands::{Command, Envelope, Numbered, Proposal};
 pub use compat::{DeleteResult, Deletions, Outcome, Rejection};
 pub use digest::Digest;

@@ -223,6 +223,7 @@ impl Comparison<'_> {
                 Carried::Users => self.users()?,
                 Carried::Settings => is_complete &= self.settings()?,
                 Carried::Logouts => self.logouts()?,
+                Carried::Revoked => self.credentials()?,
                 Carried::JoinTokens => self.join_tokens()?,
                 Carried::Objects => self.objects()?,
                 Carried::Buckets => self.owners()?,
@@ -240,6 +241,13 @@ impl Comparison<'_> {
     fn logouts(&mut self) -> Result<(), RebuildError> {
         for logout in queries::logouts(&self.later)? {
             self.revoke(Revocation::Logout(logout))?;
+        }
+        Ok(())
+    }
+
+    fn credentials(&mut self) -> Result<(), RebuildError> {
+        for (key, record) in raft_machine::secrets::revoked(&self.later)? {
+            self.revoke(Revocation::Credential(key, record))?;
         }
         Ok(())
     }

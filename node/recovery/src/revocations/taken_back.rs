@@ -50,8 +50,10 @@ pub(super) fn list(
             OnRestore::RolledBack(RolledBack::Transfers) => changes(Facts::transfers)?,
             OnRestore::RolledBack(RolledBack::FormerNames) => changes(Facts::former_names)?,
             OnRestore::RolledBack(RolledBack::Usage) => changes(Facts::usage)?,
-            // Every later logout is carried over.
-            OnRestore::Carried(Carried::Logouts) | OnRestore::Bookkeeping | OnRestore::Reset => continue,
+            // Every later logout and revocation is carried over.
+            OnRestore::Carried(Carried::Logouts | Carried::Revoked)
+            | OnRestore::Bookkeeping
+            | OnRestore::Reset => continue,
         });
     }
     Ok(lines)

@@ -60,6 +60,7 @@ pub(super) fn begin<T: ReadTables>(
     }
     context.changed(Table::Nodes);
     backup::end_life(context)?;
+    super::secrets::end_incarnation(context)?;
     // Where it is reached it notes itself, at its start.
     cluster::enter_node(context, node.name, node.disk, "").map(Outcome::NodeRegistered)
 }

@@ -49,6 +49,7 @@ mod reservation;
 mod revocation;
 mod role;
 mod rotation;
+mod secrets;
 mod session;
 mod shard;
 mod stop;

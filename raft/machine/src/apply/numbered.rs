@@ -179,6 +179,7 @@ fn dispatch<T: ReadTables>(
         Command::AddUsage(command) => usage::add(context, command),
         Command::CordonBackend(command) => backend::cordon(context, command),
         Command::PutMasterKey(command) => rotation::put_master(context, *command),
+        Command::ChangeSecrets(command) => super::secrets::change(context, *command),
         Command::ChangeNamedKey(command) => super::named_key::change(context, *command),
         Command::RewrapBucketKeys(command) => rotation::rewrap_bucket_keys(context, command),
         Command::RewrapDataKeys(command) => rotation::rewrap_data_keys(context, command),

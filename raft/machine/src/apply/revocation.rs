@@ -11,6 +11,7 @@ use raft_types::records::{
     UserRecord, VersionEntry,
 };
 use raft_types::replication::{Role, SiteKey};
+use raft_types::secrets::{RevokedKey, RevokedRecord};
 use raft_types::teams::{EntityKey, EntityRecord};
 use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, PrincipalName, TokenId};
@@ -46,6 +47,9 @@ pub enum Revocation {
     /// Frees a website's host name.
     #[doc(hidden)]
     Host(String),
+    /// Revokes a credential.
+    #[doc(hidden)]
+    Credential(RevokedKey, RevokedRecord),
     /// Replaces or deletes a group, a named policy, or what a user has of them.
     #[doc(hidden)]
     Entity(EntityKey, Option<EntityRecord>),
@@ -107,6 +111,7 @@ pub(super) fn apply<T: ReadTables>(
             context.put(&SiteKey { bucket }, &site);
         }
         Revocation::Host(host) => context.delete(&WebsiteHostKey { host }),
+        Revocation::Credential(key, record) => context.put(&key, &record),
         Revocation::Entity(key, entity) => super::entity::store(context, &key, entity.as_ref()),
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),

@@ -555,6 +555,7 @@ impl Model {
             Command::AddUsage(_)
             | Command::AssignHost(_)
             | Command::ChangeFeed(_)
+            | Command::ChangeSecrets(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutFormerName(_)

@@ -2,6 +2,7 @@
 
 use super::named_key::ChangeNamedKey;
 use super::replication::{ChangeReplication, ReplicationChange};
+use super::secrets::ChangeSecrets;
 use super::*;
 use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
@@ -215,6 +216,8 @@ extensible! {
         260 => RewindClock(RewindClock),
         /// Orders a bucket's history again after a rewind.
         261 => MergeTimeMarks(MergeTimeMarks),
+        /// Advances a key replacement, revokes credentials or accepts a settings file.
+        262 => ChangeSecrets(Box<ChangeSecrets>),
         /// Stores or deletes a group, a named policy, or what a user has of them.
         272 => PutEntity(Box<PutEntity>),
     }
@@ -331,6 +334,7 @@ impl Command {
             | Command::ChangeHistory(_)
             | Command::PutDocument(_)
             | Command::ChangeFeed(_)
+            | Command::ChangeSecrets(_)
             | Command::AssignHost(_)
             | Command::ChangeNamedKey(_) => Vec::new(),
         }

@@ -27,6 +27,8 @@ mod rebuild;
 pub(crate) mod replication;
 mod reservation;
 mod role;
+#[doc(hidden)]
+pub mod secrets;
 mod session;
 mod shard;
 mod transfer;

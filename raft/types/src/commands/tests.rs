@@ -757,6 +757,34 @@ fn clock_rewind_encoding_is_stable() {
 }
 
 #[test]
+fn secrets_encoding_is_stable() {
+    use crate::secrets::{ChangeSecrets, Credential, Phase, Revoke, Step};
+
+    let revoke = Revoke {
+        ids: vec![Credential::Admin("a").id()],
+    };
+    let step = Step {
+        id: crate::Digest([1; 32]),
+        phase: Phase::Kit,
+        node: "a".parse().unwrap(),
+    };
+    for (change, encoded) in [
+        (
+            ChangeSecrets::Revoke(revoke),
+            "b2100b2a090a0761646d696e2f61".to_owned(),
+        ),
+        (
+            ChangeSecrets::Complete(step),
+            format!("b2102912270a20{}10031a0161", "01".repeat(32)),
+        ),
+    ] {
+        let command = change.command();
+        assert_eq!(hex::encode(command.encode()), encoded);
+        assert_eq!(Command::decode(command.encode()).unwrap(), command);
+    }
+}
+
+#[test]
 fn entity_encoding_is_stable() {
     use crate::teams::{EntityKind, EntityRecord, NamedText, PlaceGrant, PutEntity};
     let text = NamedText {

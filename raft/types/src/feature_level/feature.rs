@@ -118,6 +118,8 @@ features! {
     ProviderOptions since 8: "`backends[].max_object_size`, `price.free`, the providers `e2` and `ibm`, `GetParts` and `buckets[].stored_form`",
     /// Every node serves the requests to check its disks, so status can wait for the result.
     DiskRechecks since 8: "status does not count on a disk while it is checked for lost replicas",
+    /// Keys can be replaced by command, credentials can be revoked, and the last accepted file is stored.
+    Secrets since 8: "`holdfast admin keys rotate-master` and `shut-out`, revoked admins, and file changes after admin changes",
     /// The state has entities, sign-on roles may name groups, and policies may use `ID` and the `Arn` operators.
     Teams since 8: "groups, grants, policies on users and the IAM API",
 }

@@ -63,6 +63,9 @@
 //! | `pending` | bucket u64, version | `PendingRecord` |
 //! | `received` | bucket u64, origin | the local version, derived |
 //! | `site_reports` | bucket u64 | `Report` |
+//! | `replacement` | none | `Replacement` |
+//! | `revoked` | id | `RevokedRecord` |
+//! | `settings_file` | none | `SettingsFile` |
 //!
 //! A layout never changes once released; a new meaning gets a new table.
 

@@ -45,11 +45,11 @@ impl<K: RowKey> Row for K {
 macro_rules! row {
     (
         $(#[$meta:meta])*
-        $name:ident in $table:ident { $( $(#[$part_meta:meta])* $part:ident: $type:ty, )+ } holds $record:ty
+        $name:ident in $table:ident { $( $(#[$part_meta:meta])* $part:ident: $type:ty, )* } holds $record:ty
     ) => {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name { $( $(#[$part_meta])* pub $part: $type, )+ }
+        pub struct $name { $( $(#[$part_meta])* pub $part: $type, )* }
 
         impl Row for $name {
             type Record = $record;
@@ -61,7 +61,7 @@ macro_rules! row {
             fn encode_key(&self) -> Bytes {
                 let mut out = Vec::with_capacity(1 + size_of::<Self>());
                 Table::$table.write(&mut out);
-                $( self.$part.write(&mut out); )+
+                $( self.$part.write(&mut out); )*
                 out.into()
             }
 
@@ -70,7 +70,7 @@ macro_rules! row {
                 if reader.byte()? != Table::$table.number() {
                     return Err(KeyError::Table);
                 }
-                let decoded = Self { $( $part: KeyPart::read(&mut reader)?, )+ };
+                let decoded = Self { $( $part: KeyPart::read(&mut reader)?, )* };
                 reader.end()?;
                 Ok(decoded)
             }

@@ -135,6 +135,12 @@ extensible! {
         0x84 => SiteReports,
         /// Named keys for SSE-KMS.
         0x88 => NamedKeys,
+        /// The progress of a key replacement.
+        0x89 => Replacement,
+        /// Revoked and exposed credentials.
+        0x8a => Revoked,
+        /// The last accepted configuration file.
+        0x8b => SettingsFile,
         /// Groups, named policies, and what managed users have of them.
         0x98 => Entities,
     }
@@ -197,6 +203,9 @@ impl Table {
             Table::Removals => "removals",
             Table::TimeMarks => "time_marks",
             Table::NamedKeys => "named_keys",
+            Table::Replacement => "replacement",
+            Table::Revoked => "revoked",
+            Table::SettingsFile => "settings_file",
             Table::Snapshots => "snapshots",
             Table::DroppedDocuments => "dropped_documents",
             Table::Documents => "documents",

@@ -94,6 +94,9 @@ impl TableDeletion {
             | Table::FormerNames
             | Table::Relabels
             | Table::People
+            | Table::Replacement
+            | Table::Revoked
+            | Table::SettingsFile
             | Table::NamedKeys => Self::Independent,
         }
     }

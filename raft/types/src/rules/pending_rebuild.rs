@@ -109,6 +109,7 @@ impl PendingRebuild {
             | Command::AddShards(_)
             | Command::PutPerson(_)
             | Command::ChangeFeed(_)
+            | Command::ChangeSecrets(_)
             | Command::AssignHost(_) => Self::Allowed,
         }
     }

@@ -14,7 +14,7 @@ pub enum OnRestore {
     RolledBack(RolledBack),
     /// It returns to the backup without a report. Only for indexes, totals and queues that follow from other tables.
     Bookkeeping,
-    /// The new incarnation replaces every row.
+    /// The new incarnation replaces or deletes every row.
     Reset,
 }
 
@@ -33,6 +33,8 @@ pub enum Carried {
     Settings,
     /// Those of both states apply.
     Logouts,
+    /// Those of both states apply.
+    Revoked,
     /// They stay if both states have them.
     JoinTokens,
     /// They keep the ACL grants that both states have.
@@ -100,6 +102,7 @@ impl OnRestore {
             Self::Carried(Carried::Users) => "managed users",
             Self::Carried(Carried::Settings) => "applied settings",
             Self::Carried(Carried::Logouts) => "console logouts",
+            Self::Carried(Carried::Revoked) => "revoked admins",
             Self::Carried(Carried::JoinTokens) => "join tokens",
             Self::Carried(Carried::Objects) => "objects (deletions, ACLs, tags, locks)",
             Self::Carried(Carried::Buckets) => "buckets (owners, versioning, Object Lock)",
@@ -129,6 +132,7 @@ impl Table {
             Self::Principals | Self::Entities => OnRestore::Carried(Carried::Users),
             Self::Settings => OnRestore::Carried(Carried::Settings),
             Self::Logouts => OnRestore::Carried(Carried::Logouts),
+            Self::Revoked => OnRestore::Carried(Carried::Revoked),
             Self::Tokens => OnRestore::Carried(Carried::JoinTokens),
             Self::Current | Self::Versions | Self::RemovedVersions => OnRestore::Carried(Carried::Objects),
             Self::Buckets => OnRestore::Carried(Carried::Buckets),
@@ -145,7 +149,7 @@ impl Table {
             Self::Transfers => OnRestore::RolledBack(RolledBack::Transfers),
             Self::FormerNames => OnRestore::RolledBack(RolledBack::FormerNames),
             Self::Usage => OnRestore::RolledBack(RolledBack::Usage),
-            Self::Nodes | Self::NodeNames => OnRestore::Reset,
+            Self::Nodes | Self::NodeNames | Self::Replacement | Self::SettingsFile => OnRestore::Reset,
             Self::Revisions
             | Self::BucketNames
             | Self::BucketCounters
@@ -216,7 +220,9 @@ impl Table {
             | Self::NodeNames
             | Self::Jobs
             | Self::Incidents
-            | Self::Findings => OnRebuild::Derived,
+            | Self::Findings
+            | Self::Replacement
+            | Self::SettingsFile => OnRebuild::Derived,
             Self::BucketDocuments
             | Self::Manifests
             | Self::Completions
@@ -255,6 +261,7 @@ impl Table {
             | Self::Pending
             | Self::Received
             | Self::SiteReports
+            | Self::Revoked
             | Self::DroppedDocuments => OnRebuild::BackupOnly,
         }
     }

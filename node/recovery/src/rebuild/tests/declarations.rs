@@ -209,8 +209,34 @@ async fn restore_of_the_last_state_only_resets_and_warns_by_kind() {
     for &table in Table::ALL {
         if table.on_restore() == OnRestore::Reset {
             let earlier = first_row(&site.old.metadata.local(), table);
-            assert_ne!(first_row(&draft.view(), table), earlier, "{table:?}");
+            assert!(
+                earlier.is_none() || first_row(&draft.view(), table) != earlier,
+                "{table:?}"
+            );
         }
     }
+    site.old.shutdown().await;
+}
+
+#[tokio::test]
+async fn restore_keeps_revocations_and_drops_the_replacement() {
+    use raft_machine::secrets;
+    use raft_types::secrets::{ChangeSecrets, Credential, Plan, ReplacementKind, Revoke};
+
+    let mut site = versioned_site().await;
+    let plan = Plan {
+        id: raft_types::Digest([1; 32]),
+        kind: ReplacementKind::Recovered,
+        members: Vec::new(),
+        lost: Vec::new(),
+    };
+    execute(&site, ChangeSecrets::Begin(plan).command()).await;
+    site.back_up().await;
+    let ids = vec![Credential::Admin("ann").id()];
+    execute(&site, ChangeSecrets::Revoke(Revoke { ids }).command()).await;
+
+    let (draft, _) = site.restore();
+    assert!(secrets::is_revoked(&draft.view(), Credential::Admin("ann")).unwrap());
+    assert_eq!(secrets::replacement(&draft.view()).unwrap(), None);
     site.old.shutdown().await;
 }

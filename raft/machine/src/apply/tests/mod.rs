@@ -28,6 +28,7 @@ mod replication;
 mod reservations;
 mod rewinds;
 mod roles;
+mod secrets;
 mod shards;
 mod take_overs;
 mod transfers;

@@ -1,0 +1,31 @@
+//! Queries about replaced and revoked secrets.
+
+use raft_types::current::Table;
+use raft_types::keys::KeyRange;
+use raft_types::secrets::{
+    Credential, Replacement, ReplacementKey, RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey,
+};
+
+use crate::fault::Fault;
+use crate::port::ReadTables;
+use crate::rows;
+
+/// The running or last replacement of this incarnation.
+pub fn replacement(tables: &impl ReadTables) -> Result<Option<Replacement>, Fault> {
+    rows::get(tables, &ReplacementKey {})
+}
+
+/// The last configuration file that this incarnation accepted.
+pub fn settings_file(tables: &impl ReadTables) -> Result<Option<SettingsFile>, Fault> {
+    rows::get(tables, &SettingsFileKey {})
+}
+
+/// Whether a credential is revoked or exposed.
+pub fn is_revoked(tables: &impl ReadTables, credential: Credential<'_>) -> Result<bool, Fault> {
+    Ok(rows::get(tables, &RevokedKey { id: credential.id() })?.is_some())
+}
+
+/// All revocations.
+pub fn revoked(tables: &impl ReadTables) -> Result<Vec<(RevokedKey, RevokedRecord)>, Fault> {
+    rows::page(tables, &KeyRange::of_table(Table::Revoked), None, usize::MAX)
+}
