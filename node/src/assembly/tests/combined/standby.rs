@@ -96,7 +96,7 @@ impl World {
     }
 
     /// Directs the requests of `call` to the second site.
-    fn at_standby<T>(&mut self, call: impl FnOnce(&Self) -> T) -> T {
+    pub(super) fn at_standby<T>(&mut self, call: impl FnOnce(&Self) -> T) -> T {
         self.swap_sites();
         let result = call(self);
         self.swap_sites();

@@ -1,0 +1,357 @@
+//! Faults of nodes and backends. They last until an action ends them.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use super::super::cluster::NAMES;
+use super::super::sim::{self, Wire};
+use super::super::world::World;
+use super::churn::{during_requests, put_and_read};
+use super::disks::{self, Mode};
+use super::promises::{read_everything, survivable};
+use super::requests::{PATIENCE, Pending, fail, problems, retry, send};
+use super::worlds::PLAIN;
+use super::{MIB, SECOND};
+
+/// The number is the index of a node or of a store.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Fault {
+    Down(usize),
+    CutOff(usize, Cut),
+    WrongClock { node: usize, minutes: i64 },
+    Backend(usize, Impairment),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Cut {
+    Refused,
+    Silent,
+    Outgoing,
+    Incoming,
+    OneLink,
+    Slow,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Impairment {
+    Broken,
+    Full,
+    Slow,
+    KeyRefused,
+}
+
+impl Fault {
+    pub(super) fn node(&self) -> Option<usize> {
+        match *self {
+            Self::Down(node) | Self::CutOff(node, _) | Self::WrongClock { node, .. } => Some(node),
+            Self::Backend(..) => None,
+        }
+    }
+}
+
+fn sound_nodes(world: &World) -> Vec<usize> {
+    let timed = &world.timed;
+    (0..timed.shape.nodes)
+        .filter(|node| timed.faults.iter().all(|fault| fault.node() != Some(*node)))
+        .collect()
+}
+
+/// The nodes that run and have no fault.
+pub(super) fn serving_nodes(world: &World) -> Vec<usize> {
+    let mut nodes = sound_nodes(world);
+    nodes.retain(|node| world.node().is_up(*node));
+    nodes
+}
+
+pub(super) fn sound_stores(world: &World) -> Vec<usize> {
+    let timed = &world.timed;
+    let nodes = sound_nodes(world);
+    let is_sound = |index: &usize| {
+        let is_impaired = timed
+            .faults
+            .iter()
+            .any(|fault| matches!(fault, Fault::Backend(store, _) if store == index));
+        !is_impaired
+            && timed.stores[*index]
+                .owner
+                .is_none_or(|node| nodes.contains(&node))
+    };
+    (0..timed.stores.len()).filter(is_sound).collect()
+}
+
+/// The precondition of promise 4: a quorum, and a backend that could hold all data that cannot be reclaimed.
+pub(super) fn can_write(world: &World) -> bool {
+    let timed = &world.timed;
+    // The churned keys, a large object and its successor, backups, and a margin.
+    let needed = timed.oracle.lasting_bytes + 6 * MIB;
+    sound_nodes(world).len() > timed.shape.nodes / 2
+        && sound_stores(world)
+            .iter()
+            .any(|store| timed.stores[*store].capacity >= needed)
+}
+
+/// Restarts the nodes that have exited, as systemd does.
+pub(super) fn supervise(world: &mut World) {
+    for (node, cause) in world.node.as_mut().unwrap().poll_members() {
+        world.note(&format!("{} exited: {cause}", NAMES[node]));
+        boot(world, node);
+    }
+}
+
+fn boot(world: &mut World, node: usize) {
+    let file = world.own_path("config", node);
+    world.node.as_mut().unwrap().boot(node, &file);
+}
+
+pub(super) fn inject(world: &mut World, fault: Fault) {
+    world.note(&format!("{fault:?}"));
+    world.timed.faults.push(fault);
+    world.timed.oracle.calm_since = u64::MAX;
+    match fault {
+        Fault::Down(node) => world.node.as_mut().unwrap().kill(node),
+        Fault::CutOff(node, cut) => set_wires(world, node, Some(cut)),
+        Fault::WrongClock { node, minutes } => sim::set_clock_offset(NAMES[node], minutes * 60_000),
+        Fault::Backend(store, impairment) => set_backend(world, store, Some(impairment)),
+    }
+}
+
+/// Ends all faults, and waits until every node serves.
+pub(super) fn end_faults(world: &mut World) -> Option<()> {
+    (!world.timed.faults.is_empty()).then_some(())?;
+    world.note("the faults end");
+    while let Some(fault) = world.timed.faults.pop() {
+        match fault {
+            Fault::Down(node) => boot(world, node),
+            Fault::CutOff(node, _) => set_wires(world, node, None),
+            Fault::WrongClock { node, .. } => sim::set_clock_offset(NAMES[node], 0),
+            Fault::Backend(store, _) => set_backend(world, store, None),
+        }
+    }
+    await_service(world);
+    world.timed.oracle.calm_since = sim::now();
+    if let Some(standby) = &world.standby {
+        // The listener may have died with its node.
+        standby.connect(world.node());
+    }
+    Some(())
+}
+
+/// Waits until the nodes without a fault serve, if they are a quorum.
+pub(super) fn await_service(world: &mut World) {
+    let nodes = sound_nodes(world);
+    if nodes.len() <= world.timed.shape.nodes / 2 {
+        return;
+    }
+    for node in nodes {
+        let serves = |world: &mut World| {
+            let pending = Pending::begin(world, node, &format!("GET /{PLAIN}?max-keys=1"), &[], b"");
+            pending.finish(world).filter(|response| response.status == 200)
+        };
+        if retry(world, PATIENCE, serves).is_none() {
+            fail(world, 5, "a node does not return to service", NAMES[node]);
+        }
+    }
+}
+
+fn set_wires(world: &World, node: usize, cut: Option<Cut>) {
+    let count = world.timed.shape.nodes;
+    for distance in 1..count {
+        let (outgoing, incoming) = match cut {
+            Some(Cut::Refused) => (Wire::Refused, Wire::Refused),
+            Some(Cut::Silent) => (Wire::Silent, Wire::Silent),
+            Some(Cut::Outgoing) => (Wire::Silent, Wire::Open),
+            Some(Cut::Incoming) => (Wire::Open, Wire::Silent),
+            Some(Cut::Slow) => (Wire::Slow(SECOND / 5), Wire::Slow(SECOND / 5)),
+            Some(Cut::OneLink) if distance == 1 => (Wire::Silent, Wire::Silent),
+            Some(Cut::OneLink) => continue,
+            None => (Wire::Open, Wire::Open),
+        };
+        let peer = NAMES[(node + distance) % count];
+        sim::set_wire(NAMES[node], peer, outgoing);
+        sim::set_wire(peer, NAMES[node], incoming);
+    }
+}
+
+fn set_backend(world: &World, store: usize, impairment: Option<Impairment>) {
+    let store = &world.timed.stores[store];
+    let delay = if impairment == Some(Impairment::Slow) {
+        SECOND * 3
+    } else {
+        Duration::ZERO
+    };
+    if let Some(provider) = &store.provider {
+        let mut account = provider.account.lock();
+        let used = account.used();
+        account.delay = delay;
+        account.cap = (impairment == Some(Impairment::Full)).then_some(used);
+        account.refusal = match impairment {
+            Some(Impairment::Broken) => Some((500, "InternalError")),
+            Some(Impairment::KeyRefused) => Some((403, "InvalidAccessKeyId")),
+            _ => None,
+        };
+    } else {
+        // A request takes several calls.
+        sim::set_pool_delay(&format!("disk-{}", store.name), delay / 10);
+        let mode = match impairment {
+            Some(Impairment::Broken) => Mode::Broken,
+            Some(Impairment::Full) => Mode::Full,
+            _ => Mode::Working,
+        };
+        disks::set_mode(&world.path(&store.name), mode);
+    }
+}
+
+/// Five nodes can have two faults at once, and fewer nodes one.
+fn allow_another_fault(world: &mut World) {
+    if world.timed.faults.len() >= (world.timed.shape.nodes / 2).max(1) {
+        end_faults(world);
+    }
+}
+
+fn pick_node(world: &mut World) -> Option<usize> {
+    allow_another_fault(world);
+    let nodes = serving_nodes(world);
+    world.rng.choice(nodes)
+}
+
+/// A fault that stops all writes ends at once, or the following actions would not apply.
+fn inject_under_load(world: &mut World, fault: Fault) -> Option<()> {
+    during_requests(world, |world| inject(world, fault));
+    if !can_write(world) {
+        put_and_read(world);
+        end_faults(world);
+    }
+    Some(())
+}
+
+pub(super) fn kill_node(world: &mut World) -> Option<()> {
+    let node = pick_node(world)?;
+    inject_under_load(world, Fault::Down(node))
+}
+
+pub(super) fn stop_node(world: &mut World) -> Option<()> {
+    let node = pick_node(world)?;
+    world.node.as_mut().unwrap().stop(node);
+    inject_under_load(world, Fault::Down(node))
+}
+
+pub(super) fn cut_off_node(world: &mut World) -> Option<()> {
+    world.is_cluster().then_some(())?;
+    let node = pick_node(world)?;
+    let cut = world.rng.choice([
+        Cut::Refused,
+        Cut::Silent,
+        Cut::Outgoing,
+        Cut::Incoming,
+        Cut::OneLink,
+        Cut::Slow,
+    ])?;
+    inject_under_load(world, Fault::CutOff(node, cut))
+}
+
+pub(super) fn skew_clock(world: &mut World) -> Option<()> {
+    world.is_cluster().then_some(())?;
+    let node = pick_node(world)?;
+    let minutes = world
+        .rng
+        .choice([-24 * 60, -10, 10, 40 * 24 * 60, 300 * 24 * 60])?;
+    inject_under_load(world, Fault::WrongClock { node, minutes })
+}
+
+pub(super) fn impair_backend(world: &mut World) -> Option<()> {
+    allow_another_fault(world);
+    let stores = sound_stores(world);
+    let store = world.rng.choice(stores)?;
+    let impairment = world
+        .rng
+        .choice([Impairment::Broken, Impairment::Full, Impairment::Slow])?;
+    inject_under_load(world, Fault::Backend(store, impairment))
+}
+
+/// Status must name a provider that has refused several requests.
+pub(super) fn revoke_provider_key(world: &mut World) -> Option<()> {
+    let store = world
+        .rng
+        .choice(world.timed.shape.disks..world.timed.stores.len())?;
+    end_faults(world);
+    let requests = |world: &World| {
+        world.timed.stores[store]
+            .provider
+            .as_ref()
+            .unwrap()
+            .account
+            .lock()
+            .requests
+    };
+    let before = requests(world);
+    inject(world, Fault::Backend(store, Impairment::KeyRefused));
+    let expected = format!("provider {} refuses", world.timed.stores[store].name);
+    let is_named = |world: &mut World| {
+        send(world, &format!("PUT /{PLAIN}/unchecked"), &[], b"body");
+        problems(world).filter(|text| text.contains(&expected))
+    };
+    if retry(world, SECOND * 10, is_named).is_some() {
+        sim::reach("refused key named");
+    } else if requests(world) >= before + 3 && retry(world, SECOND * 60, is_named).is_none() {
+        fail(world, 2, "status hides a refused key", &expected);
+    }
+    if !can_write(world) {
+        end_faults(world);
+    }
+    Some(())
+}
+
+/// Returns a machine to a VM snapshot of its metadata, and sometimes of its disks too.
+pub(super) fn roll_back_node(world: &mut World) -> Option<()> {
+    world.is_cluster().then_some(())?;
+    end_faults(world);
+    let node = pick_node(world)?;
+    let mut folders = vec![world.own_path("data", node)];
+    if world.rng.bool() {
+        let own = world
+            .timed
+            .stores
+            .iter()
+            .filter(|store| store.owner == Some(node));
+        folders.extend(own.map(|store| world.path(&store.name)));
+    }
+    let suffix = world.new_name("snapshot");
+    inject(world, Fault::Down(node));
+    for folder in &folders {
+        copy_folder(folder, &folder.with_extension(&suffix));
+    }
+    end_faults(world);
+    put_and_read(world);
+    // A follower that is behind could form a majority with the rolled-back node.
+    await_service(world);
+    retry(world, SECOND * 30, |world| survivable(world, "node"))?;
+    inject(world, Fault::Down(node));
+    world.note(&format!("roll back {} folders", folders.len()));
+    for folder in &folders {
+        fs::remove_dir_all(folder).unwrap();
+        fs::rename(folder.with_extension(&suffix), folder).unwrap();
+    }
+    end_faults(world);
+    read_everything(world, 1);
+    Some(())
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    fs::set_permissions(to, from.metadata().unwrap().permissions()).unwrap();
+    for entry in fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        let metadata = entry.metadata().unwrap();
+        let copy = to.join(entry.file_name());
+        if metadata.is_dir() {
+            copy_folder(&entry.path(), &copy);
+        } else if metadata.is_file() {
+            fs::copy(entry.path(), &copy).unwrap();
+            fs::File::open(copy)
+                .unwrap()
+                .set_modified(metadata.modified().unwrap())
+                .unwrap();
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Simulated histories in which every job runs on its own timer, and faults last while clients and operators work.
+//!
+//! The seed picks a [world](worlds). The oracle knows the true time and the true faults, and checks the five
+//! [`promises`]. An action that does not apply to its world returns `None`.
+
+mod churn;
+pub(super) mod disks;
+mod faults;
+mod oracle;
+mod pressure;
+mod promises;
+mod provider;
+mod requests;
+mod sites;
+mod tasks;
+mod time;
+mod worlds;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::history::Action;
+use super::world::World;
+
+/// The bit of a seed that selects these histories.
+pub(super) const TIMED: u64 = 1 << 48;
+
+const SECOND: Duration = Duration::from_secs(1);
+const MIB: u64 = 1 << 20;
+
+pub(super) const ACTIONS: &[Action] = actions! {
+    12 churn::put_and_read,
+    2 churn::upload_parts,
+    3 churn::lock_object,
+    3 pressure::flood,
+    3 pressure::read_hot_object,
+    3 pressure::delete_at_cap,
+    3 faults::kill_node,
+    1 faults::stop_node,
+    3 faults::cut_off_node,
+    2 faults::skew_clock,
+    1 faults::roll_back_node,
+    4 faults::impair_backend,
+    2 faults::revoke_provider_key,
+    7 faults::end_faults,
+    3 time::pass_hours,
+    2 time::pass_days,
+    1 time::pass_weeks,
+    1 time::switch_off,
+    2 time::mislead_clocks,
+    3 tasks::keep_snapshot,
+    2 tasks::delete_protected,
+    2 tasks::return_to_snapshot,
+    3 tasks::undelete_objects,
+    3 tasks::undelete_bucket,
+    1 tasks::rotate_keys,
+    1 tasks::disable_user,
+    1 tasks::drain_backend,
+    2 sites::cut_site_link,
+    2 sites::switch_sites,
+    4 promises::test_survival,
+};
+
+/// The checks and rare states that a long run should reach.
+pub(super) const REACHABLE: &[&str] = &[
+    "unknown outcome",
+    "write retried",
+    "write during a fault",
+    "kept version read",
+    "lock enforced",
+    "privacy checked",
+    "node failure survived",
+    "backend failure survived",
+    "history evicted",
+    "refused key named",
+    "remedy run",
+    "quiet",
+];
+
+#[derive(Default)]
+pub(super) struct Timed {
+    shape: worlds::Shape,
+    stores: Vec<worlds::Store>,
+    faults: Vec<faults::Fault>,
+    oracle: oracle::Oracle,
+    /// The latest responses, for the report of a failure.
+    responses: VecDeque<String>,
+    /// Set once the buckets exist.
+    guarded: Option<raft_types::BucketId>,
+    /// The bucket that is replicated to the second site.
+    mirrored: Option<String>,
+}
+
+/// Turns the base configuration into the world of the seed.
+pub(super) fn configure(world: &mut World) {
+    worlds::configure(world);
+}
+
+/// Also runs once before the first action.
+pub(super) fn after_action(world: &mut World) {
+    if world.timed.guarded.is_none() {
+        worlds::create_buckets(world);
+    }
+    faults::supervise(world);
+    promises::check_writes(world);
+    promises::check_sample(world);
+    promises::check_budgets(world);
+}
+
+pub(super) fn finish(world: &mut World) {
+    world.log("end");
+    promises::check_recovery(world);
+}
