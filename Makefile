@@ -168,6 +168,10 @@ crash-points: test-deps ## Inject a failure at every crash point (POINTS)
 mutants: test-deps ## Inject known bugs, which their tests must catch
 	binary=$$($(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
 
+.PHONY: mutants-simulated
+mutants-simulated: test-deps ## Inject known bugs, which random simulations must find (BUGS)
+	binary=$$($(PREBUILT) $(MUTANTS) build) && $(MUTANTS) hunt "$$binary" $(BUGS)
+
 # Runs each of FUZZ_TARGETS for FUZZ_SECONDS. The flags are those of `cargo fuzz --sanitizer none`, which stable Rust
 # accepts. --target keeps them away from build scripts.
 .PHONY: fuzz

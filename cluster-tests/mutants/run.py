@@ -3,6 +3,7 @@
 run.py check          every bug still fits the source
 run.py build          prints the paths of the test binaries that have all of them
 run.py judge BINARY   each test passes without its bug and fails with it
+run.py hunt BINARY [BUG...]   random simulations find the bugs of simulated.toml
 """
 
 import json
@@ -11,21 +12,26 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 import tomllib
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 BUGS = tomllib.loads((HERE / "bugs.toml").read_text())
+SIMULATED = tomllib.loads((HERE / "simulated.toml").read_text())
 SWITCH = "HOLDFAST_PLANTED_BUG"
 # Seconds for one test. One that hangs has caught nothing.
 PATIENCE = 600
+HUNT_MINUTES = 5
+# The share of the simulated bugs that random seeds must find.
+HUNT_SHARE = 0.8
 
 
 def planted():
     """The text of every file that gets a bug."""
     files = {}
-    for name, bug in BUGS.items():
+    for name, bug in (BUGS | SIMULATED).items():
         path = bug["file"]
         text = files.get(path) or (ROOT / path).read_text()
         tokens = re.findall(r"\w+|\S", bug["find"])
@@ -86,6 +92,35 @@ def judge(binary):
     sys.exit(caught != len(BUGS))
 
 
+def simulate(binary: str, settings: dict[str, str]) -> str:
+    environment = {**os.environ, "HOLDFAST_SIM_WORLDS": "timed", "HOLDFAST_SIM_SHRINK_SECONDS": "0", **settings}
+    command = [binary, "--ignored", "--nocapture", "combined::new_seeds"]
+    return subprocess.run(command, env=environment, capture_output=True, text=True).stdout
+
+
+def is_found(binary: str, bug: str) -> bool:
+    """Whether a random seed fails in time with the bug, and passes without it."""
+    began = time.monotonic()
+    output = simulate(binary, {SWITCH: bug, "HOLDFAST_MINUTES": str(HUNT_MINUTES)})
+    seconds = time.monotonic() - began
+    for seed, message in re.findall(r"seed (\d+) failed in \S+: (.*)", output):
+        if f"seed {seed} passed" not in simulate(binary, {SWITCH: "", "HOLDFAST_SEED": seed, "HOLDFAST_MINUTES": "0"}):
+            print(f"seed {seed} also fails without {bug}", flush=True)
+            continue
+        is_in_time = seconds <= HUNT_MINUTES * 60
+        print(f"{'found' if is_in_time else 'LATE':7} {bug}: seed {seed} within {seconds:.0f} s: {message}", flush=True)
+        return is_in_time
+    print(f"MISSED  {bug}", flush=True)
+    return False
+
+
+def hunt(binaries: str, bugs: list[str]) -> None:
+    binary = next(path for path in binaries.split(os.pathsep) if Path(path).name.startswith("node-"))
+    found = sum(is_found(binary, bug) for bug in bugs)
+    print(f"{found} of {len(bugs)} planted bugs are found")
+    sys.exit(found < HUNT_SHARE * len(bugs))
+
+
 match sys.argv[1:]:
     case ["check"]:
         planted()
@@ -93,5 +128,7 @@ match sys.argv[1:]:
         build()
     case ["judge", binary]:
         judge(binary)
+    case ["hunt", binary, *bugs] if set(bugs) <= set(SIMULATED):
+        hunt(binary, bugs or list(SIMULATED))
     case _:
         sys.exit(__doc__)
