@@ -17,6 +17,7 @@
 mod backup;
 mod client;
 mod compat;
+mod entities;
 pub mod port;
 pub mod proto;
 mod server;

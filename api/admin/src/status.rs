@@ -68,7 +68,7 @@ pub(super) fn decode_error(status: &Status) -> Option<Error> {
     Some(match status.code() {
         Code::InvalidArgument => Error::Invalid(words()),
         Code::NotFound => Error::NotFound(words()),
-        Code::FailedPrecondition | Code::PermissionDenied => Error::Refused(words()),
+        Code::FailedPrecondition | Code::PermissionDenied | Code::AlreadyExists => Error::Refused(words()),
         Code::Aborted => Error::Changed(words()),
         Code::DeadlineExceeded => Error::Late(words()),
         Code::Internal => Error::Internal(words()),

@@ -12,6 +12,8 @@ pub struct Administrator {
     service: Arc<OnceLock<AdminService>>,
     /// The problems to report until the node has started.
     pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
+    /// Queues this node's changes of entities, which would all conflict with each other.
+    pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Administrator {

@@ -42,6 +42,7 @@ mod classes;
 mod cluster;
 mod drain_capacity;
 mod drains;
+mod entities;
 pub mod explain;
 mod garbage;
 mod gateway;
@@ -72,6 +73,7 @@ mod settings;
 mod sign_on;
 mod status;
 mod targets;
+pub mod teams;
 mod tenants;
 #[cfg(test)]
 mod tests;

@@ -20,6 +20,7 @@ use api_admin::proto::replication_server::ReplicationServer;
 use api_admin::proto::safety_server::SafetyServer;
 use api_admin::proto::sign_on_server::SignOnServer;
 use api_admin::proto::targets_server::TargetsServer;
+use api_admin::proto::teams_server::TeamsServer;
 use api_admin::proto::tenants_server::TenantsServer;
 use api_admin::proto::transfer_runs_server::TransferRunsServer;
 use api_admin::proto::transfers_server::TransfersServer;
@@ -66,6 +67,7 @@ pub(crate) fn services(administrator: &Administrator) -> Routes {
         .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))
         .add_service(TargetsServer::new(administrator.clone()))
+        .add_service(TeamsServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))
         .add_service(UsersServer::new(administrator.clone()));
     crate::roles::guarded(

@@ -62,6 +62,14 @@ pub(super) fn parse(
             }
         }
     }
+    let allows = |action: &str| {
+        statements
+            .iter()
+            .any(|own| !own.is_deny && own.actions.contains(action))
+    };
+    if allows("s3:PutObject") && !allows("s3:PutObjectTagging") {
+        left_out.insert("uploads with tags; allow s3:PutObjectTagging if it sends any".to_owned());
+    }
     Ok(statements)
 }
 

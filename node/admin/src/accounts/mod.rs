@@ -3,6 +3,7 @@
 pub(crate) mod bucket_policy;
 mod buckets;
 mod iam;
+pub(crate) mod named_policies;
 pub(crate) mod rights;
 pub(crate) mod source;
 
@@ -66,7 +67,7 @@ impl Accounts for Administrator {
         let request = request.into_inner();
         let user = Box::pin(service.import_user(&request)).await?;
         if !request.dry_run && user.state == "new" {
-            audit!(INFO, "admin.user_import", %admin, user = user.name, access_keys = ?user.keys, buckets = ?user.buckets, policy_buckets = ?user.policy_buckets, "admin imported a user");
+            audit!(INFO, "admin.user_import", %admin, user = user.name, access_keys = ?user.keys, buckets = ?user.buckets, policy_buckets = ?user.policy_buckets, groups = ?user.groups, policies = ?user.policies, "admin imported a user");
         }
         Ok(Response::new(user))
     }

@@ -12,6 +12,16 @@ use raft_types::records::{BucketDocument, BucketLock, DocumentKind, StorageClass
 use raft_types::{BackendName, limits};
 
 const MAX_BUCKETS: usize = 10_000;
+/// Settings that are only reported, each with a text that shows that it is in use.
+const UNCOPIED: &[(Document, &str)] = &[
+    (Document::Website, "<IndexDocument>"),
+    (Document::Website, "<RedirectAllRequestsTo>"),
+    (Document::PublicAccessBlock, ">true</BlockPublic"),
+    (Document::PublicAccessBlock, ">true</IgnorePublic"),
+    (Document::PublicAccessBlock, ">true</RestrictPublic"),
+    (Document::OwnershipControls, "BucketOwnerEnforced"),
+    (Document::Logging, "<TargetBucket>"),
+];
 
 /// The configuration of a remote's bucket.
 pub(crate) struct SourceBucket {
@@ -54,7 +64,21 @@ impl SourceBucket {
             Document::Cors => self.add_stored(name, DocumentKind::Cors, text)?,
             Document::Tagging => self.add_stored(name, DocumentKind::Tagging, text)?,
             Document::Policy => self.add_stored(name, DocumentKind::Policy, text)?,
-            Document::Encryption => self.is_encrypted = text.contains("<SSEAlgorithm>"),
+            Document::Encryption => {
+                self.is_encrypted = text.contains("<SSEAlgorithm>");
+                if text.contains("<SSEAlgorithm>aws:kms") {
+                    return Err("its default KMS key; create a named key, and make it the default".to_owned());
+                }
+            }
+            _ if UNCOPIED
+                .iter()
+                .any(|(kind, marker)| *kind == document && text.contains(marker)) =>
+            {
+                return Err("it is not copied; set it up here if you need it".to_owned());
+            }
+            Document::Acl if text.matches("<Grant>").count() > 1 => {
+                return Err("give its grantees access with `holdfast admin access grant`".to_owned());
+            }
             Document::Replication if text.contains("<Rule>") => {
                 return Err(
                     "add the destination with `holdfast admin cluster settings targets add`, then put the rules again"
@@ -163,6 +187,11 @@ pub(super) async fn read(
         Document::Encryption,
         Document::Replication,
         Document::Notification,
+        Document::Website,
+        Document::PublicAccessBlock,
+        Document::OwnershipControls,
+        Document::Logging,
+        Document::Acl,
     ] {
         let added = match retried(|| store.document(document)).await {
             Ok(None) => Ok(()),
@@ -200,6 +229,24 @@ fn no_buckets(remote: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_that_are_not_copied_are_reported() {
+        let mut source = SourceBucket::new("photos");
+        for (document, text) in [
+            (Document::Encryption, "<SSEAlgorithm>aws:kms</SSEAlgorithm>"),
+            (Document::Website, "<IndexDocument></IndexDocument>"),
+            (
+                Document::PublicAccessBlock,
+                "<BlockPublicAcls>true</BlockPublicAcls>",
+            ),
+            (Document::Acl, "<Grant></Grant><Grant></Grant>"),
+        ] {
+            assert!(source.add(document, text).is_err(), "{text}");
+        }
+        source.add(Document::Acl, "<Grant></Grant>").unwrap();
+        source.add(Document::Logging, "<BucketLoggingStatus/>").unwrap();
+    }
 
     #[test]
     fn only_unusable_transitions_are_left_out() {

@@ -189,6 +189,13 @@ calls! {
     RemoveTarget:          Admin,    UnlessProtected, Served;
     TestTarget:            Operator, Always,          Served;
 
+    // teams.proto
+    ListEntities:          Viewer,   Always,          Served;
+    GetEntity:             Viewer,   Always,          Served;
+    ChangeEntity:          Admin,    Always,          Served;
+    DeleteEntity:          Admin,    Always,          Served;
+    RegisterAccessKey:     Admin,    Always,          Withheld;
+
     // tenants.proto
     SetBucketOwner:        Admin,    Always,          Served;
     BlockPublicAccess:     Admin,    Always,          Served;

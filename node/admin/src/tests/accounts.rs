@@ -41,7 +41,7 @@ const DOCUMENTS: [(Document, &str); 5] = [
     ),
     (
         Document::Policy,
-        r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},
+        r#"{"ID":"downloads","Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},
             "Action":["s3:GetObject"],"Resource":["arn:aws:s3:::photos/pub*"]}]}"#,
     ),
 ];

@@ -18,6 +18,7 @@ mod settings;
 mod sign_on;
 mod status;
 mod targets;
+mod teams;
 mod upgrade;
 mod users;
 

@@ -1,20 +1,25 @@
-//! Creates a user with the access keys and rights that it had in MinIO.
+//! Creates a user with the access keys and rights that it had in MinIO, and registers keys made elsewhere.
 
 use std::collections::{BTreeSet, HashSet};
 
-use api_admin::port::Error;
-use api_admin::proto::{ImportUserRequest, ImportedKey, ImportedUser};
+use api_admin::port::{AdminCaller, Error};
+use api_admin::proto::{
+    ImportUserRequest, ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserAccessKey,
+};
 use node_config::OPERATOR;
 use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
+use raft_types::teams::EntityKind;
 use raft_types::{BucketId, PrincipalName};
 
+use super::list::describe_key;
 use super::validate::{self, MAX_BUCKETS};
 use super::{MAX_KEYS, MAX_USERS};
 use crate::accounts::bucket_policy::{BucketPolicy, PolicyReview};
+use crate::accounts::named_policies::EntityPlan;
 use crate::accounts::rights::Rights;
 use crate::service::{AdminService, fault};
 
@@ -45,13 +50,23 @@ impl AdminService {
         let mut taken = self.keys_of_others(&name).await?;
         let mut review = self.policy_review().await?;
         review.users.insert(request.name.clone());
-        let owned = request.clone();
+        let is_new = existing.as_ref().is_none_or(is_placeholder);
+        let entities = self.plan_entities(request, is_new).await?;
+        let mut owned = request.clone();
+        if entities.has_all_rights {
+            owned.policies.clear();
+        }
         let seen = self.metadata.local();
         let Plan {
             mut report,
             create_buckets,
             policies,
         } = self.query(move |tables| plan(tables, &owned, &review)).await?;
+        report.left_out.extend(entities.left_out);
+        if entities.has_all_rights {
+            report.groups = request.groups.iter().map(|group| group.name.clone()).collect();
+            report.policies.clone_from(&request.policy_names);
+        }
         let mut user = UserRecord {
             created: SystemClock.now(),
             disabled: request.disabled,
@@ -72,7 +87,7 @@ impl AdminService {
         }
         if let Some(existing) = existing.filter(|existing| !is_placeholder(existing)) {
             // Overwriting it would bring back keys and rights that an admin has revoked.
-            if !policies.is_empty() || !self.is_same_user(&existing, &user) {
+            if !policies.is_empty() || !entities.missing.is_empty() || !self.is_same_user(&existing, &user) {
                 return Err(Error::Refused(format!(
                     "user {name} exists with other keys or rights; to replace it, delete it, release its name and import again"
                 )));
@@ -88,6 +103,15 @@ impl AdminService {
                 Ok(())
             };
             self.put_user(&name, reserve).await?;
+            for (key, entity) in &entities.missing {
+                let added = self.edit_entity(key, |state| match state.stored(key) {
+                    Some(_) => Err(Error::Changed(
+                        "rights were changed meanwhile; import again".to_owned(),
+                    )),
+                    None => Ok(Some(entity.clone())),
+                });
+                Box::pin(added).await?;
+            }
             for (bucket, policy) in policies {
                 self.configure_bucket(&seen, bucket, Some(policy), None).await?;
             }
@@ -103,6 +127,58 @@ impl AdminService {
             self.put_user(&name, create).await?;
         }
         Ok(report)
+    }
+
+    /// Decides whether the user's rights become groups and named policies.
+    async fn plan_entities(&self, request: &ImportUserRequest, is_new: bool) -> Result<EntityPlan, Error> {
+        let state = self.entities().await?;
+        let has_row = state.stored(&EntityKind::User.key(&request.name)).is_some();
+        let has_level = queries::has_feature(&self.metadata.local(), Feature::Teams).map_err(fault)?;
+        let is_named =
+            request.policy_names.len() == request.policies.len() && request.session_policy.is_none();
+        // An existing user without a row was imported by bucket policy.
+        if !(has_level && is_named && (is_new || has_row)) {
+            return Ok(EntityPlan::default());
+        }
+        EntityPlan::of(request, state).or_else(|why| {
+            if has_row {
+                return Err(Error::Refused(format!("{why}; the existing user is not changed")));
+            }
+            let mut plan = EntityPlan::default();
+            plan.left_out.insert(format!(
+                "its groups and named policies, so it gets its rights bucket by bucket: {why}"
+            ));
+            Ok(plan)
+        })
+    }
+
+    pub(crate) async fn register_key(
+        &self,
+        admin: &AdminCaller,
+        request: RegisterAccessKeyRequest,
+    ) -> Result<UserAccessKey, Error> {
+        let pair = request.key.unwrap_or_default();
+        let limits = request.limits.unwrap_or_default();
+        let name = self.managed_user(&limits.user).await?;
+        let sealed = self.seal_key(&pair)?;
+        let key = AccessKeyRecord {
+            id: sealed.id,
+            secret: sealed.secret,
+            created: sealed.created,
+            ..validate::key(limits)?
+        };
+        let of_others = self.keys_of_others(&name).await?;
+        let added = self.edit_user(&name, |user| {
+            let mut taken = of_others.clone();
+            taken.extend(user.keys.iter().map(|own| own.id.clone()));
+            if let Some(why) = key_problem(&pair, &taken, user.keys.len()) {
+                return Err(Error::Refused(format!("cannot register the key: {why}")));
+            }
+            validate::within_login(admin, user, &key)?;
+            user.keys.push(key.clone());
+            Ok(describe_key(&name, user, &key))
+        });
+        added.await
     }
 
     pub(crate) async fn policy_review(&self) -> Result<PolicyReview, Error> {

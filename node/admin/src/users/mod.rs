@@ -4,7 +4,7 @@ mod import;
 mod list;
 mod own;
 mod site;
-mod validate;
+pub(crate) mod validate;
 
 use api_admin::authenticated_caller;
 use api_admin::port::Error;
@@ -265,7 +265,7 @@ impl AdminService {
     }
 
     /// Checks that a managed user of this name exists.
-    async fn managed_user(&self, text: &str) -> Result<PrincipalName, Error> {
+    pub(crate) async fn managed_user(&self, text: &str) -> Result<PrincipalName, Error> {
         let name = PrincipalName::new(text).map_err(|error| Error::Invalid(error.to_string()))?;
         if self.user(&name).await?.is_some() {
             Ok(name)

@@ -13,7 +13,7 @@ const MAX_RATE: u32 = 1_000_000;
 const MAX_DESCRIPTION: usize = 200;
 const MAX_LIFETIME_MS: u64 = 100 * 366 * 86_400_000;
 
-fn ensure(holds: bool, rule: impl Into<String>) -> Result<(), Error> {
+pub(crate) fn ensure(holds: bool, rule: impl Into<String>) -> Result<(), Error> {
     holds.then_some(()).ok_or_else(|| Error::Invalid(rule.into()))
 }
 

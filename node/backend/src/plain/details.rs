@@ -68,6 +68,16 @@ pub enum BucketDocument {
     Replication,
     /// Event notifications. Exists also if there are none.
     Notification,
+    /// Static website hosting.
+    Website,
+    /// The public access block.
+    PublicAccessBlock,
+    /// Whether ACLs are enabled.
+    OwnershipControls,
+    /// Server access logging.
+    Logging,
+    /// The bucket's ACL.
+    Acl,
 }
 
 impl BucketDocument {
@@ -83,6 +93,11 @@ impl BucketDocument {
             Self::Encryption => "encryption",
             Self::Replication => "replication",
             Self::Notification => "notification",
+            Self::Website => "website",
+            Self::PublicAccessBlock => "publicAccessBlock",
+            Self::OwnershipControls => "ownershipControls",
+            Self::Logging => "logging",
+            Self::Acl => "acl",
         }
     }
 }

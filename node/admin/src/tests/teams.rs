@@ -1,0 +1,192 @@
+//! The `Teams` service, and the import of MinIO's groups and policies.
+
+use api_admin::proto::teams_server::Teams;
+use api_admin::proto::users_server::Users;
+use api_admin::proto::{
+    CreateAccessKeyRequest, Entity, EntityChange, EntityGrant, EntityName, ImportUserRequest, ImportedGroup,
+    ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserChange,
+};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::cluster;
+use super::users::request;
+use crate::Administrator;
+use crate::service::Seen;
+
+fn policy(action: &str, path: &str) -> String {
+    json!({"Statement": [{"Effect": "Allow", "Action": action, "Resource": format!("arn:aws:s3:::{path}")}]})
+        .to_string()
+}
+
+async fn change(
+    admin: &Administrator,
+    kind: &str,
+    name: &str,
+    fill: impl FnOnce(&mut EntityChange),
+) -> Result<Entity, Code> {
+    let response = admin
+        .change_entity(request(EntityChange::new(kind, name, fill)))
+        .await;
+    response
+        .map(tonic::Response::into_inner)
+        .map_err(|status| status.code())
+}
+
+async fn get(admin: &Administrator, kind: &str, name: &str) -> Entity {
+    admin
+        .get_entity(request(EntityName::new(kind, name)))
+        .await
+        .unwrap()
+        .into_inner()
+}
+
+async fn create_user(admin: &Administrator, name: &str) {
+    let user = UserChange {
+        name: name.to_owned(),
+        ..UserChange::default()
+    };
+    admin.create_user(request(user)).await.unwrap();
+}
+
+/// Imports a member of the group `team`, which has the policy `shared`.
+async fn import(admin: &Administrator, name: &str, text: &str) -> ImportedUser {
+    let mut group = ImportedGroup::default();
+    group.name = "team".to_owned();
+    group.policies = vec!["shared".to_owned()];
+    let mut user = ImportUserRequest::default();
+    user.name = name.to_owned();
+    user.policies = vec![text.to_owned()];
+    user.policy_names = vec!["shared".to_owned()];
+    user.groups = vec![group];
+    Box::pin(admin.service().unwrap().import_user(&user))
+        .await
+        .unwrap()
+}
+
+#[tokio::test]
+async fn links_never_dangle() {
+    let (_world, admin) = cluster().await;
+    create_user(&admin, "bob").await;
+    let join = || change(&admin, "user", "bob", |user| user.join.push("team".to_owned()));
+    let create = || change(&admin, "group", "team", |group| group.create = true);
+    let delete = || admin.delete_entity(request(EntityName::new("group", "team")));
+    assert_eq!(join().await, Err(Code::NotFound));
+    create().await.unwrap();
+    assert_eq!(create().await, Err(Code::AlreadyExists));
+    join().await.unwrap();
+    assert_eq!(join().await.unwrap().groups, ["team"]);
+    assert_eq!(delete().await.unwrap_err().code(), Code::FailedPrecondition);
+    change(&admin, "user", "bob", |user| user.leave.push("team".to_owned()))
+        .await
+        .unwrap();
+    delete().await.unwrap();
+}
+
+#[tokio::test]
+async fn concurrent_grants_add_up_but_a_stale_form_is_refused() {
+    let (_world, admin) = cluster().await;
+    create_user(&admin, "bob").await;
+    let shown = crate::teams::editable_rights(&get(&admin, "user", "bob").await);
+    let grants = (0..10).map(|number| EntityGrant::new(format!("bucket-{number}"), false));
+    join_all(grants.map(|grant| change(&admin, "user", "bob", move |user| user.grant.push(grant)))).await;
+    assert_eq!(get(&admin, "user", "bob").await.grants.len(), 10);
+
+    let mut stale = request(EntityChange::new("user", "bob", |user| {
+        user.revoke.push("bucket-0".to_owned())
+    }));
+    stale
+        .extensions_mut()
+        .insert(Seen(Some(raft_machine::queries::revision_of(shown))));
+    assert_eq!(
+        admin.change_entity(stale).await.unwrap_err().code(),
+        Code::Aborted
+    );
+}
+
+#[tokio::test]
+async fn policy_keeps_five_versions_and_its_default() {
+    let (_world, admin) = cluster().await;
+    for number in 1..=6 {
+        let added = change(&admin, "policy", "read", |change| {
+            change.create = number == 1;
+            change.keep_default = true;
+            change.new_version = Some(policy("s3:GetObject", "photos/*"));
+        });
+        assert_eq!(
+            added.await.err(),
+            (number == 6).then_some(Code::FailedPrecondition)
+        );
+    }
+    let remove = || {
+        change(&admin, "policy", "read", |change| {
+            change.remove_documents.push("v1".to_owned())
+        })
+    };
+    assert_eq!(remove().await, Err(Code::FailedPrecondition));
+    change(&admin, "policy", "read", |change| {
+        change.default_version = Some("v2".to_owned())
+    })
+    .await
+    .unwrap();
+    assert_eq!(remove().await.unwrap().documents.len(), 4);
+}
+
+#[tokio::test]
+async fn registered_key_id_is_unique() {
+    let (_world, admin) = cluster().await;
+    create_user(&admin, "ann").await;
+    create_user(&admin, "bob").await;
+    for (user, is_accepted) in [("ann", true), ("ann", false), ("bob", false)] {
+        let mut key = ImportedKey::default();
+        key.id = "ELSEWHERE".to_owned();
+        key.secret = "made-elsewhere".to_owned();
+        let mut message = RegisterAccessKeyRequest::default();
+        message.key = Some(key);
+        message.limits = Some(CreateAccessKeyRequest {
+            user: user.to_owned(),
+            ..CreateAccessKeyRequest::default()
+        });
+        assert_eq!(
+            admin.register_access_key(request(message)).await.is_ok(),
+            is_accepted
+        );
+    }
+}
+
+#[tokio::test]
+async fn imported_users_share_their_group() {
+    let (_world, admin) = cluster().await;
+    let text = policy("s3:*", "home-${aws:username}/*");
+    for (name, state) in [("ann", "new"), ("bob", "new"), ("ann", "exists")] {
+        let user = import(&admin, name, &text).await;
+        assert_eq!(user.state, state);
+        assert!(user.left_out.is_empty() && user.buckets.is_empty(), "{user:?}");
+    }
+    assert_eq!(get(&admin, "group", "team").await.used_by.len(), 2);
+    let stored = get(&admin, "policy", "shared").await.documents.remove(0).text;
+    assert!(!stored.contains("PutObjectAcl") && !stored.contains("PutBucketPolicy"));
+    let stored: Value = serde_json::from_str(&stored).unwrap();
+    assert_eq!(
+        stored["Statement"][0]["Resource"][0],
+        "arn:aws:s3:::home-${aws:username}"
+    );
+}
+
+#[tokio::test]
+async fn import_links_no_policy_with_other_content() {
+    let (_world, admin) = cluster().await;
+    import(&admin, "ann", &policy("s3:*", "*")).await;
+    let bob = import(&admin, "bob", &policy("s3:*", "photos/*")).await;
+    assert_eq!(bob.buckets, ["photos"]);
+    assert!(bob.left_out[0].contains("exists with other rights"), "{bob:?}");
+    assert!(get(&admin, "user", "bob").await.groups.is_empty());
+}
+
+#[tokio::test]
+async fn import_reports_uploads_with_tags() {
+    let (_world, admin) = cluster().await;
+    let user = import(&admin, "ann", &policy("s3:PutObject", "photos/*")).await;
+    assert!(user.left_out[0].contains("s3:PutObjectTagging"), "{user:?}");
+}
