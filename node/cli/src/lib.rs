@@ -45,6 +45,7 @@ mod sign_on;
 mod status;
 mod table;
 mod targets;
+mod teams;
 mod transfers;
 mod tree;
 mod upgrade;

@@ -1,15 +1,17 @@
 //! `holdfast admin access users` and `access-keys`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api_admin::AdminClient;
 use api_admin::proto::directory_client::DirectoryClient;
+use api_admin::proto::teams_client::TeamsClient;
 use api_admin::proto::tenants_client::TenantsClient;
 use api_admin::proto::users_client::UsersClient;
 use api_admin::proto::{
-    BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, ListPeopleRequest,
-    ListUsersRequest, NewAccessKey, Person, ReleasedName, RotateAccessKeyRequest, UpdateAccessKeyRequest,
-    User, UserAccessKey, UserChange,
+    BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, EntityChange,
+    ImportedKey, ListPeopleRequest, ListUsersRequest, NewAccessKey, Person, RegisterAccessKeyRequest,
+    ReleasedName, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserAccessKey, UserChange,
 };
 use clap::{Args, Subcommand};
 use node_cluster::warnings;
@@ -21,6 +23,8 @@ use tonic::transport::Channel;
 
 use crate::import_users::ImportUsersArgs;
 use crate::table::{bytes, moment, table, text};
+use crate::targets::read_secret;
+use crate::teams::Entities;
 use crate::{AdminError, OutputFormat, consent};
 
 #[derive(Subcommand)]
@@ -29,8 +33,13 @@ pub(crate) enum UsersCommand {
     List,
     /// List the people who have signed on.
     People,
-    /// Create a user. It has no access key until `access-keys create`.
-    Create(UserArgs),
+    /// Create a user. It has no access key unless you pass `--with-key`.
+    Create(CreateArgs),
+    /// Show a managed user's groups, grants and policies.
+    Show {
+        /// Name of the user.
+        name: String,
+    },
     /// Import the users and access keys of a MinIO server, after its buckets. Lists the rights that cannot be
     /// expressed, and then exits with 1. Existing users are not changed.
     Import(ImportUsersArgs),
@@ -59,6 +68,18 @@ pub(crate) enum UsersCommand {
         #[arg(long)]
         yes: bool,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    #[command(flatten)]
+    user: UserArgs,
+    /// Groups to join, separated by commas.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    groups: Vec<String>,
+    /// Also create an access key, and print its secret.
+    #[arg(long)]
+    with_key: bool,
 }
 
 #[derive(Args)]
@@ -106,6 +127,12 @@ pub(crate) enum AccessKeysCommand {
         /// What it is for.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
+        /// Register a key pair that was made elsewhere, with this access key id.
+        #[arg(long, requires = "secret_file")]
+        id: Option<String>,
+        /// A file with that pair's secret; `-` for standard input.
+        #[arg(long, value_name = "FILE", requires = "id")]
+        secret_file: Option<PathBuf>,
     },
     /// Reject an access key.
     Disable {
@@ -152,6 +179,37 @@ impl From<UserArgs> for UserChange {
     }
 }
 
+impl CreateArgs {
+    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = UsersClient::new(node.channel());
+        let mut entities = Entities::new(node, form);
+        for group in &self.groups {
+            entities.get("group", group).await?;
+        }
+        let user = warnings::print(client.create_user(UserChange::from(self.user)).await?);
+        let created = format!("created user {}", user.name);
+        let unfinished =
+            |_: &Status| eprintln!("holdfast: {created}; finish with `groups add` and `access-keys create`");
+        if !self.groups.is_empty() {
+            let change = EntityChange::new("user", &user.name, |change| change.join = self.groups);
+            entities.change(change).await.inspect_err(unfinished)?;
+        }
+        if !self.with_key {
+            return form.write(&user, |_| created);
+        }
+        // The key comes last, because a group may hold a Deny.
+        let mut both = serde_json::to_value(&user)?;
+        let request = CreateAccessKeyRequest {
+            user: user.name,
+            ..CreateAccessKeyRequest::default()
+        };
+        let key = client.create_access_key(request).await.inspect_err(unfinished)?;
+        both["access_key_id"] = key.get_ref().access_key_id.as_str().into();
+        both["secret_access_key"] = key.get_ref().secret_access_key.as_str().into();
+        form.write(&both, |_| show_secret(key.get_ref()))
+    }
+}
+
 impl UsersCommand {
     pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = UsersClient::new(node.channel());
@@ -169,7 +227,8 @@ impl UsersCommand {
                 return form.write(&listed.get_ref().people, |people| show_people(people));
             }
             Self::Import(arguments) => return arguments.at(node, form).await,
-            Self::Create(arguments) => (client.create_user(UserChange::from(arguments)).await?, "created"),
+            Self::Create(arguments) => return arguments.at(node, form).await,
+            Self::Show { name } => return Entities::new(node, form).show("user", &name).await,
             Self::Update(arguments) => (client.update_user(UserChange::from(arguments)).await?, "updated"),
             Self::Release { name } => {
                 let mut request = ReleasedName::default();
@@ -219,6 +278,8 @@ impl AccessKeysCommand {
                 scope,
                 expires,
                 description,
+                id,
+                secret_file,
             } => {
                 let description = description.unwrap_or_default();
                 let request = CreateAccessKeyRequest {
@@ -228,7 +289,17 @@ impl AccessKeysCommand {
                     expires_ms: expires,
                     description,
                 };
-                return form.write(client.create_access_key(request).await?.get_ref(), show_secret);
+                let Some((id, secret_file)) = id.zip(secret_file) else {
+                    return form.write(client.create_access_key(request).await?.get_ref(), show_secret);
+                };
+                let mut pair = ImportedKey::default();
+                pair.id = id;
+                pair.secret = read_secret(&secret_file)?;
+                let mut registration = RegisterAccessKeyRequest::default();
+                registration.limits = Some(request);
+                registration.key = Some(pair);
+                let mut client = TeamsClient::new(node.channel());
+                (client.register_access_key(registration).await?, "registered")
             }
             Self::Rotate { id, grace } => {
                 let request = RotateAccessKeyRequest {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Cursor, Read};
 
-use api_admin::proto::{ImportUserRequest, ImportedKey};
+use api_admin::proto::{ImportUserRequest, ImportedGroup, ImportedKey, ImportedUser};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
@@ -55,6 +55,13 @@ struct ServiceAccount {
 struct Mapping {
     /// Policy names, separated by commas.
     policy: String,
+}
+
+/// The policies of a user or group.
+fn policy_names(mapping: Option<&Mapping>) -> Vec<String> {
+    let names = mapping.into_iter().flat_map(|mapping| mapping.policy.split(','));
+    let names: BTreeSet<_> = names.map(str::trim).filter(|policy| !policy.is_empty()).collect();
+    names.into_iter().map(str::to_owned).collect()
 }
 
 impl Export {
@@ -114,7 +121,9 @@ impl Export {
         };
         request.keys.push(key(name, &user.secret_key));
         request.disabled = user.status != "enabled";
-        let mut mappings = Vec::from_iter(self.user_mappings.get(name));
+        request.attached = policy_names(self.user_mappings.get(name));
+        let mut names = BTreeSet::from_iter(request.attached.clone());
+        let mut has_disabled_group = false;
         for (group_name, group) in &self.groups {
             if group
                 .members
@@ -122,19 +131,37 @@ impl Export {
                 .is_some_and(|members| members.contains(name))
             {
                 // MinIO denies a member of a disabled group even what its own policies allow.
-                request.disabled |= group.status != "enabled";
-                mappings.extend(self.group_mappings.get(group_name));
+                has_disabled_group |= group.status != "enabled";
+                let mut imported = ImportedGroup::default();
+                imported.name.clone_from(group_name);
+                imported.policies = policy_names(self.group_mappings.get(group_name));
+                names.extend(imported.policies.iter().cloned());
+                request.groups.push(imported);
             }
         }
-        let names = mappings.iter().flat_map(|mapping| mapping.policy.split(','));
-        let names: BTreeSet<_> = names.map(str::trim).filter(|policy| !policy.is_empty()).collect();
-        for policy in names {
+        for policy in &names {
             let missing = || format!("its policy {policy} is not in the export; detach it and export again");
             request
                 .policies
                 .push(self.policies.get(policy).ok_or_else(missing)?.to_string());
         }
+        request.disabled |= has_disabled_group;
+        // Groups cannot be disabled here, so such a group must not be created with its policies.
+        if !has_disabled_group {
+            request.policy_names.extend(names);
+        }
         Ok(request)
+    }
+
+    /// The groups and policies that none of the imported users has.
+    pub(super) fn unused(&self, users: &[ImportedUser]) -> Vec<String> {
+        let mut groups: BTreeSet<_> = self.groups.keys().collect();
+        let mut policies: BTreeSet<_> = self.policies.keys().collect();
+        for user in users {
+            groups.retain(|name| !user.groups.contains(name));
+            policies.retain(|name| !user.policies.contains(name));
+        }
+        groups.into_iter().chain(policies).cloned().collect()
     }
 
     /// Adds a service account as a key of its parent or, if it has its own policy, as a user.
@@ -235,6 +262,8 @@ mod tests {
             ]
         );
         assert!(bob.policies[0].contains("photos/*"));
+        assert_eq!(bob.policy_names, ["photos"]);
+        assert_eq!(bob.groups[0].policies, ["photos"]);
 
         let reader = users["BOBREADS"].as_ref().unwrap();
         assert_eq!(reader.policies, bob.policies);

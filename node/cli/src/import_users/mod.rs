@@ -17,7 +17,7 @@ use crate::{AdminError, OutputFormat, left_out};
 
 /// Where the same statements give other responses than in MinIO.
 const DIFFERENCES: &str = "\
-for users with rights by bucket policy, these requests differ from MinIO:
+for users with rights by policy, these requests differ from MinIO:
   narrower: an upload or copy with tags also needs s3:PutObjectTagging
   narrower: a Deny of s3:ListBucket or s3:ListBucketVersions refuses version listings
   narrower: a Deny of an action on versions, such as s3:GetObjectVersionTagging, takes effect
@@ -25,7 +25,7 @@ for users with rights by bucket policy, these requests differ from MinIO:
   wider: GetObjectAttributes needs only s3:GetObject
   wider: HeadBucket and GetBucketLocation need either s3:ListBucket or s3:GetBucketLocation
   other: with s3:ListBucket but not s3:GetObject, a missing key is 404 instead of 403
-  other: ListBuckets is always allowed, and shows only buckets that the user may list";
+  other: ListBuckets is always allowed, and shows only buckets that its grants or named policies name";
 
 #[derive(Args)]
 pub(crate) struct ImportUsersArgs {
@@ -72,7 +72,14 @@ impl ImportUsersArgs {
         eprintln!(
             "holdfast: imported users do not own the existing buckets, so they cannot delete them, change their policy or Object Lock, or bypass governance retention"
         );
-        if users.iter().any(|user| !user.policy_buckets.is_empty()) {
+        let unused = export.unused(&users);
+        if !unused.is_empty() {
+            eprintln!("holdfast: these groups and policies are not created: {unused:?}");
+        }
+        if users
+            .iter()
+            .any(|user| !user.policy_buckets.is_empty() || !user.policies.is_empty())
+        {
             eprintln!("holdfast: {DIFFERENCES}");
         }
         if users.iter().any(|user| !user.buckets.is_empty()) {
@@ -93,7 +100,15 @@ fn refused(name: String, why: String) -> ImportedUser {
 }
 
 fn show(users: &[ImportedUser]) -> String {
-    let mut table = table(&["USER", "STATE", "ACCESS KEYS", "BUCKETS", "BY BUCKET POLICY"]);
+    let mut table = table(&[
+        "USER",
+        "STATE",
+        "ACCESS KEYS",
+        "BUCKETS",
+        "BY BUCKET POLICY",
+        "GROUPS",
+        "POLICIES",
+    ]);
     for user in users {
         table.add_row([
             user.name.escape_debug().to_string(),
@@ -101,6 +116,8 @@ fn show(users: &[ImportedUser]) -> String {
             list_or(&user.keys, "-"),
             list_or(&user.buckets, "-"),
             list_or(&user.policy_buckets, "-"),
+            list_or(&user.groups, "-"),
+            list_or(&user.policies, "-"),
         ]);
     }
     text(&table)

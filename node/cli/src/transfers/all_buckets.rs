@@ -60,6 +60,7 @@ pub(crate) async fn migrate(
         }
         omissions.extend(left_out::lines(&bucket.name, &bucket.left_out));
     }
+    eprintln!("holdfast: S3 does not show bucket quotas, so none is copied; in MinIO, see `mc quota info`");
     omissions.extend(
         migration
             .transfers

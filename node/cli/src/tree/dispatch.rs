@@ -160,8 +160,9 @@ impl ObjectCommand {
 impl AccessCommand {
     async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<ExitCode, AdminError> {
         match self {
-            Self::Users(command) => command.at(node, form).await?,
+            Self::Users(command) => Box::pin(command.at(node, form)).await?,
             Self::AccessKeys(command) => command.at(node, form).await?,
+            Self::Teams(command) => Box::pin(command.at(node, form)).await?,
             Self::Issuers(command) => command.at(node, form).await?,
             Self::Roles(command) => command.at(node, form).await?,
             Self::Explain(arguments) => return arguments.at(node, form).await,

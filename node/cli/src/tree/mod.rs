@@ -170,6 +170,8 @@ pub(crate) enum AccessCommand {
     /// Manage access keys. A change holds on every node when the command returns.
     #[command(subcommand)]
     AccessKeys(users::AccessKeysCommand),
+    #[command(flatten)]
+    Teams(crate::teams::TeamsCommand),
     /// Manage the OpenID Connect providers for single sign-on. They are part of the cluster settings.
     #[command(subcommand)]
     Issuers(sign_on::IssuersCommand),

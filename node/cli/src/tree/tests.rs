@@ -57,6 +57,13 @@ fn former_spellings_parse_alike() {
             "access",
             &[
                 "users create a",
+                "users create a --groups g,h --with-key",
+                "access-keys create a --id k --secret-file -",
+                "grant --group g --write b c/d",
+                "revoke --user a b",
+                "groups create g --read b,c",
+                "groups add g a b",
+                "policies detach p --user a --inline",
                 "access-keys list a",
                 "issuers list",
                 "roles revoke r",
