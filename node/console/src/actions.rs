@@ -5,8 +5,9 @@ mod objects;
 
 use api_admin::port::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
 use api_admin::proto::{
-    BucketNames, CordonRequest, DeleteAccessKeyRequest, DeleteUserRequest, LogLevel, NewAccessKey,
-    RotateAccessKeyRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+    BucketNames, CordonRequest, DeleteAccessKeyRequest, DeleteUserRequest, EntityChange, EntityGrant,
+    EntityName, LogLevel, NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest,
+    UpdateAccessKeyRequest, UserChange,
 };
 use maud::{Markup, html};
 use node_common::human::bytes;
@@ -126,6 +127,20 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 .await?;
             return Ok(Done::message("User deleted.").then("users".to_owned()));
         }
+        "create-group" => {
+            let change = EntityChange::new("group", &name, |change| change.create = true);
+            context.call::<calls::ChangeEntity>(change).await?;
+            return Ok(Done::message("Group created.").then(url("group", &[("name", &name)])));
+        }
+        "delete-group" => {
+            let group = EntityName::new("group", &name);
+            context.call::<calls::DeleteEntity>(group).await?;
+            return Ok(Done::message("Group deleted.").then("groups".to_owned()));
+        }
+        "edit-rights" => {
+            context.call::<calls::ChangeEntity>(rights_change(form)).await?;
+            "Rights saved."
+        }
         "create-key" => {
             return Ok(show_secret(
                 &context
@@ -174,6 +189,19 @@ async fn control(context: &ConsoleContext<'_>, job: String, action: JobAction) -
     context
         .call::<calls::ControlJob>(ControlJob { job, action })
         .await
+}
+
+fn rights_change(form: &Params) -> EntityChange {
+    let field = |name: &str| form.has(name).then(|| form.text(name));
+    let grant = field("grant").map(|place| EntityGrant::new(place, form.has("write")));
+    EntityChange::new(form.get("kind"), form.get("name"), |change| {
+        change.grant.extend(grant);
+        change.revoke.extend(field("revoke"));
+        change.join.extend(field("join"));
+        change.leave.extend(field("leave"));
+        change.attach.extend(field("attach"));
+        change.detach.extend(field("detach"));
+    })
 }
 
 fn user_change(form: &Params) -> Result<UserChange, Problem> {

@@ -15,6 +15,7 @@ use api_admin::proto::named_keys_server::NamedKeys;
 use api_admin::proto::placement_server::Placement;
 use api_admin::proto::replication_server::Replication;
 use api_admin::proto::sign_on_server::SignOn;
+use api_admin::proto::teams_server::Teams;
 use api_admin::proto::tenants_server::Tenants;
 use api_admin::proto::transfer_runs_server::TransferRuns;
 use api_admin::proto::transfers_server::Transfers;
@@ -98,12 +99,14 @@ macro_rules! topics {
 topics! {
     AwaitNextSecond(RestorePlan) -> HistoryTime = History::await_next_second;
     CancelKeyDestruction(NamedKeyRequest) -> NamedKey = NamedKeys::cancel_key_destruction;
+    ChangeEntity(EntityChange) -> Entity = Teams::change_entity;
     Cordon(CordonRequest) -> CordonResponse = Placement::cordon;
     CreateAccessKey(CreateAccessKeyRequest) -> NewAccessKey = Users::create_access_key;
     CreateNamedKey(CreateNamedKeyRequest) -> NamedKey = NamedKeys::create_named_key;
     CreateSnapshot(CreateSnapshotRequest) -> BucketSnapshot = History::create_snapshot;
     CreateUser(UserChange) -> User = Users::create_user;
     DeleteAccessKey(DeleteAccessKeyRequest) -> UserAccessKey = Users::delete_access_key;
+    DeleteEntity(EntityName) -> Entity = Teams::delete_entity;
     DeleteUser(DeleteUserRequest) -> User = Users::delete_user;
     DescribeNamedKey(NamedKeyRequest) -> NamedKeyReport = NamedKeys::describe_named_key;
     DestroyNamedKey(DestroyNamedKeyRequest) -> NamedKey = NamedKeys::destroy_named_key;
@@ -112,6 +115,7 @@ topics! {
     ExplainAccess(ExplainAccessRequest) -> AccessExplanation = Explain::explain_access;
     GetActivity(GetActivityRequest) -> Activity = Usage::get_activity;
     GetBackendUsage(GetBackendUsageRequest) -> GetBackendUsageResponse = Usage::get_backend_usage;
+    GetEntity(EntityName) -> Entity = Teams::get_entity;
     GetLogLevel(GetLogLevelRequest) -> LogLevel = Logging::get_log_level;
     GetRebalance(GetRebalanceRequest) -> Rebalance = Placement::get_rebalance;
     GetSignOn(GetSignOnRequest) -> SignOnSettings = SignOn::get_sign_on;
@@ -119,6 +123,7 @@ topics! {
     InviteMachine(InviteMachineRequest) -> Invitation = Cluster::invite_machine;
     ListBuckets(ListBucketsRequest) -> ListBucketsResponse = Buckets::list_buckets;
     ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
+    ListEntities(ListEntitiesRequest) -> EntityList = Teams::list_entities;
     ListHistory(ListHistoryRequest) -> HistoryPage = History::list_history;
     ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;
     ListLogLines(ListLogLinesRequest) -> LogLineList = Logging::list_log_lines;

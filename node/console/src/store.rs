@@ -7,6 +7,7 @@ pub(crate) mod buckets;
 mod expiry;
 mod notifications;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use api_s3::documents::Permission;
@@ -150,6 +151,21 @@ impl Store {
     pub(crate) async fn rights(&self, bucket: &BucketName) -> Result<BucketRights, Error> {
         let view = self.view().await?;
         self.gateway().bucket_rights(&view, &self.caller, bucket).await
+    }
+
+    /// The rights in those of the buckets that the caller can reach, by name, after one read barrier.
+    pub(crate) async fn rights_among(
+        &self,
+        buckets: &[BucketName],
+    ) -> Result<HashMap<String, BucketRights>, Error> {
+        let view = self.view().await?;
+        let mut all = HashMap::new();
+        for bucket in buckets {
+            if let Ok(rights) = self.gateway().bucket_rights(&view, &self.caller, bucket).await {
+                all.insert(bucket.to_string(), rights);
+            }
+        }
+        Ok(all)
     }
 
     pub(crate) async fn list_buckets(&self, request: ListBuckets) -> Result<BucketList, Error> {

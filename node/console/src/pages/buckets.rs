@@ -1,11 +1,12 @@
 //! The list of buckets.
 
 use api_admin::proto::{Bucket, ListBucketsRequest};
+use api_s3::documents::Permission;
 use api_s3::port::{BucketName, ListBuckets};
 use maud::{Markup, html};
 use node_admin::buckets::by_names;
 use node_common::human::{bytes, moment};
-use node_storage::objects::{CreateBuckets, may_use};
+use node_storage::objects::{BucketRights, CreateBuckets, granted_prefixes, may_see, may_use};
 
 use crate::bucket_settings::PublicBuckets;
 use crate::bucket_settings::general::create_dialog;
@@ -34,6 +35,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .iter()
         .flat_map(|bucket| BucketName::new(bucket.name.as_str()))
         .collect();
+    let rights = Box::pin(context.store.rights_among(&names)).await?;
     let public = PublicBuckets::among(context, names).await;
     let deleted = super::deleted_buckets::list(context, &search).await?;
     let replication = Box::pin(super::replication::section(context, &search)).await?;
@@ -44,16 +46,18 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     };
     let rows = html! {
         @for bucket in &buckets {
+            @let reach = rights.get(&bucket.name).map(|rights| reach(context, bucket, rights)).unwrap_or_default();
             tr {
                 th scope="row" {
-                    @if may_use(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
+                    @if may_see(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
                         a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
                     } @else if context.may::<calls::SetBucketOwner>() {
                         a href=(url("properties", &[("bucket", &bucket.name)])) { (bucket.name) }
                     } @else { (bucket.name) }
                     (public.badge(&bucket.name))
+                    @if reach.only_reads { " " (badge("", "Read only")) }
                 }
-                @if context.may::<calls::ListBuckets>() || context.policy.prefixes(key, &bucket.name).is_empty() {
+                @if context.may::<calls::ListBuckets>() || reach.is_whole {
                     td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }
                 } @else {
                     td.number colspan="3" { small { "Your key reaches a part of it" } }
@@ -83,6 +87,27 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         (shared_card(&shared))
     };
     Ok(Page::new("Buckets", content))
+}
+
+/// What the login can do in a bucket.
+#[derive(Default)]
+struct Reach {
+    is_whole: bool,
+    only_reads: bool,
+}
+
+fn reach(context: &ConsoleContext<'_>, bucket: &Bucket, rights: &BucketRights) -> Reach {
+    let policy = &*context.policy;
+    let scopes = policy.prefixes(context.caller.access_key(), &bucket.name);
+    let mut prefixes = granted_prefixes(policy, &context.caller, &bucket.name);
+    prefixes.extend(scopes.iter().cloned());
+    prefixes.push(String::new());
+    let can = |permission| prefixes.iter().any(|prefix| rights.can(permission, prefix));
+    let is_member = may_use(policy, &context.caller, &bucket.name, Some(&bucket.owner));
+    Reach {
+        is_whole: scopes.is_empty() && (is_member || rights.can(Permission::ListBucket, "")),
+        only_reads: can(Permission::GetObject) && !can(Permission::PutObject),
+    }
 }
 
 async fn list(

@@ -8,6 +8,7 @@ mod classes;
 mod deleted_buckets;
 mod encryption;
 mod explain;
+mod groups;
 mod history;
 mod jobs;
 mod layout;
@@ -86,6 +87,8 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "backends" => (path, backends::page(context).await),
         "users" => (path, users::list(context).await),
         "user" => ("users", users::one(context).await),
+        "groups" => ("users", Box::pin(groups::list(context)).await),
+        "group" => ("users", Box::pin(groups::one(context)).await),
         "roles" => (path, Box::pin(roles::page(context)).await),
         "account" => (path, Box::pin(account::page(context)).await),
         "encryption" => (path, encryption::page(context).await),

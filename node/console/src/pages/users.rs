@@ -1,6 +1,6 @@
 //! Users and their access keys.
 
-use api_admin::proto::{ListUsersRequest, User, UserAccessKey};
+use api_admin::proto::{EntityName, ListUsersRequest, User, UserAccessKey};
 use http::StatusCode;
 use maud::{Markup, html};
 use node_admin::users::editable_state;
@@ -8,6 +8,7 @@ use node_common::human::{bytes, list_or, moment};
 use node_config::format_size;
 use raft_types::records::Action;
 
+use super::groups;
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
 use crate::context::ConsoleContext;
@@ -28,17 +29,21 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .await?;
     let names = page.users.iter().flat_map(|user| user.buckets.clone()).collect();
     let public = PublicBuckets::named(context, names).await;
+    let entities = groups::entities(context, "user").await?.entities;
     let fields =
         html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(&User::default())) };
-    let create =
-        html! { @if context.may::<calls::CreateUser>() { (dialog("Create user", "create-user", fields)) } };
+    let create = html! { a.button href="groups" { "Groups" } @if context.may::<calls::CreateUser>() { (dialog("Create user", "create-user", fields)) } };
     let rows = html! {
         @for user in &page.users {
             tr {
                 th scope="row" { a href=(url("user", &[("name", &user.name), ("after", context.params.get("after"))])) { (name(&user.name)) } }
                 td { (status(user)) }
                 td { (user.role) }
-                td.wrap { (public.list_or(&user.buckets, "own only")) }
+                td.wrap {
+                    @let rights = entities.iter().find(|entity| entity.name == user.name).map(groups::summary).unwrap_or_default();
+                    (public.list_or(&user.buckets, if rights.0.is_empty() { "own only" } else { "" }))
+                    (rights)
+                }
                 td.number { (user.keys.len()) }
                 td.meter { (quota(user)) }
             }
@@ -82,6 +87,12 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let user = find(context).await?;
     let names = user.buckets.iter().cloned().collect();
     let public = PublicBuckets::named(context, names).await;
+    let rights = if user.file_managed {
+        html! {}
+    } else {
+        let request = EntityName::new("user", &user.name);
+        groups::rights(context, &context.call::<calls::GetEntity>(request).await?)
+    };
     let (link, may_edit) = (
         |action, on| url(action, &[("name", &user.name), ("on", on)]),
         context.may::<calls::UpdateUser>() && !user.file_managed,
@@ -103,6 +114,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
             (tile("Owns", bytes(user.used_bytes), if user.quota_bytes > 0 { format!("Quota {}", bytes(user.quota_bytes)) } else { "No quota".to_owned() }))
             (tile("Request rate", if user.request_rate > 0 { format!("{}/s", user.request_rate) } else { "No limit".to_owned() }, "On each node"))
         }
+        (rights)
         (card("Access keys", if user.keys.is_empty() { empty("No access keys", "This user cannot connect until it has one.") } else {
             table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(key, may_edit)) } })
         }))

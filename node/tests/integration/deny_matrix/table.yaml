@@ -38,6 +38,7 @@ exempt:
     ui/enable-named-key, ui/destroy-named-key, ui/cancel-key-destruction,
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
+    ui/groups, ui/group, ui/create-group, ui/delete-group, ui/edit-rights,
     ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key, ui/roles, ui/explain,
     ui/transfers, ui/skipped, ui/add-backend, ui/invite-node, ui/revoke-invitation, ui/bucket-owner, ui/bucket-quota, ui/create-snapshot,
     ui/restore-past, ui/plan-restore, ui/restore-step]
