@@ -8,7 +8,7 @@ use api_s3::port::{
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_common::human::{bytes, moment, printable};
-use node_storage::objects::BucketRights;
+use node_storage::objects::{BucketRights, granted_prefixes};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Action;
 
@@ -40,7 +40,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let bucket = browser.bucket.as_str();
     let prefix = params.get("prefix");
     let mut shared = browser.rights.shared_prefixes();
-    shared.retain(|shared| shared.starts_with(prefix));
+    shared.extend(granted_prefixes(&*context.policy, &context.caller, bucket));
+    shared.sort();
+    shared.dedup();
+    shared.retain(|shared| shared.starts_with(prefix) && browser.may(Permission::ListBucket, shared));
     let (rows, next) = if !shared.is_empty() && !browser.may(Permission::ListBucket, prefix) {
         (
             html! { @for prefix in &shared { (browser.folder_row(prefix, name(prefix))) } },
