@@ -19,8 +19,8 @@
 //! 3. The handlers have one module per subject, such as `nodes` or `buckets`. They include the topic services of
 //!    [`api_admin::proto`], which `Administrator` implements.
 //! 4. `status` collects the problems of all subjects and assesses the cluster's health.
-//! 5. `gateway`, `http_api` and `servers` dispatch requests, behind the check of `roles`. The console calls the same
-//!    services.
+//! 5. `gateway`, `http_api`, `iam` and `servers` dispatch requests, behind the check of `roles`. The console calls the
+//!    same services.
 //!
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
@@ -49,6 +49,7 @@ mod gateway;
 mod history;
 mod holders;
 pub mod http_api;
+mod iam;
 mod incidents;
 mod inspect;
 mod jobs;

@@ -226,6 +226,9 @@ impl Startup<'_> {
         let config = context.loaded_config();
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
         let administrator = self.administrator;
+        if context.local.settings().iam_api {
+            s3.serve_iam(Arc::new(administrator.clone()));
+        }
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
         tasks.spawn(administrator.clone().finish_replacements());

@@ -35,7 +35,7 @@ use super::request::{
     refuse_blocked_key, request_context, route, write_kms,
 };
 use super::signer::{refused_session, session_token};
-use super::sts::{self, TokenService};
+use super::sts::{self, IamService, TokenService};
 use super::website::{self, WebsiteEndpoint};
 use super::xml::{self, DECLARATION, ErrorContext, error as error_document};
 use crate::port::current::Operation;
@@ -62,6 +62,7 @@ pub(crate) struct Inner<G> {
     observer: Arc<dyn RequestObserver>,
     ids: RequestIds,
     sts: OnceLock<Arc<dyn TokenService>>,
+    pub(super) iam: OnceLock<Arc<dyn IamService>>,
 }
 
 /// The request extension of [`S3Service::handle_as`].
@@ -121,6 +122,7 @@ impl<G: ObjectGateway> S3Service<G> {
             observer,
             ids: RequestIds::new(),
             sts: OnceLock::new(),
+            iam: OnceLock::new(),
         };
         Self {
             inner: Arc::new(inner),
@@ -133,6 +135,12 @@ impl<G: ObjectGateway> S3Service<G> {
     pub fn with_sts(self, tokens: Arc<dyn TokenService>) -> Self {
         self.inner.sts.get_or_init(|| tokens);
         self
+    }
+
+    /// Also serves the IAM API, beside STS. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn serve_iam(&self, iam: Arc<dyn IamService>) {
+        self.inner.iam.get_or_init(|| iam);
     }
 
     /// The gateway behind this front end.

@@ -56,6 +56,8 @@ section! {
         pub presigned_v2: bool = key(Form::Flag).default("true").local();
         /// Accept Signature Version 2 in the `Authorization` header, for old clients that lack Version 4.
         header_v2: bool = key(Form::Flag).default("false").local();
+        /// Serve the IAM API on the S3 port, so that admins' keys can manage users, keys, groups and policies there.
+        iam_api: bool = key(Form::Flag).default("false").local();
         /// Return 200 instead of an error for an unsigned `GET /`, for health checks that cannot use another path.
         pub root: RootAnswer = key(Form::Flag).named("root_health").default("false").local();
         /// TLS for the S3 listener. The certificate and key are re-read on reload.

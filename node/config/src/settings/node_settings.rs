@@ -12,6 +12,8 @@ use crate::values::forms::ListenAddr;
 pub struct NodeSettings {
     /// `server.header_v2`.
     pub header_v2: bool,
+    /// `server.iam_api`.
+    pub iam_api: bool,
     /// `metadata.block_cache_size`.
     pub block_cache_size: usize,
     /// `cluster.max_round_trip`; `None` without a `cluster` section.
@@ -30,6 +32,7 @@ impl NodeSettings {
     pub(crate) fn from_keys(root: &RootKeys) -> Self {
         Self {
             header_v2: root.server.header_v2.value(),
+            iam_api: root.server.iam_api.value(),
             block_cache_size: root.metadata.block_cache_size.value(),
             max_round_trip: root.cluster.max_round_trip.checked().copied(),
             digest_interval: root.cluster.digest_interval.checked().copied(),

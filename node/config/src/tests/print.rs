@@ -45,6 +45,7 @@ const PRINTED: &str = r#"server:
   drain_timeout: 20s
   presigned_v2: true
   header_v2: false
+  iam_api: false
   root_health: false
   load_shed_threshold: 0
   admission_wait: 0s

@@ -8,6 +8,7 @@ use std::ops::Range;
 pub(super) enum Service {
     S3,
     Sts,
+    Iam,
 }
 
 impl Service {
@@ -15,6 +16,7 @@ impl Service {
         match self {
             Self::S3 => "s3",
             Self::Sts => "sts",
+            Self::Iam => "iam",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The signature of an STS request. It always covers the body, whatever `x-amz-content-sha256` says.
+//! The signature of an STS or IAM request. It always covers the body, whatever `x-amz-content-sha256` says.
 
 use std::time::SystemTime;
 
@@ -18,9 +18,14 @@ use crate::port::SecretKey;
 pub(in crate::s3) struct StsSignature<'r> {
     authorization: Authorization<'r>,
     canonical: CanonicalRequest<'r>,
+    service: Service,
 }
 
 impl<'r> StsSignature<'r> {
+    pub(in crate::s3) fn is_for_iam(parts: &Parts) -> bool {
+        matches!(header::parse(&parts.headers, Service::Iam), Ok(Some(_)))
+    }
+
     /// `None` for a request without an `Authorization` header.
     pub(in crate::s3) fn parse(
         parts: &'r Parts,
@@ -28,10 +33,13 @@ impl<'r> StsSignature<'r> {
         config: &AuthConfig,
         now: SystemTime,
     ) -> Result<Option<Self>, AuthError> {
-        let Some(authorization) = header::parse(&parts.headers, Service::Sts)? else {
+        let is_iam = Self::is_for_iam(parts);
+        let service = if is_iam { Service::Iam } else { Service::Sts };
+        let Some(authorization) = header::parse(&parts.headers, service)? else {
             return Ok(None);
         };
-        if !authorization.credential.region().is_empty() {
+        // IAM is global, so clients may sign for us-east-1 whatever their region.
+        if !is_iam && !authorization.credential.region().is_empty() {
             check_region(&authorization.credential, config, Mechanism::Header)?;
         }
         check_skew(authorization.date, now)?;
@@ -53,6 +61,7 @@ impl<'r> StsSignature<'r> {
         Ok(Some(Self {
             authorization,
             canonical,
+            service,
         }))
     }
 
@@ -74,7 +83,7 @@ impl<'r> StsSignature<'r> {
             date.as_str(),
             credential.scope()
         );
-        let key = SigningKey::derive(secret.expose(), date.day(), credential.region(), Service::Sts);
+        let key = SigningKey::derive(secret.expose(), date.day(), credential.region(), self.service);
         let sent = parse_signature(signature.as_bytes());
         if sent.is_some_and(|sent| key.verifies(&[string_to_sign.as_bytes()], &sent)) {
             return Ok(());

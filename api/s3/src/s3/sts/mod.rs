@@ -1,8 +1,10 @@
-//! The AWS Security Token Service (STS) protocol, served on `POST /` of the S3 endpoint.
+//! The AWS Security Token Service (STS) and IAM protocols, served on `POST /` of the S3 endpoint.
 
+mod iam;
 mod parameters;
 mod port;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method};
 use http_body::Body;
 
+pub use self::iam::{IamError, IamService};
 use self::parameters::{Action, assume_request, invalid};
 pub use self::port::{AssumeRequest, Issued, StsError, TokenService};
 use super::auth::{PayloadMode, StsSignature};
@@ -56,7 +59,8 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    watch.set_sts_action("unknown");
+    let is_iam = StsSignature::is_for_iam(parts);
+    watch.set_sts_action(if is_iam { "IAM" } else { "unknown" });
     let payload = Payload {
         body,
         mode: PayloadMode::Unsigned,
@@ -68,6 +72,10 @@ where
     let form =
         std::str::from_utf8(&body).map_err(|_| invalid("The body must be a URL-encoded form in UTF-8."))?;
     let encoded = format!("{}&{form}", parts.uri.query().unwrap_or_default());
+    if is_iam {
+        let document = answer_iam(service, parts, &body, &encoded, watch.record()).await?;
+        return Ok(uncached(document));
+    }
     let parameters = Query::parse(Some(&encoded))?;
     let action = Action::of(&parameters)?;
     watch.set_sts_action(action.name());
@@ -89,11 +97,36 @@ where
             xml::sts::credentials(action.name(), &session, record.id)
         }
     };
+    Ok(uncached(document))
+}
+
+fn uncached<R>(document: String) -> Reply<R> {
     let mut reply = Reply::xml(document);
     reply
         .headers
         .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(reply)
+    reply
+}
+
+async fn answer_iam<G: ObjectGateway>(
+    service: &Inner<G>,
+    parts: &Parts,
+    body: &[u8],
+    encoded: &str,
+    record: &mut RequestRecord,
+) -> Result<String, S3Error> {
+    let query = Query::parse(parts.uri.query())?;
+    let caller = authenticate(service, parts, body, &query, record).await?;
+    let Some(iam) = service.iam.get() else {
+        let message = "The IAM API is off on this node. An operator must set server.iam_api to true.";
+        return Err(S3Error::with_message(ErrorCode::AccessDenied, message));
+    };
+    // Fifty tags are more parameters than a `Query` takes.
+    let parameters: BTreeMap<String, String> =
+        serde_urlencoded::from_str(encoded).map_err(|error| invalid(&error.to_string()))?;
+    let action = parameters.get("Action").map_or("", String::as_str);
+    let result = iam.call(&caller, action, &parameters).await?;
+    Ok(xml::sts::iam_result(action, &result, record.id))
 }
 
 /// An STS error has no element for details, so its message must have the limit.
