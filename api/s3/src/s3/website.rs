@@ -171,10 +171,11 @@ impl<G: ObjectGateway> Visit<'_, G> {
 }
 
 /// `rest` is what follows the rule's prefix in `key`. A replacement may add a query or a fragment; a key cannot.
+/// A replacement's leading slash means the site's root.
 fn follow<R>(rule: &Redirect, parts: &Parts, key: &str, rest: &str) -> Result<Reply<R>, S3Error> {
     let path = match (&rule.replace_key_with, &rule.replace_key_prefix_with) {
-        (Some(whole), _) => whole.clone(),
-        (None, Some(prefix)) => format!("{prefix}{}", encode_for_listing(rest)),
+        (Some(whole), _) => whole.trim_start_matches('/').to_owned(),
+        (None, Some(prefix)) => format!("{}{}", prefix.trim_start_matches('/'), encode_for_listing(rest)),
         (None, None) => encode_for_listing(key).into_owned(),
     };
     let own = if connection(parts).is_https {

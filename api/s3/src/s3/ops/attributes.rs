@@ -143,6 +143,15 @@ pub(super) async fn change<G: ObjectGateway>(
     Ok(reply)
 }
 
+/// The gateway has left out the tags if the caller may not read them.
+pub(super) fn write_tags(headers: &mut HeaderMap, details: &ObjectDetails) {
+    let tags = details.attributes.tags.iter();
+    let pairs: Vec<_> = tags.map(|tag| (&tag.name, &tag.value)).collect();
+    if let Ok(Ok(value)) = serde_urlencoded::to_string(pairs).map(HeaderValue::try_from) {
+        headers.insert("x-amz-tagging", value);
+    }
+}
+
 /// The headers of a read or write that show an object's details.
 pub(super) fn write_details(
     headers: &mut HeaderMap,

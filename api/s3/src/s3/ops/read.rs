@@ -6,7 +6,7 @@ use http::header::{
 };
 use http::{HeaderMap, StatusCode};
 
-use super::attributes::write_details;
+use super::attributes::{write_details, write_tags};
 use super::{Call, parameter, write_checksum, write_encryption, write_etag, write_version};
 use crate::port::{
     ByteRange, ChecksumType, Error, FindObject, Found, KmsEncryption, ObjectChecksum, ObjectGateway,
@@ -160,7 +160,12 @@ fn select<G: ObjectGateway>(
         Extent::Partial(range) => range,
     };
     let mut reply = answer(info, extent, range, selection)?;
-    write_details(&mut reply.headers, gateway.object_details(&found.handle));
+    let details = gateway.object_details(&found.handle);
+    // MinIO's extension, with which `mc mirror --preserve` copies tags.
+    if !details.attributes.tags.is_empty() && headers.amz("x-amz-tagging-directive")? == Some("ACCESS") {
+        write_tags(&mut reply.headers, &details);
+    }
+    write_details(&mut reply.headers, details);
     if let Some(status) = gateway.replication_status(&found.handle) {
         reply
             .headers

@@ -21,6 +21,12 @@ pub(crate) fn read_versioning(bytes: &[u8]) -> Result<Versioning, XmlError> {
     let mut xml = XmlReader::document(bytes, &["VersioningConfiguration"])?;
     let mut state = None;
     while let Some(child) = xml.child()? {
+        // MinIO's extensions.
+        for name in ["ExcludeFolders", "ExcludedPrefixes"] {
+            if child.local_name().as_ref() == name {
+                return Err(XmlError::NotImplemented(name));
+            }
+        }
         match (child.local_name().as_ref(), xml.text()?.trim()) {
             ("Status", "Enabled") => once(&mut state, Versioning::Enabled)?,
             ("Status", "Suspended") => once(&mut state, Versioning::Suspended)?,
@@ -85,4 +91,22 @@ pub(crate) fn version_list(
             xml.element("CommonPrefixes", |xml| xml.text("Prefix", &encoding.key(prefix)));
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn minio_exclusions_are_refused_by_name() {
+        for (name, content) in [
+            ("ExcludeFolders", "true"),
+            ("ExcludedPrefixes", "<Prefix>a</Prefix>"),
+        ] {
+            let xml =
+                format!("<VersioningConfiguration><{name}>{content}</{name}></VersioningConfiguration>");
+            let refused = read_versioning(xml.as_bytes());
+            assert!(matches!(refused, Err(XmlError::NotImplemented(element)) if element == name));
+        }
+    }
 }

@@ -79,6 +79,8 @@ fn serves_pages_and_redirects() {
     configure(
         &world,
         "<IndexDocument><Suffix>index.html</Suffix></IndexDocument><RoutingRules>\
+         <RoutingRule><Condition><KeyPrefixEquals>home</KeyPrefixEquals></Condition>\
+         <Redirect><ReplaceKeyWith>/index.html</ReplaceKeyWith></Redirect></RoutingRule>\
          <RoutingRule><Condition><KeyPrefixEquals>old/</KeyPrefixEquals></Condition>\
          <Redirect><ReplaceKeyPrefixWith/></Redirect></RoutingRule>\
          <RoutingRule><Condition><KeyPrefixEquals>app/</KeyPrefixEquals>\
@@ -100,6 +102,7 @@ fn serves_pages_and_redirects() {
             ("//other.test", 302, "/%2Fother.test/"),
             ("/missing/", 404, "404.html"),
             ("/moved", 301, "/new"),
+            ("/home", 301, "http://site.web.test/index.html"),
             ("/copy", 200, ""),
             ("/old/a%0D%0A%3F", 301, "http://site.web.test/a%0D%0A%3F"),
             ("/app/page", 307, "http://site.web.test/#/page"),

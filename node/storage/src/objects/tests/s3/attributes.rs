@@ -170,3 +170,14 @@ async fn sse_c_needs_tls_and_the_key_for_every_range_and_copy() {
         .expect(200);
     assert_eq!(tail("/books/b").ask(&house).await.body, "cdefgh");
 }
+
+#[tokio::test]
+async fn a_read_returns_the_tags_on_request() {
+    let house = House::with_books();
+    let put = Ask::put("/books/a", "text").header("x-amz-tagging", "a=x%2By&b=2");
+    put.ask(&house).await.expect(200);
+    let plain = Ask::get("/books/a").ask(&house).await;
+    assert_eq!(plain.header("x-amz-tagging"), None);
+    let get = Ask::get("/books/a").header("x-amz-tagging-directive", "ACCESS");
+    assert_eq!(get.ask(&house).await.header("x-amz-tagging"), Some("a=x%2By&b=2"));
+}
