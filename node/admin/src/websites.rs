@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use node_cluster::settings::managed::LoadedConfig;
 use node_common::audit;
 use node_identity::grants::names::access_documents;
+use node_storage::objects::default_key_name;
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::BucketId;
@@ -23,6 +24,8 @@ use crate::service::{fault, require};
 const MAX_HOSTS: usize = 1_000;
 const KEPT_ACCESS: &str = "access stays as it is, because the bucket may have been a website before an \
                            undelete or restore; to let everyone read all objects, add --public";
+const DEFAULT_KEY: &str = "visitors cannot read objects under the bucket's default KMS key; remove the \
+                           default and upload the pages again, or upload them with `--sse AES256`";
 
 #[tonic::async_trait]
 impl Websites for Administrator {
@@ -52,7 +55,9 @@ impl Websites for Administrator {
         audit!(INFO, "admin.website", %admin, %bucket, published = !request.unpublish, "admin changed a website");
         let config = service.config.clone();
         let described = service.query(move |tables| describe(tables, &config, id).map_err(fault));
-        Ok(Response::new(described.await?))
+        let (website, warnings) = described.await?;
+        node_cluster::warnings::add(warnings);
+        Ok(Response::new(website))
     }
 
     async fn assign_website_host(
@@ -106,8 +111,13 @@ fn assignment(
     Err(Error::Refused(problem))
 }
 
-/// A bucket's website and its addresses.
-pub fn describe(tables: &View, config: &LoadedConfig, id: BucketId) -> Result<BucketWebsite, Fault> {
+/// A bucket's website with its addresses, and warnings about what visitors will not get.
+pub fn describe(
+    tables: &View,
+    config: &LoadedConfig,
+    id: BucketId,
+) -> Result<(BucketWebsite, Vec<String>), Fault> {
+    let mut warnings = Vec::new();
     let mut website = BucketWebsite::default();
     if let Some(record) = queries::bucket(tables, id)? {
         let mut hosts = queries::website_hosts(tables)?;
@@ -116,15 +126,27 @@ pub fn describe(tables: &View, config: &LoadedConfig, id: BucketId) -> Result<Bu
         website.bucket = record.name.to_string();
         website.is_configured = queries::document(tables, id, DocumentKind::Website)?.is_some();
         website.has_public_grant = access_documents(tables, id, &record)?.is_public();
-        website.url = url(config, &website.bucket);
+        if let Some((host, url)) = address(config, &website.bucket) {
+            if queries::website_host(tables, host.to_ascii_lowercase())?.is_none_or(|holder| holder == id) {
+                website.url = Some(url);
+            } else if website.is_configured {
+                warnings.push(format!("{host} serves another bucket; an admin can free it, or assign another host, with `holdfast admin buckets website host`"));
+            }
+        }
+        if website.is_configured && default_key_name(tables, id)?.is_some() {
+            warnings.push(DEFAULT_KEY.to_owned());
+        }
     }
-    Ok(website)
+    Ok((website, warnings))
 }
 
-fn url(config: &LoadedConfig, bucket: &str) -> Option<String> {
+/// The bucket's host name under the website domain, and its URL.
+fn address(config: &LoadedConfig, bucket: &str) -> Option<(String, String)> {
     let config = config.lock();
     let scheme = config.node.server.tls.as_ref().map_or("http", |_| "https");
     let domain = config.node.settings().website_domain.as_ref()?;
     let port = config.node.settings().website_addr.as_ref()?.port;
-    Some(format!("{scheme}://{bucket}.{domain}:{port}/"))
+    let host = format!("{bucket}.{domain}");
+    let url = format!("{scheme}://{host}:{port}/");
+    Some((host, url))
 }

@@ -79,7 +79,9 @@ fn show(website: &BucketWebsite) -> String {
     let bucket = website.bucket.escape_debug();
     let mut lines = vec![match (website.is_configured, &website.url) {
         (true, Some(url)) => format!("{bucket}: {url}"),
-        (true, None) => format!("{bucket}: published; set website.listen_addr and website.domain for a URL"),
+        (true, None) => format!(
+            "{bucket}: published; a URL needs website.listen_addr, website.domain and a free host name"
+        ),
         _ if website.has_public_grant => format!("{bucket}: no website, but its policy or ACL is public"),
         _ => format!("{bucket}: no website"),
     }];

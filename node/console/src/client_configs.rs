@@ -3,9 +3,13 @@
 use maud::{Markup, html};
 
 use crate::context::ConsoleContext;
-use crate::html::code_block;
+use crate::html::{code_block, prose};
 use crate::login::no_host;
 use crate::problem::Problem;
+
+const PRIVATE_CA: &str = "If a client does not trust the certificate, ask your operator for its CA: `ca.crt`, in a \
+    cluster from `holdfast init --tls`. Name the file in `AWS_CA_BUNDLE`, in the profile's `ca_bundle` or in rclone's \
+    `--ca-cert`, or copy it to `~/.mc/certs/CAs`.";
 
 /// Where S3 clients connect.
 pub(crate) struct Endpoint {
@@ -46,6 +50,7 @@ impl Endpoint {
                 details { summary { "AWS profile" } (code_block("~/.aws/config", &self.profile(key))) }
                 details { summary { "rclone" } (code_block("rclone.conf", &self.rclone(key))) }
                 details { summary { "MinIO client" } (code_block("Alias for mc", &self.mc(key))) }
+                @if self.url.starts_with("https:") { p.hint { (prose(PRIVATE_CA)) } }
             }
         }
     }
@@ -135,6 +140,7 @@ mod tests {
         };
         assert!(endpoint.rclone(&key).ends_with("\nsecret_access_key = secret\n"));
         assert!(endpoint.shell(&key).ends_with("\nunset AWS_SESSION_TOKEN\n"));
+        assert!(endpoint.configs(&key).0.contains("AWS_CA_BUNDLE"));
         key.token = Some("token");
         assert!(
             endpoint

@@ -38,6 +38,7 @@ mod params;
 mod problem;
 mod rate_limits;
 mod reply;
+mod revisions;
 mod router;
 mod sign_on;
 mod store;

@@ -79,10 +79,10 @@ impl Params {
         parsed.map_err(|error| Problem::invalid(format!("Invalid {name}: {}", error.to_string())))
     }
 
-    /// The field `seen` works like `If-Match`. A malformed one matches nothing.
+    /// The field `seen` works like `If-Match`: `*` matches anything, and a malformed one nothing.
     pub(crate) fn seen(&self) -> Seen {
         let parse = |text| raft_types::Digest(hex::FromHex::from_hex(text).unwrap_or_default());
-        Seen(self.optional("seen").map(parse))
+        Seen(self.optional("seen").filter(|text| text != "*").map(parse))
     }
 
     pub(crate) fn bucket(&self) -> Result<BucketName, Problem> {

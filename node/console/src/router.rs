@@ -124,6 +124,7 @@ impl Console {
             "logout" if method == Method::POST => context.log_out().await,
             _ if method == Method::POST => {
                 context.params.extend(Params::of_form(request).await?);
+                crate::revisions::require(page, &context.params)?;
                 let (done, warnings) =
                     node_cluster::warnings::collect(Box::pin(actions::run(&context, page))).await;
                 Ok(done?.with_warnings(&warnings).into())

@@ -57,7 +57,7 @@ def test_simultaneous_saves_lose_nothing(ui, s3, bucket):
     forms = [{"bucket": bucket, "origins": f"https://{number}.example", "GET": "on"} for number in range(24)]
     statuses = ui.page.evaluate("""forms => Promise.all(forms.map(async form => {
         const headers = {"X-CSRF-Token": document.querySelector("meta[name=csrf-token]").content};
-        return (await fetch("cors-rule", {method: "POST", headers, body: new URLSearchParams(form)})).status;
+        return (await fetch("cors-rule?seen=*", {method: "POST", headers, body: new URLSearchParams(form)})).status;
     }))""", forms)
     assert set(statuses) <= {200, 409}
     saved = {form["origins"] for form, status in zip(forms, statuses, strict=True) if status == 200}

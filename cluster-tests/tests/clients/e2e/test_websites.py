@@ -1,6 +1,8 @@
 """A small static site in a browser."""
 
+import html
 import mimetypes
+import re
 import time
 
 import pytest
@@ -94,3 +96,22 @@ def test_host_of_another_bucket_is_refused(cluster, s3, bucket):
     refused = cluster.try_admin("buckets", "website", "host", "neighbor.localhost", bucket)
     s3.delete_bucket(Bucket="neighbor")
     assert "is the address of bucket neighbor" in refused.stderr
+
+
+def test_stale_publish_form_opens_nothing(ui, s3, bucket):
+    ui.open(f"properties?bucket={bucket}")
+    target = html.unescape(re.search(r'"(publish-website[^"]*)', ui.page.content())[1])
+    s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "home.html"}})
+    assert ui.post(target, public="on").status == 409
+    assert ui.post("publish-website", bucket=bucket, public="on", seen="").status == 400
+    assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
+
+
+def test_publish_warns_of_a_taken_host_and_a_default_key(cluster, s3, bucket):
+    cluster.admin("buckets", "website", "host", "late.localhost", bucket)
+    s3.create_bucket(Bucket="late")
+    rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}}
+    s3.put_bucket_encryption(Bucket="late", ServerSideEncryptionConfiguration={"Rules": [rule]})
+    done = cluster.try_admin("buckets", "website", "publish", "late")
+    assert "http://" not in done.stdout
+    assert "serves another bucket" in done.stderr and "default KMS key" in done.stderr

@@ -7,35 +7,55 @@ use api_s3::port::{BucketName, BucketSettings, Error};
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_admin::websites::describe;
-use node_storage::objects::may_have_lost_website;
+use node_storage::objects::{may_have_lost_website, website_revision};
 use raft_machine::queries;
 use raft_types::current::DocumentKind;
 
 use super::{BucketView, not_set};
 use crate::context::ConsoleContext;
 use crate::done::Done;
-use crate::html::{card_with, checkbox, destructive, dialog, input, name};
+use crate::html::{card_with, checkbox, destructive, dialog, input, name, notice, prose};
 use crate::problem::Problem;
 use crate::store::buckets::WebsiteForm;
 
 const UNPUBLISH: &str = "The website's configuration and its policy statement are deleted. Other public statements and ACLs stay.";
 
-/// The site, its configuration, and whether the bucket may have lost an earlier one.
-fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<(BucketWebsite, Website, bool), Problem> {
+struct Loaded {
+    site: BucketWebsite,
+    warnings: Vec<String>,
+    website: Website,
+    /// Whether the bucket may have lost an earlier website.
+    was_site: bool,
+    seen: String,
+}
+
+fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<Loaded, Problem> {
     let tables = view.context.tables();
     let bucket = raft_types::BucketName::new(view.bucket.as_str()).map_err(Problem::internal)?;
     let found = queries::bucket_by_name(&tables, &bucket).map_err(fault)?;
     let (id, _) = found.ok_or(Error::NoSuchBucket)?;
-    let site = describe(&tables, view.context.console.services.config()?, id).map_err(fault)?;
+    let (site, warnings) = describe(&tables, view.context.console.services.config()?, id).map_err(fault)?;
     let document = queries::document(&tables, id, DocumentKind::Website).map_err(fault)?;
-    let website = document.and_then(|document| Website::parse(&document.text).ok());
+    let text = document.map(|document| document.text).unwrap_or_default();
     let was_site =
         !site.is_configured && may_have_lost_website(&tables, id, &settings.documents).map_err(fault)?;
-    Ok((site, website.unwrap_or_default(), was_site))
+    Ok(Loaded {
+        site,
+        warnings,
+        website: Website::parse(&text).unwrap_or_default(),
+        was_site,
+        seen: website_revision(&text, &settings.documents).to_string(),
+    })
 }
 
 pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
-    let (site, website, was_site) = match load(view, settings) {
+    let Loaded {
+        site,
+        warnings,
+        website,
+        was_site,
+        seen,
+    } = match load(view, settings) {
         Ok(loaded) => loaded,
         Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
     };
@@ -48,7 +68,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     };
     let controls = html! {
         @if view.can(Permission::PutBucketWebsite) && view.can(Permission::PutBucketPolicy) {
-            (dialog("Publish", &view.url("publish-website", &[]), fields))
+            (dialog("Publish", &view.url("publish-website", &[("seen", &seen)]), fields))
         }
         @if site.is_configured && view.can(Permission::DeleteBucketWebsite) {
             (destructive("Unpublish", &view.url("unpublish-website", &[]), UNPUBLISH))
@@ -57,7 +77,8 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     let content = html! {
         @if !site.is_configured { (not_set("The bucket is not served as a website.")) }
         @else if let Some(url) = &site.url { p { a href=(url) { (name(url)) } } }
-        @else if site.hosts.is_empty() { p.hint { "It has no address until an operator sets up the website listener." } }
+        @else if site.hosts.is_empty() && warnings.is_empty() { p.hint { "It has no address until an operator sets up the website listener." } }
+        @for warning in &warnings { (notice("warn", "Pages may not be served", prose(warning))) }
         @for host in &site.hosts { p { "Host name: " (name(host)) } }
     };
     card_with("Website", controls, content)
@@ -68,6 +89,7 @@ pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -
         index: context.params.get("index"),
         error: context.params.get("error"),
         make_public: context.params.has("public"),
+        seen: context.params.seen().0,
     };
     context.store.publish(bucket, Some(form)).await?;
     Ok(Done::message("Website published."))

@@ -145,7 +145,7 @@ fn lock_card(browser: &Browser<'_>, key: &str, version: &str, attributes: &Objec
         @if may(Permission::PutObjectRetention) {
             (dialog("Edit retention", &target("retention"), html! {
                 (hidden("version", version))
-                @if may(Permission::GetObjectRetention) { (hidden("seen", &seen)) }
+                @if may(Permission::GetObjectRetention) { (hidden("seen", &seen)) } @else { (hidden("seen", "*")) }
                 (retention_fields(retention, may(Permission::BypassGovernanceRetention)))
             }))
         }

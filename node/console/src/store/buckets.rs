@@ -15,6 +15,7 @@ pub(crate) struct WebsiteForm<'a> {
     pub(crate) index: &'a str,
     pub(crate) error: &'a str,
     pub(crate) make_public: bool,
+    pub(crate) seen: Option<raft_types::Digest>,
 }
 
 impl Store {
@@ -45,7 +46,10 @@ impl Store {
             Some(form) => {
                 let error = Some(form.error);
                 let make_public = Some(form.make_public);
-                Box::pin(gateway.publish(view, &self.caller, bucket, form.index, error, make_public))
+                let mut context = self.caller.context().clone();
+                context.seen = form.seen;
+                let caller = self.caller.clone().with_context(context);
+                Box::pin(gateway.publish(view, &caller, bucket, form.index, error, make_public))
                     .await
                     .map(drop)
             }

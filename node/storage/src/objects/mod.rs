@@ -94,7 +94,7 @@ pub use granted::{Access, Granted, ReadGranted};
 pub use kms::{default_key_name, key_state};
 pub use memory::BodyBudget;
 pub use owners::Owners;
-pub use publish::{UNRECORDED_WEBSITE_ADVICE, may_have_lost_website};
+pub use publish::{UNRECORDED_WEBSITE_ADVICE, may_have_lost_website, website_revision};
 pub(crate) use rewrite::{RewriteError, StoredBody};
 pub use rights::BucketRights;
 pub use sessions::{SessionIssuer, SessionRequest, WebIdentity, policy_for};

@@ -6,7 +6,7 @@ use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resou
 use api_s3::s3::ErrorCode;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{BucketDocument, DocumentKind};
-use raft_types::{BucketId, current};
+use raft_types::{BucketId, Digest, current};
 use serde_json::{Value, json};
 
 use super::configuration::blocked;
@@ -65,6 +65,12 @@ fn having_seen(caller: &Caller, text: &str) -> Caller {
     caller.clone().with_context(context)
 }
 
+/// The revision of what publishing replaces: the website's configuration and the bucket's policy.
+pub fn website_revision(website: &str, documents: &BucketDocuments) -> Digest {
+    let policy = documents.text(DocumentKind::Policy).unwrap_or_default();
+    queries::revision_of([website, policy].concat())
+}
+
 /// Whether a deletion or recovery may have dropped the bucket's website, so that publishing must keep its access.
 ///
 /// Below feature level 8 nothing records that, and the only sign is a policy that allows anonymous reads.
@@ -120,6 +126,10 @@ impl Gateway {
             ))
         });
         let (guarded, (old, declaration, was_site)) = stored.await?;
+        let revision = website_revision(&old, &guarded.documents);
+        if caller.context().seen.is_some_and(|seen| seen != revision) {
+            return Err(Error::OperationAborted);
+        }
         let website = Website::parse(&old).unwrap_or_default();
         let index = match index {
             "" => website.index().unwrap_or("index.html"),

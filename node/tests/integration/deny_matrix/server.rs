@@ -294,6 +294,9 @@ impl Server {
         body: impl Into<Bytes>,
     ) -> Result<Response<String>, String> {
         let mut body: Bytes = body.into();
+        // The forms are posted without opening their pages.
+        let is_form = request.starts_with("POST /ui/") && !request.starts_with("POST /ui/data");
+        let request = request.replacen('?', if is_form { "?seen=*&" } else { "?" }, 1);
         let (method, target) = request.split_once(' ').unwrap();
         let mut target = target.to_owned();
         let host = self.address.to_string();

@@ -1,0 +1,48 @@
+//! Refuses a form that replaces a value without naming the revision that its page showed.
+
+use crate::params::Params;
+use crate::problem::Problem;
+
+/// The actions that need no revision, separated by spaces. Any other needs one, so a new form cannot forget it.
+const EXEMPT: &[&str] = &[
+    // They store nothing.
+    "exists plan-restore preview-lifecycle probe share-link temporary-credentials",
+    // They add or remove one item, and keep the others.
+    "add-backend invite-node revoke-invitation create-bucket delete-bucket create-snapshot unpublish-website",
+    "create-group create-user delete-user create-key delete-key create-own-key delete-own-key",
+    "create-named-key grant-named-key destroy-named-key cancel-key-destruction",
+    // They set one switch to the state that the user chose.
+    "cordon drain pause-job resume-job log-level versioning legal-hold bucket-private",
+    "enable-user enable-key enable-named-key disable-named-key",
+    // They start work, or act on objects.
+    "run-job rotate-key rotate-bucket-key rotate-named-key restore-step empty-bucket",
+    "copy copy-selected move move-selected delete delete-folder delete-selected undelete restore",
+];
+
+pub(crate) fn require(action: &str, form: &Params) -> Result<(), Problem> {
+    let mut exempt = EXEMPT.iter().flat_map(|names| names.split(' '));
+    if form.get("seen").is_empty() && !exempt.any(|name| name == action) {
+        return Err(Problem::invalid(
+            "The form names no revision, so nothing was saved. Reload the page and try again.",
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_needs_a_revision_unless_exempt() {
+        for (action, fields, is_accepted) in [
+            ("publish-website", "", false),
+            ("a-new-form", "seen=", false),
+            ("publish-website", "seen=00", true),
+            ("create-user", "", true),
+        ] {
+            let form = Params::parse(fields.as_bytes()).unwrap_or_default();
+            assert_eq!(require(action, &form).is_ok(), is_accepted, "{action}?{fields}");
+        }
+    }
+}
