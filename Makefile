@@ -43,8 +43,9 @@ test-deps: build-deps ## Install the packages that `make test` needs
 slow-deps: test-deps ## Install the Debian servers and clients of the slower tests
 	@deploy/install-build-deps slow
 
-client-deps: test-deps ## Install the data clients and the OIDC provider of the slower tests
+client-deps: test-deps ## Install the data clients, Ansible and the OIDC provider of the slower tests
 	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
+	@PIP_COMPILE=0 deploy/install-venv "$(HOLDFAST_VENV)-ansible" deploy/ansible-clients.txt
 	@deploy/install-build-deps oidc
 
 broker-deps: ## Install NATS and Kafka

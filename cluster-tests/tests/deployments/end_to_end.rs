@@ -26,6 +26,14 @@ fn temporary_credentials() {
 }
 
 #[test]
+fn access_as_code() {
+    pytest("access_as_code", "test_iam.py");
+}
+
+#[test]
 fn console_forms_and_sign_on() {
-    pytest("console_forms_and_sign_on", &format!("not ({STS_FILES})"));
+    pytest(
+        "console_forms_and_sign_on",
+        &format!("not ({STS_FILES} or test_iam.py)"),
+    );
 }

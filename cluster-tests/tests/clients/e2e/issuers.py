@@ -78,7 +78,8 @@ class Vault:
     def running(self, folder):
         command = [program("vault"), "server", "-dev", "-dev-no-store-token", f"-dev-listen-address={self.address}",
                    f"-dev-root-token-id={self.root_token}"]
-        with serving(command, folder / "vault.log", "Root Token", env={"HOME": str(folder)}):
+        environment = {"HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
+        with serving(command, folder / "vault.log", "Root Token", env=environment):
             self.call("sys/policy/job", {"policy": 'path "identity/oidc/token/*" { capabilities = ["read"] }'})
             self.call("auth/token/roles/job", {"allowed_entity_aliases": ["job"]})
             login = self.call("auth/token/create/job", {"entity_alias": "job", "policies": ["job"]})["auth"]

@@ -154,3 +154,9 @@ def test_logs_name_the_session_but_no_secret(cluster, bucket):
     assert "logged-job" in logs
     assert session.token not in logs
     assert session.secret not in logs
+
+
+def test_iam_is_off_by_default(cluster):
+    iam = cluster.client("iam", cluster.user("automation", "--role=admin"), 0, None)
+    with pytest.raises(iam.exceptions.ClientError, match="server.iam_api"):
+        iam.list_users()

@@ -87,7 +87,7 @@ impl Call<'_> {
 
     async fn entity(&self, kind: EntityKind, name: &str) -> Result<Entity, Status> {
         let request = self
-            .request(AdminCall::GetEntity, entity_name(kind, name))
+            .request(AdminCall::GetEntity, EntityName::new(kind.name(), name))
             .await?;
         Ok(self.node.get_entity(request).await?.into_inner())
     }
@@ -133,13 +133,6 @@ impl Call<'_> {
         let marker = rest.next().map(|_| start + page.len());
         Ok(json!({field: page, "IsTruncated": marker.is_some(), "Marker": marker}))
     }
-}
-
-pub(super) fn entity_name(kind: EntityKind, name: &str) -> EntityName {
-    let mut message = EntityName::default();
-    message.kind = kind.name().to_owned();
-    message.name = name.to_owned();
-    message
 }
 
 pub(super) fn no_login_profile() -> Status {

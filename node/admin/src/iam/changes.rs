@@ -2,12 +2,12 @@
 
 use api_admin::proto::teams_server::Teams;
 use api_admin::proto::users_server::Users;
-use api_admin::proto::{DeleteUserRequest, Entity, EntityChange, EntityText, UserChange};
+use api_admin::proto::{DeleteUserRequest, Entity, EntityChange, EntityName, EntityText, UserChange};
 use raft_types::teams::EntityKind;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use super::call::{Call, entity_name, no_login_profile};
+use super::call::{Call, no_login_profile};
 use super::shapes::{self, noun};
 use crate::roles::AdminCall;
 
@@ -18,7 +18,10 @@ pub(super) async fn run(call: &Call<'_>) -> Result<Value, Status> {
         "DeleteUser" => return delete_user(call).await,
         "DeleteGroup" | "DeletePolicy" => {
             let name = call.subject().await?.name;
-            let request = call.request(AdminCall::DeleteEntity, entity_name(call.kind(), &name));
+            let request = call.request(
+                AdminCall::DeleteEntity,
+                EntityName::new(call.kind().name(), &name),
+            );
             call.node.delete_entity(request.await?).await?;
             return Ok(Value::Null);
         }
