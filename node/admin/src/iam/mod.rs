@@ -56,7 +56,7 @@ async fn admit(node: &Administrator, caller: &Caller) -> Result<AdminCaller, Sta
     let policy = service.gateway.parts.access.policy();
     if caller.session().is_some() || policy.role(caller.access_key()) != Some(AdminRole::Admin) {
         return Err(Status::permission_denied(
-            "the IAM API needs a permanent, unrestricted key of a user with the role admin; create one with `holdfast admin access users create NAME --role admin --key`",
+            "the IAM API needs a permanent, unrestricted key of a user with the role admin; create one with `holdfast admin access users create NAME --role admin --with-key`",
         ));
     }
     let level = service.query(|tables| require(tables, Feature::Teams));
