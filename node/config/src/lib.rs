@@ -41,6 +41,8 @@ mod values;
 pub use compat::BucketPolicy;
 pub use load::document::data_dir;
 pub use load::revision::{SettingsFile, merge};
+#[doc(hidden)]
+pub use load::three_way::merge_changes;
 pub use load::{Loaded, Loader};
 pub use node_backend::breaker::BreakerSettings;
 pub use node_common::{

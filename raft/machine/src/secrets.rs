@@ -8,16 +8,18 @@ use raft_types::secrets::{
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
-use crate::rows;
+use crate::{queries, rows};
 
 /// The running or last replacement of this incarnation.
 pub fn replacement(tables: &impl ReadTables) -> Result<Option<Replacement>, Fault> {
     rows::get(tables, &ReplacementKey {})
 }
 
-/// The last configuration file that this incarnation accepted.
+/// The last configuration file that this incarnation accepted, while a node has it. Otherwise no node could edit it.
 pub fn settings_file(tables: &impl ReadTables) -> Result<Option<SettingsFile>, Fault> {
-    rows::get(tables, &SettingsFileKey {})
+    let nodes = queries::nodes(tables)?;
+    let file = rows::get(tables, &SettingsFileKey {})?;
+    Ok(file.filter(|file| nodes.iter().any(|(_, node)| node.seen == Some(file.fingerprint))))
 }
 
 /// Whether a credential is revoked or exposed.

@@ -343,7 +343,8 @@ impl Facts<'_> {
         }
         if !report.drift.is_empty() {
             found.push(format!(
-                "its configuration file differs from the cluster settings: {}",
+                "its configuration file differs from the cluster settings: {}; `holdfast admin cluster settings \
+                 apply FILE` applies the file",
                 listed(report.drift.iter().map(|difference| difference.key.as_str()))
             ));
         }

@@ -22,7 +22,7 @@ use crate::settings::buckets::{self, BucketsError};
 use crate::settings::validator::unshared;
 use crate::settings::{standalone, storage_policy};
 
-/// Poll interval for settings changes. Each poll costs one lookup.
+/// Poll interval for settings changes.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why settings were not fully applied. If they are readable, their permissions are already in effect.
@@ -119,16 +119,21 @@ impl Adopted {
         self.adopt(&texts).await?;
         let is_partial = file.file.is_managed() || file.file.is_standalone;
         let is_in_step = is_partial && self.settings_status.load().drift.is_empty();
-        Ok(if is_in_step { Agreed::Own } else { agreed })
+        let is_accepted = self.agreement.is_accepted(file).map_err(SettingsError::from)?;
+        Ok(if is_in_step || is_accepted {
+            Agreed::Own
+        } else {
+            agreed
+        })
     }
 
     /// Applies the cluster settings if they differ from those in use.
     pub async fn follow(&self) -> Result<(), AdoptError> {
-        if self.agreement.revision().map_err(SettingsError::from)? == self.settings_status.load().revision {
-            return Ok(());
-        }
         let texts = self.texts.lock().await;
-        self.adopt(&texts).await
+        if self.agreement.revision().map_err(SettingsError::from)? != self.settings_status.load().revision {
+            self.adopt(&texts).await?;
+        }
+        Ok(Box::pin(self.agreement.seed(&texts.file)).await?)
     }
 
     async fn adopt(&self, texts: &Texts) -> Result<(), AdoptError> {

@@ -2,8 +2,8 @@
 //!
 //! The founding node's file provides the initial settings. On a later start or reload, a node proposes the
 //! cluster-wide part of its file if that has changed since it last reported it. The proposal is accepted only
-//! if the settings still match the previous version of that file, so a stale file never wins. A node whose
-//! file differs uses the cluster settings and reports the drift.
+//! if the previous version of that file was the last accepted one (below level 8: if it equals the settings), so a
+//! stale file never wins. A node whose file differs uses the cluster settings and reports the drift.
 
 use std::sync::Arc;
 
@@ -54,6 +54,11 @@ pub enum SettingsError {
     /// This release cannot parse the settings.
     #[error("this release cannot use the cluster settings")]
     Problems(#[from] Problems),
+    /// The changes of a file and those of an admin are invalid together.
+    #[error(
+        "this file's changes conflict with an admin's; undo them, and use `holdfast admin cluster settings apply`"
+    )]
+    Conflict(#[source] Problems),
     /// The settings omit a backend that holds data.
     #[error(transparent)]
     Backends(#[from] UnnamedBackends),
@@ -108,7 +113,10 @@ impl Agreement {
             return Box::pin(self.reach_managed(own)).await;
         }
         let fingerprint = self.fingerprint(own);
-        if !self.was_shown(fingerprint)? {
+        let is_new = !self.was_shown(fingerprint)?;
+        if is_new && self.tracks(own)? && self.present().is_ok() {
+            Box::pin(self.report_file(own)).await?;
+        } else if is_new {
             self.check_secret()?;
             // Validate before proposing, so that settings rejected here never take effect on other nodes.
             if self.would_be_taken()? {
@@ -120,6 +128,7 @@ impl Agreement {
         let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
         if present.fingerprint == fingerprint {
             self.check_backends(own)?;
+            Box::pin(self.seed(own)).await?;
             return Ok(Agreed::Own);
         }
         if own.file.is_standalone {
@@ -265,19 +274,26 @@ impl Agreement {
         present: &SettingsRecord,
         new: &ClusterSettings,
     ) -> Result<(), SettingsError> {
-        let fingerprint = self.fingerprint(new);
-        let replace = ProposeSettings {
-            node: self.node,
-            content: self.seal(new, fingerprint)?,
-            fingerprint,
-            proposal: SettingsProposal::Replace(present.fingerprint),
-        };
-        let command = self.command_for(replace, new)?;
+        let command = self.command_for(self.replacement(present, new)?, new)?;
         match self.metadata.execute(command).await? {
             Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
             Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),
             outcome => Err(SettingsError::Refused(outcome)),
         }
+    }
+
+    pub(super) fn replacement(
+        &self,
+        present: &SettingsRecord,
+        new: &ClusterSettings,
+    ) -> Result<ProposeSettings, SettingsError> {
+        let fingerprint = self.fingerprint(new);
+        Ok(ProposeSettings {
+            node: self.node,
+            content: self.seal(new, fingerprint)?,
+            fingerprint,
+            proposal: SettingsProposal::Replace(present.fingerprint),
+        })
     }
 
     /// Edits the document of the current settings, retrying if they change meanwhile.

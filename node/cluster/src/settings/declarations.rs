@@ -39,15 +39,22 @@ impl Agreement {
         proposal: ProposeSettings,
         settings: &ClusterSettings,
     ) -> Result<Command, Fault> {
-        let buckets = settings.declared_buckets.clone();
-        let roles = role_stamps::digests(&settings.oidc, &self.secret);
-        let is_plain = buckets.is_empty() && roles.is_empty();
+        let command = self.with_declarations(proposal, settings);
+        let is_plain = command.buckets.is_empty() && command.roles.is_empty();
         if is_plain || !queries::has_feature(&self.metadata.local(), Feature::Declarations)? {
-            return Ok(Command::ProposeSettings(proposal));
+            return Ok(Command::ProposeSettings(command.settings));
         }
-        let mut command = ProposeDeclarations::new(proposal, buckets);
-        command.roles = roles;
         Ok(Command::ProposeDeclarations(Box::new(command)))
+    }
+
+    pub(super) fn with_declarations(
+        &self,
+        proposal: ProposeSettings,
+        settings: &ClusterSettings,
+    ) -> ProposeDeclarations {
+        let mut command = ProposeDeclarations::new(proposal, settings.declared_buckets.clone());
+        command.roles = role_stamps::digests(&settings.oidc, &self.secret);
+        command
     }
 }
 

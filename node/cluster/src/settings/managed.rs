@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node_config::{ClusterSettings, Config, SavedCluster, merge};
+use node_config::{ClusterSettings, Config, SavedCluster, merge, merge_changes};
 use node_server::lifecycle::{AssembleError, chain};
 use node_server::pki::{Existing, write_file};
 use node_storage::jobs::{LocalNodeStatus, next_tick};
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::keys::Table;
 
+use super::accepted_file::apply_changes;
 use super::agreement::{Agreed, Agreement, SettingsError};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -23,8 +24,7 @@ impl Agreement {
     /// Returns the cluster settings. The saved copy is proposed only to a cluster that has none, so a node that was
     /// down never brings old settings back.
     ///
-    /// Cluster keys in the node's file follow the rule for whole files: an edit is applied if the file agreed with the
-    /// cluster before.
+    /// Cluster keys in the node's file can be edited if the cluster still has the values that the edit replaces.
     pub(super) async fn reach_managed(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
         self.check_secret()?;
         if self.revision()? == 0 && !own.backends.is_empty() {
@@ -52,6 +52,17 @@ impl Agreement {
         }
         if own.file.saved.file_keys.as_ref().is_some_and(agrees) && !agrees(&own.file.cluster_keys) {
             self.edit(|json| merge(json, &own.file.cluster_keys)).await?;
+        } else if let Some(old) = &own.file.saved.file_keys {
+            // Deleting a key changes nothing.
+            let mut new = old.clone();
+            merge(&mut new, &own.file.cluster_keys);
+            let has_no_effect = |from: &serde_json::Value, to: &serde_json::Value| {
+                let merged = present.edited(|json| drop(merge_changes(json, from, to)));
+                merged.is_ok_and(|merged| merged.document() == present.document())
+            };
+            if has_no_effect(&new, old) && !has_no_effect(old, &new) {
+                Box::pin(self.edit(|json| apply_changes(json, old, &new))).await?;
+            }
         }
         Ok(Agreed::Others(Box::new(self.present()?.1)))
     }

@@ -1,5 +1,6 @@
 //! The cluster settings: agreeing on them, validating them and applying them to a running node.
 
+mod accepted_file;
 pub mod adopted;
 pub mod agreement;
 pub mod buckets;
@@ -17,4 +18,4 @@ mod used_targets;
 pub mod validator;
 
 pub use storage_policy::storage_policy;
-pub(crate) mod warnings;
+pub mod warnings;

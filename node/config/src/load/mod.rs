@@ -3,6 +3,7 @@
 pub(crate) mod document;
 mod managed;
 pub(crate) mod revision;
+pub(crate) mod three_way;
 
 use std::path::Path;
 

@@ -15,7 +15,7 @@ use crate::schema::tree::{Origin, Section, Value};
 use crate::{ClusterSettings, Problem, Problems, REDACTED, Secret};
 
 /// The keys that identify an item of a list, in order of preference.
-const ITEM_NAMES: [&str; 3] = ["name", "access_key_id", "url"];
+pub(super) const ITEM_NAMES: [&str; 3] = ["name", "access_key_id", "url"];
 
 /// A file that an admin wants to apply.
 #[doc(hidden)]
@@ -111,7 +111,8 @@ impl ClusterSettings {
         })
     }
 
-    fn to_json(&self) -> Result<Json, Problems> {
+    /// The document as JSON. Secret.
+    pub fn to_json(&self) -> Result<Json, Problems> {
         yaml_serde::from_slice(self.document()).map_err(|_| Problems::unexplained())
     }
 }

@@ -119,7 +119,7 @@ async fn a_mere_restart_offers_nothing() {
     start(&world, node, &ann()).await;
     let before = kept(&world);
     // Whatever would be sent would fail.
-    world.wire.next("ProposeSettings", Fate::NotTaken);
+    world.wire.next("ChangeSecrets", Fate::NotTaken);
     assert_eq!(start(&world, node, &ann()).await, (true, "ann".to_owned()));
     assert_eq!(kept(&world), before);
     let failed = agreement(&world, node).reach(&bob()).await;
@@ -143,7 +143,7 @@ async fn an_offer_whose_answer_was_lost_is_found_at_the_next_start() {
     let world = World::new().await;
     let node = first(&world);
     start(&world, node, &ann()).await;
-    world.wire.next("ProposeSettings", Fate::AnswerLost);
+    world.wire.next("ChangeSecrets", Fate::AnswerLost);
     agreement(&world, node).reach(&bob()).await.unwrap_err();
     assert_eq!(start(&world, node, &bob()).await, (true, "bob".to_owned()));
     world.finish().await;
@@ -381,4 +381,35 @@ fn standalone_keeps_its_root_user() {
     assert!(check_root(&own, &environment("ann", "other-secret", "one")).is_err());
     assert!(check_root(&own, &ann()).is_err());
     assert!(check_root(&ann(), &bob()).is_ok());
+}
+
+#[tokio::test]
+async fn a_rotated_secret_takes_effect_after_an_admins_change() {
+    let world = World::new().await;
+    let one = agreement(&world, first(&world));
+    let two = agreement(&world, second(&world).await);
+    let version = |n: u8| {
+        file(&format!(
+            "{{access_key: ann, secret_key: secret-number-{n}, allowed_buckets: ['*']}}"
+        ))
+    };
+    one.reach(&version(1)).await.unwrap();
+    two.reach(&version(1)).await.unwrap();
+    Box::pin(one.edit(|json| json["buckets"] = serde_json::json!([{"name": "added"}])))
+        .await
+        .unwrap();
+    // The third file is stale.
+    for (node, own, expected) in [
+        (&one, 2, 2),
+        (&one, 3, 3),
+        (&two, 2, 3),
+        (&two, 3, 3),
+        (&two, 4, 4),
+    ] {
+        node.reach(&version(own)).await.unwrap();
+        let (_, present) = node.present().unwrap();
+        let secret = present.users[0].credential.secret_access_key.expose();
+        assert_eq!(secret, format!("secret-number-{expected}"));
+        assert_eq!(present.buckets.len(), 1);
+    }
 }

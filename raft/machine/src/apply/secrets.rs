@@ -113,7 +113,7 @@ fn report_file<T: ReadTables>(context: &mut Context<'_, '_, T>, command: ReportF
         if content.len() > limits::SETTINGS_SIZE {
             return Err(Stop::malformed("the settings are too long"));
         }
-        let accepted = context.get(&SettingsFileKey {})?;
+        let accepted = crate::secrets::settings_file(&*context.tx)?;
         if accepted.is_some_and(|file| node.seen != Some(file.fingerprint)) {
             return Err(Rejection::Changed.into());
         }
