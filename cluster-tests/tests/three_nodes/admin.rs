@@ -335,7 +335,13 @@ async fn settings_that_an_admin_applies_hold_on_every_node_at_once_and_files_tha
     }
     // Whoever has looked before decides on what he has not seen.
     let seen = before["revision"].to_string();
-    let late = ask_at(node, &["settings", "apply", file, "--seen", &seen]).expect(1);
+    ask_at(node, &["settings", "apply", file, "--seen", &seen]).expect(0);
+    let stale = node.folder().join("holdfast.yaml");
+    let late = ask_at(
+        node,
+        &["settings", "apply", stale.to_str().unwrap(), "--seen", &seen],
+    )
+    .expect(1);
     assert!(late.words.contains("are no longer at revision"), "{}", late.words);
 
     // The files of the nodes do not know the user.

@@ -45,7 +45,7 @@ impl AdminService {
         let old = self.agreement.open(&present).map_err(unreadable)?;
         let is_managed = self.config.lock().cluster.file.is_managed();
         let new = self.revised(&old, &request.yaml)?;
-        if present.revision != request.seen {
+        if present.revision != request.seen && new.document() != old.document() {
             return Err(Error::Changed(format!(
                 "the settings are no longer at revision {}: {taken_by} changed them, and the current revision is \
                  {}; start again from `holdfast admin cluster settings show`",

@@ -27,7 +27,7 @@ pub(crate) enum SettingsCommand {
     Edit,
     /// Replace the cluster settings with those in a configuration file. Node-local keys are not applied. If the
     /// settings are modified concurrently, or after the revision given with --seen, the command fails and changes
-    /// nothing.
+    /// nothing, unless the cluster already has these settings.
     Apply(ApplyArgs),
     /// Manage the targets that buckets may replicate to or send events to.
     #[command(subcommand)]
@@ -45,7 +45,7 @@ pub(crate) struct ApplyArgs {
     /// Show the changes without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before lowering redundancy. Without a terminal, or with --json, the command only warns.
+    /// Do not ask before weakening protection. Without a terminal, or with --json, the command only warns.
     #[arg(long)]
     yes: bool,
 }

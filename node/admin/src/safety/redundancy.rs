@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use api_admin::port::Error;
 use api_admin::proto::{MovePreview, RedundancyEffect};
-use node_cluster::settings::{history, redundancy};
+use node_cluster::settings::redundancy;
+use node_cluster::settings::warnings::lost_protection;
 use node_cluster::warnings;
 use node_config::ClusterSettings;
 use raft_machine::queries;
@@ -40,7 +41,7 @@ impl AdminService {
             .retain(|listed| Some(listed.name.as_str()) != without);
         let mut effect = RedundancyEffect::default();
         let mut warnings = redundancy::weakened(&before, &after);
-        warnings.extend(history::shortened(old, new));
+        warnings.extend(lost_protection(&self.metadata.local(), old, new).map_err(fault)?);
         effect.lowers = !warnings.is_empty();
         if effect.lowers || abandoned.is_some() || redundancy::moves_data(&before, &after) {
             let mut moves = self.simulate(new, abandoned.map(|(id, _)| id)).await?;

@@ -68,6 +68,8 @@ async fn settings_are_replaced_where_they_are_those_that_the_admin_has_seen() {
     assert_eq!(applied.waiting_for, ["node-1"]);
     assert!(admin_service.settings().await.unwrap().yaml.contains("bob"));
 
+    let repeated = apply(&admin_service, &bob(), shown.revision, ApplyMode::Replace).await;
+    assert_eq!(repeated.unwrap().revision, applied.revision);
     let late = apply(&admin_service, &ann(), shown.revision, ApplyMode::Replace).await;
     assert!(matches!(late, Err(Error::Changed(_))), "{late:?}");
     // The node's file is unchanged, so it does not override the settings at the next start.
@@ -150,4 +152,20 @@ async fn an_empty_backend_stays_in_the_settings_unless_it_never_became_active() 
     );
     drop(admin_service);
     world.shutdown().await;
+}
+
+#[tokio::test]
+async fn plaintext_and_orphaned_buckets_need_consent() {
+    let world = World::new().await;
+    let service = admin_service(&world);
+    let buckets = raft_machine::queries::buckets_after(&world.metadata.local(), None, 1).unwrap();
+    let mut owning = ann();
+    owning.users[0].name = buckets[0].1.owner.clone();
+    let encrypted =
+        ClusterSettings::read(&format!("backends: [{USED}]\nencryption: {{enabled: true}}\n")).unwrap();
+    for (old, expected) in [(owning, "lose their owner"), (encrypted, "turns encryption off")] {
+        let effect = service.redundancy_effect(&old, &bob(), None).await.unwrap();
+        assert!(effect.lowers);
+        assert!(effect.moves.unwrap().warnings.concat().contains(expected));
+    }
 }
