@@ -23,7 +23,7 @@ use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
-use crate::service::{fault, name_of, require};
+use crate::service::{AdminService, fault, name_of, require};
 
 const PAGE: usize = 1000;
 
@@ -37,38 +37,7 @@ impl Keys for Administrator {
             .as_deref()
             .map(bucket_name)
             .transpose()?;
-        let keys = Arc::clone(&service.keys);
-        let mut reports = service.latest_reports().await?;
-        reports.retain(|_, received| received.age < LIVE_WITHIN);
-        let backups = service.config.lock().node.backup.clone();
-        let expiry_ms = service.metadata.expiry_now().0;
-        let list = service.query(move |tables| {
-            let names = reports
-                .keys()
-                .map(|node| name_of(tables, *node))
-                .collect::<Result<Vec<_>, _>>()?;
-            let nodes: Vec<_> = reports
-                .into_values()
-                .map(|received| received.report.about)
-                .collect();
-            let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
-            let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
-            Ok(KeyList {
-                master_keys: master_keys(tables, &keys, &names, &nodes, &backups, expiry_ms)?,
-                rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
-                buckets: page
-                    .iter()
-                    .filter_map(|(id, record)| bucket_key(tables, *id, record).transpose())
-                    .collect::<Result<_, _>>()?,
-                next: page
-                    .last()
-                    .filter(|_| page.len() == PAGE)
-                    .map(|(_, record)| record.name.to_string()),
-                rewrapping: Progress::of(&job).is_active(&job),
-                rewrap_paused: job.paused,
-            })
-        });
-        Ok(Response::new(list.await?))
+        Ok(Response::new(service.key_list(after).await?))
     }
 
     async fn rotate_bucket_key(
@@ -158,6 +127,43 @@ impl Keys for Administrator {
             })
         });
         Ok(Response::new(conversion.await?))
+    }
+}
+
+impl AdminService {
+    pub(crate) async fn key_list(&self, after: Option<BucketName>) -> Result<KeyList, Error> {
+        let keys = Arc::clone(&self.keys);
+        let mut reports = self.latest_reports().await?;
+        reports.retain(|_, received| received.age < LIVE_WITHIN);
+        let backups = self.config.lock().node.backup.clone();
+        let expiry_ms = self.metadata.expiry_now().0;
+        let list = self.query(move |tables| {
+            let names = reports
+                .keys()
+                .map(|node| name_of(tables, *node))
+                .collect::<Result<Vec<_>, _>>()?;
+            let nodes: Vec<_> = reports
+                .into_values()
+                .map(|received| received.report.about)
+                .collect();
+            let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
+            let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
+            Ok(KeyList {
+                master_keys: master_keys(tables, &keys, &names, &nodes, &backups, expiry_ms)?,
+                rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
+                buckets: page
+                    .iter()
+                    .filter_map(|(id, record)| bucket_key(tables, *id, record).transpose())
+                    .collect::<Result<_, _>>()?,
+                next: page
+                    .last()
+                    .filter(|_| page.len() == PAGE)
+                    .map(|(_, record)| record.name.to_string()),
+                rewrapping: Progress::of(&job).is_active(&job),
+                rewrap_paused: job.paused,
+            })
+        });
+        list.await
     }
 }
 

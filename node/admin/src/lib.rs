@@ -52,6 +52,7 @@ pub mod http_api;
 mod iam;
 mod incidents;
 mod inspect;
+mod inventory;
 mod jobs;
 mod keys;
 mod legacy_objects;

@@ -12,6 +12,7 @@ use api_admin::proto::directory_server::DirectoryServer;
 use api_admin::proto::disks_server::DisksServer;
 use api_admin::proto::explain_server::ExplainServer;
 use api_admin::proto::history_server::HistoryServer;
+use api_admin::proto::inventory_server::InventoryServer;
 use api_admin::proto::keys_server::KeysServer;
 use api_admin::proto::logging_server::LoggingServer;
 use api_admin::proto::named_keys_server::NamedKeysServer;
@@ -55,6 +56,7 @@ pub(crate) fn services(administrator: &Administrator) -> Routes {
         .add_service(DisksServer::new(administrator.clone()))
         .add_service(ExplainServer::new(administrator.clone()))
         .add_service(HistoryServer::new(administrator.clone()))
+        .add_service(InventoryServer::new(administrator.clone()))
         .add_service(KeysServer::new(administrator.clone()))
         .add_service(LoggingServer::new(administrator.clone()))
         .add_service(NamedKeysServer::new(administrator.clone()))

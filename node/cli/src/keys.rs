@@ -11,13 +11,15 @@ use clap::Subcommand;
 use crate::follow::Follower;
 use crate::named_keys::NamedKeysCommand;
 use crate::table::{bytes, counted, moment, table, text};
-use crate::{AdminError, OutputFormat, consent};
+use crate::{AdminError, OutputFormat, consent, inventory};
 
 #[derive(Subcommand)]
 pub(crate) enum KeysCommand {
     /// Show each master key version, who holds it and whether it can be dropped, and each bucket's key. To rotate the
-    /// master key, change it in the configuration or in Vault.
+    /// master key, use `rotate-master`, or change it in the configuration or in Vault.
     List,
+    /// Show every key and certificate, what depends on it, and whether it is usable.
+    Inventory,
     /// Manage the named keys of SSE-KMS.
     #[command(subcommand)]
     Named(NamedKeysCommand),
@@ -56,7 +58,11 @@ pub(crate) enum KeysCommand {
 impl KeysCommand {
     pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let follows = match self {
-            Self::List => return form.write(&list(node).await?, show),
+            Self::List => {
+                inventory::note_transit_keys(node).await;
+                return form.write(&list(node).await?, show);
+            }
+            Self::Inventory => return form.write(&inventory::list(node).await?, inventory::show),
             Self::Named(command) => return Box::pin(command.at(node, form)).await,
             Self::Rewrap => true,
             Self::EncryptExisting { detach } => return convert(node, false, detach, form).await,
@@ -72,6 +78,9 @@ impl KeysCommand {
                 detach,
             } => {
                 if all {
+                    eprintln!(
+                        "holdfast: SSE-KMS keys stay as they are; see `holdfast admin keys named rotate`"
+                    );
                     buckets.extend(list(node).await?.buckets.into_iter().map(|key| key.bucket));
                 }
                 let mut follower = Follower::new();

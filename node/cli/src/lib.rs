@@ -24,6 +24,7 @@ mod held_jobs;
 mod history;
 mod import_users;
 mod incidents;
+mod inventory;
 mod jobs;
 mod keys;
 mod left_out;

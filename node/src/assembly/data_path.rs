@@ -48,6 +48,7 @@ impl Context<'_> {
         Box::pin(master_keys::wait_for_vault(&masters)).await?;
         let keys = BucketKeys::with_masters(masters, Arc::clone(&self.backends), disabled)?;
         let keys = Arc::new(keys);
+        Box::pin(keys.fetch_shares()).await?;
         if keys.locked() > 0 {
             tracing::error!(
                 keys = keys.locked(),

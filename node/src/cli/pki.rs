@@ -98,6 +98,7 @@ fn init(dir: &Path, cluster: &str, now: OffsetDateTime) -> Result<(), PkiError> 
 
 fn issue(arguments: IssueArgs, now: OffsetDateTime) -> Result<(), PkiError> {
     let folder = Folder::at(&arguments.dir);
+    let lacks_address = !arguments.admin && arguments.dns.is_empty() && arguments.ip.is_empty();
     let made = folder.issue(&arguments.order(), now)?;
     let certificate = made.certificate.display();
     let key = made.key.display();
@@ -105,6 +106,9 @@ fn issue(arguments: IssueArgs, now: OffsetDateTime) -> Result<(), PkiError> {
         "holdfast: created {certificate} and {key}, valid until {}",
         made.until
     );
+    if lacks_address {
+        eprintln!("holdfast: if the S3 listener serves this certificate too, issue it with --dns or --ip");
+    }
     Ok(())
 }
 

@@ -91,6 +91,16 @@ impl AdminCaller {
         self.name.clone()
     }
 
+    /// The name in its certificate, without the role.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn certificate_name(&self) -> Option<&str> {
+        match (&self.name, self.credential) {
+            (Admin::Certified(name), CredentialKind::Certificate) => name.split(' ').next(),
+            _ => None,
+        }
+    }
+
     /// The role, if it has one.
     #[must_use]
     pub fn role(&self) -> Option<AdminRole> {

@@ -33,6 +33,7 @@ impl AdminService {
         let mut kit = RecoveryKit::default();
         kit.content = bundle.to_kit().map_err(failed)?;
         kit.receipt = Some(receipt);
+        kit.notes = self.kit_notes()?;
         audit!(WARN, "admin.recovery_kit", %admin, "admin fetched the recovery kit");
         Ok(kit)
     }

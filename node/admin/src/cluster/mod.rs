@@ -6,25 +6,26 @@ mod gateways;
 mod invitations;
 pub(crate) mod kit;
 
-use api_admin::port::{AdminCaller, Error};
+use api_admin::port::{AdminCaller, CredentialKind, Error};
 use api_admin::proto::cluster_server::Cluster;
 use api_admin::proto::{
     AdminCertificate, GetHealthRequest, GetRecoveryKitRequest, Health, Invitation, InviteMachineRequest,
     RecoveryKit, RecoveryKitReceipt, RetireMachineRequest, Retirement, VersionLocks,
 };
 use api_admin::{authenticated_admin, authenticated_caller};
-use node_cluster::renewal::DAYS;
 use node_common::audit;
 use node_config::ClusterConfig;
 use node_server::lifecycle::{AssembleError, chain};
 use node_server::peers::Identity;
 use node_server::pki::Authority;
+use raft_machine::secrets::is_revoked;
+use raft_types::secrets::Credential;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
-use crate::service::AdminService;
+use crate::service::{AdminService, fault};
 
 const LONGEST_CERTIFICATE: usize = 16 << 10;
 
@@ -123,10 +124,19 @@ impl AdminService {
         }
         let old = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid())?;
         let name = Identity::of_admin(Some(std::slice::from_ref(&old))).map_err(|_| invalid())?;
-        let renewed = self
-            .authority()?
-            .renew_admin(name.clone(), &old, DAYS)
-            .map_err(failed)?;
+        if is_revoked(&self.metadata.local(), Credential::Admin(name.as_str())).map_err(fault)? {
+            return Err(failed(format!(
+                "the name {name} is revoked; issue a certificate with another name"
+            )));
+        }
+        let authority = self.authority()?;
+        // Otherwise a caller could choose any name and duration.
+        if admin.credential() != CredentialKind::LocalSocket && !authority.has_issued(&old) {
+            return Err(failed(
+                "the current CA has not issued this certificate; renew it on a node",
+            ));
+        }
+        let renewed = authority.reissue_admin(name.clone(), &old).map_err(failed)?;
         audit!(WARN, "admin.certificate.renew", %admin, holder = %name, "admin renewed an admin certificate");
         Ok(renewed)
     }

@@ -3,12 +3,14 @@
 use api_admin::proto::{NamedKey, NamedKeyReport, NamedKeyUsage};
 use node_storage::keys::named;
 use raft::View;
-use raft_machine::{Fault, history};
+use raft_machine::{Fault, history, queries};
 use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::{BucketId, MillisUtc};
 
 const NOT_ERASED: &str = "A destruction does not erase object names and metadata, exports, replicas at other sites, or \
     copies under another key.";
+const IN_VAULT: &str = "To delete an earlier master key from Vault, raise min_decryption_version of its Transit key, \
+    trim the older versions, and delete Vault's backups of them.";
 
 pub(super) fn summary(tables: &View, name: &KeyName, record: &NamedKeyRecord) -> Result<NamedKey, Fault> {
     let mut key = NamedKey::default();
@@ -61,6 +63,12 @@ pub(super) fn full(
             NamedKeyState::Destroyed => named::remaining_copies(tables, record)?,
             _ => vec![forecast(record), NOT_ERASED.to_owned()],
         };
+        if queries::master_keys(tables)?
+            .iter()
+            .any(|master| !master.sealed.is_empty())
+        {
+            report.recovery.push(IN_VAULT.to_owned());
+        }
     }
     Ok(report)
 }

@@ -6,8 +6,11 @@ mod table;
 mod tests;
 
 use api_admin::port::{AdminCaller, AdminRole, CredentialKind, Error};
+use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
+use futures_util::StreamExt;
+use http_body_util::{BodyStream, StreamBody};
 pub use permission::{Permission, Refusal};
 use raft_types::MillisUtc;
 pub use table::AdminCall;
@@ -63,8 +66,13 @@ pub(crate) fn guarded(node: Administrator, services: Routes) -> Routes {
             .unwrap_or_default()
             .to_owned();
         let caller = request.extensions().get::<AdminCaller>().cloned();
-        match admit(&node, caller, &call).await {
-            Ok(()) => node_cluster::warnings::attach_to(next.run(request)).await,
+        let admitted = admit(&node, caller, &call).await;
+        match admitted {
+            Ok((caller, call @ AdminCall::Backup)) => next
+                .run(request)
+                .await
+                .map(|body| until_revoked(node, caller, call, body)),
+            Ok(_) => node_cluster::warnings::attach_to(next.run(request)).await,
             Err(status) => status.into_http(),
         }
     };
@@ -74,11 +82,28 @@ pub(crate) fn guarded(node: Administrator, services: Routes) -> Routes {
         .into()
 }
 
-async fn admit(node: &Administrator, caller: Option<AdminCaller>, call: &str) -> Result<(), Status> {
+async fn admit(
+    node: &Administrator,
+    caller: Option<AdminCaller>,
+    call: &str,
+) -> Result<(AdminCaller, AdminCall), Status> {
     let caller =
         caller.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))?;
     // A newer client falls back to older calls on this code.
     let unknown = || Status::unimplemented("this node's release has no such admin call; upgrade the node");
     let call = AdminCall::named(call).ok_or_else(unknown)?;
-    authorize(node, &caller, call).await
+    authorize(node, &caller, call).await?;
+    Ok((caller, call))
+}
+
+/// Ends a streamed response once its caller is refused.
+fn until_revoked(node: Administrator, caller: AdminCaller, call: AdminCall, body: Body) -> Body {
+    if body.is_end_stream() {
+        return body;
+    }
+    let frames = BodyStream::new(body).take_while(move |_| {
+        let view = node.service().map(|service| service.metadata.local());
+        std::future::ready(view.is_ok_and(|view| call.permission().check_credential(&caller, &view).is_ok()))
+    });
+    Body::new(StreamBody::new(frames))
 }

@@ -1,9 +1,11 @@
 //! Decides whether a caller has a permission. Calls and the console's controls follow the same decision.
 
-use api_admin::port::{AdminCaller, AdminRole, Error};
+use api_admin::port::{AdminCaller, AdminRole, CredentialKind, Error};
 use node_common::audit;
 use node_storage::rows;
 use raft::View;
+use raft_machine::secrets;
+use raft_types::secrets::Credential;
 
 use crate::administrator::Administrator;
 use crate::service::fault;
@@ -93,17 +95,41 @@ impl Permission {
 
     /// Fails unless the caller has the permission in the state `tables`.
     pub fn require_in(self, caller: &AdminCaller, tables: &View) -> Result<(), Error> {
+        self.check_credential(caller, tables)?;
         self.enforce(caller, self.refusal(caller, tables))
     }
 
     /// Fails unless the caller has the permission now. Needs a leader only if that depends on history.
     pub(crate) async fn require(self, caller: &AdminCaller, node: &Administrator) -> Result<(), Error> {
+        if let Ok(service) = node.service() {
+            self.check_credential(caller, &service.metadata.local())?;
+        }
         let depends_on_history = self.decide(caller, || true) == Some(Refusal::KeyWhileProtected);
         let mut is_protected = false;
         if depends_on_history {
             is_protected = Box::pin(node.service()?.query(has_protected_history)).await?;
         }
         self.enforce(caller, self.decide(caller, || is_protected))
+    }
+
+    /// Refuses a revoked certificate, and every remote caller while a machine is being shut out.
+    pub(super) fn check_credential(self, admin: &AdminCaller, tables: &View) -> Result<(), Error> {
+        let why = if admin.credential() == CredentialKind::LocalSocket {
+            return Ok(());
+        } else if let Some(name) = admin.certificate_name()
+            && secrets::is_revoked(tables, Credential::Admin(name)).map_err(fault)?
+        {
+            "your certificate's name is revoked; ask for a certificate with another name"
+        } else if secrets::replacement(tables)
+            .map_err(fault)?
+            .is_some_and(|job| job.is_fenced())
+        {
+            "remote administration is suspended during `keys shut-out`; run the command on a node"
+        } else {
+            return Ok(());
+        };
+        audit!(WARN, "admin.denied", %admin, call = ?self.name, "admin call refused: {why}");
+        Err(Error::Refused(why.to_owned()))
     }
 
     fn enforce(self, admin: &AdminCaller, refusal: Option<Refusal>) -> Result<(), Error> {

@@ -173,6 +173,10 @@ calls! {
     ConfirmTime:           Admin,    Never,           Served;
     PreviewRedundancy:     Operator, Always,          Served;
 
+    // secrets.proto
+    ListSecrets:           Operator, Always,          Served;
+    RevokeAdmin:           Admin,    UnlessProtected, Served;
+
     // sign_on.proto
     GetSignOn:             Viewer,   Always,          Served;
     AddIssuer:             Admin,    UnlessProtected, Served;

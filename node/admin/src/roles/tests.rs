@@ -47,6 +47,11 @@ fn every_call_has_exactly_one_row() {
         let call = AdminCall::named(name).unwrap_or_else(|| panic!("add {name} to roles/table.rs"));
         if method.is_server_streaming() || method.is_client_streaming() {
             assert_eq!(call.http(), Http::Withheld, "{name} streams");
+            assert_eq!(
+                call,
+                AdminCall::Backup,
+                "`guarded` must end {name} on a revocation"
+            );
         }
     }
     for call in AdminCall::ALL {

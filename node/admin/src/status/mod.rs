@@ -92,6 +92,14 @@ impl AdminService {
         let replication = crate::replication::problems(&self.gateway, &view)?;
         status.problems.extend(replication);
         status.problems.extend(legacy_objects);
+        // The nodes report the inventory's other problems themselves.
+        let exposed = self
+            .exposed_secrets()?
+            .into_iter()
+            .filter_map(|entry| entry.problem);
+        status
+            .problems
+            .extend(exposed.map(|what| Problem { node: None, what }));
         let findings = Findings::of(
             self,
             &view,

@@ -8,6 +8,7 @@ mod draining;
 mod explain;
 mod history;
 mod incidents;
+mod inventory;
 mod jobs;
 mod providers;
 mod questions;

@@ -101,6 +101,9 @@ impl ClusterCommand {
                     .ok_or(AdminError::Usage("name the certificate file to renew"))?;
                 machines::renew_certificate(&open().await?, file).await?;
             }
+            Self::RevokeCertificate { name, yes } => {
+                crate::inventory::revoke(&open().await?, name, yes, form).await?;
+            }
             Self::SaveContext => {
                 open().await?.status().await?;
                 options.save()?;

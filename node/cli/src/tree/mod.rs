@@ -94,10 +94,18 @@ pub(crate) enum ClusterCommand {
         #[arg(value_parser = ["trace", "debug", "info", "warn", "error"])]
         level: Option<String>,
     },
-    /// Renew an admin certificate for a year, in place. An expired one can be renewed on a node.
+    /// Renew an admin certificate for its original duration, in place. An expired one can be renewed on a node.
     RenewCertificate {
         /// The certificate. Defaults to the one that this command connects with.
         file: Option<PathBuf>,
+    },
+    /// Refuse every admin certificate with this name, on all nodes and open connections. This cannot be undone.
+    RevokeCertificate {
+        /// The name given to `holdfast pki issue --admin`.
+        name: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Save --addr, --ca, --cert and --key as the default for later commands, in $HOLDFAST_CONTEXT or
     /// ~/.config/holdfast/context.json.

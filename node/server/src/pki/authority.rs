@@ -14,7 +14,7 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::{FromDer, GeneralName};
+use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo};
 use zeroize::Zeroizing;
 
 use super::{PkiError, Validity};
@@ -183,6 +183,30 @@ impl Authority {
         self.certify(&Subject::Admin(name), parsed.public_key().raw, validity)
     }
 
+    /// Renews an admin's certificate (DER) for its own duration. It starts now, or each renewal would lengthen it.
+    #[doc(hidden)]
+    pub fn reissue_admin(&self, name: AdminName, certificate: &[u8]) -> Result<String, PkiError> {
+        let parsed = parse(certificate)?;
+        let Validity { from, until } = validity_of(&parsed)?;
+        let days = u32::try_from((until - from).whole_days().max(1)).map_err(|_| PkiError::Clock)?;
+        self.certify(
+            &Subject::Admin(name),
+            parsed.public_key().raw,
+            self.validity_for(days)?,
+        )
+    }
+
+    /// Whether this authority has signed a certificate (DER), which may have expired.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_issued(&self, certificate: &[u8]) -> bool {
+        let der = self.issuer.key().subject_public_key_info();
+        let Ok((_, key)) = SubjectPublicKeyInfo::from_der(&der) else {
+            return false;
+        };
+        parse(certificate).is_ok_and(|parsed| parsed.verify_signature(Some(&key)).is_ok())
+    }
+
     /// Whether a renewed certificate ends later than the current one, or has another issuer. Both are in DER.
     #[doc(hidden)]
     pub fn supersedes(renewed: &[u8], current: &[u8]) -> Result<bool, PkiError> {
@@ -314,4 +338,30 @@ fn validity_of(parsed: &X509Certificate<'_>) -> Result<Validity, PkiError> {
         from: moment(validity.not_before.timestamp())?,
         until: moment(validity.not_after.timestamp())?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::CertificateDer;
+    use rustls::pki_types::pem::PemObject;
+
+    use super::*;
+
+    #[test]
+    fn a_renewed_admin_certificate_keeps_its_duration() {
+        let began = OffsetDateTime::from(raft_time::wall()) - time::Duration::days(20);
+        let days = |days| Validity::days(began, days).unwrap();
+        let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let (authority, _) = Authority::create("test", days(1000)).unwrap();
+        let (foreign, _) = Authority::create("test", days(1000)).unwrap();
+        let issued = authority
+            .issue(&Subject::Admin(AdminName::default()), days(30))
+            .unwrap();
+        let old = der(&issued.certificate);
+        assert!(authority.has_issued(&old) && !foreign.has_issued(&old));
+        let new = der(&authority.reissue_admin(AdminName::default(), &old).unwrap());
+        let Validity { from, until } = validity_of(&parse(&new).unwrap()).unwrap();
+        assert_eq!((until - from).whole_days(), 30);
+        assert!(until > days(49).until);
+    }
 }

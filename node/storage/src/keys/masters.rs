@@ -127,6 +127,11 @@ impl MasterKeys {
         self.held().iter().map(|key| key.id(self.domain)).collect()
     }
 
+    /// Whether this node has local keys besides its primary one.
+    pub fn has_previous(&self) -> bool {
+        !self.sources.load().previous.is_empty()
+    }
+
     /// The fingerprint of a version, if it is recorded or this node holds the key.
     pub fn id_of(&self, master: &KnownMaster) -> Option<String> {
         let recorded = master.record.as_ref().map(|record| record.id.clone());

@@ -81,6 +81,12 @@ impl BucketKeys {
     /// # Errors
     /// They lack a key that is in use. The earlier ones stay.
     pub fn reconfigure(&self, sources: MasterSources) -> Result<(), KeysError> {
+        let leaves_vault = sources.service.is_none() && self.masters.sources.load().service.is_some();
+        if leaves_vault && let Some((name, _)) = self.transit_keys().map_err(ContentsError::from)?.first() {
+            return Err(KeysError::Service(format!(
+                "named key {name} needs its Transit key; keep encryption.vault until that named key is destroyed"
+            )));
+        }
         let has_any = sources.primary.is_some() || sources.service.is_some();
         if has_any || self.masters.primary().is_some() {
             // A node that lacks a key already may get it from a service, which is asked after the reload.

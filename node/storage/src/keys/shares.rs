@@ -23,6 +23,10 @@ impl Shares {
             .collect()
     }
 
+    pub(super) fn get(&self, base: u32) -> Option<MasterKey> {
+        self.0.lock().get(&base).map(|(share, _)| share.clone())
+    }
+
     pub(super) fn is_due(&self, base: u32, now: Instant) -> bool {
         self.0
             .lock()

@@ -75,7 +75,9 @@ impl BucketKeys {
         let record = self.named(name)?;
         let mut next = self.new_version(record.newest().0.saturating_add(1))?;
         if !record.transit_key.is_empty() {
-            let share = self.decrypt_share(&record).await?;
+            // Vault may have retired the version that encrypted it.
+            let fetched = self.decrypt_share(&record).await;
+            let share = fetched.or_else(|error| self.masters.shares.get(record.base).ok_or(error))?;
             next.share = self.encrypt_share(&record.transit_key, &share).await?;
         }
         match self.change(name, NamedKeyChange::Rotate(next)).await {

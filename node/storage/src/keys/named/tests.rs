@@ -86,3 +86,31 @@ async fn transit_key_must_exist() {
     assert!(matches!(refused, Err(NamedKeyError::Vault(_))));
     world.keys.create_named(&name, Some("transit")).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_reload_keeps_vault_for_named_keys() {
+    let world = World::new().await;
+    let without = crate::keys::MasterSources::clone(&world.keys.masters.sources.load_full());
+    world.add_vault();
+    let name = KeyName::new("k").unwrap();
+    world.keys.create_named(&name, Some("transit")).await.unwrap();
+    let refused = world.keys.reconfigure(without).unwrap_err().to_string();
+    assert!(refused.contains("named key k"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_start_asks_vault_but_does_not_need_it() {
+    let world = World::new().await;
+    let keys = &world.keys;
+    let vault = world.add_vault();
+    let name = KeyName::new("k").unwrap();
+    keys.create_named(&name, Some("transit")).await.unwrap();
+    vault.is_down.store(true, Ordering::Relaxed);
+    keys.renew_shares(Instant::now() + Duration::from_hours(2))
+        .await
+        .unwrap();
+    keys.fetch_shares().await.unwrap();
+    vault.is_down.store(false, Ordering::Relaxed);
+    keys.fetch_shares().await.unwrap();
+    keys.named_encryption(BUCKET, &name).await.unwrap();
+}

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use node_crypto::MasterVersion;
 use node_crypto::keys::MasterKey;
-use raft_machine::named_keys;
+use raft_machine::{Fault, named_keys};
 use raft_time::Age as _;
-use raft_types::named_key::{NamedKeyRecord, NamedKeyState};
+use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 
 use super::error::NamedKeyError;
 use crate::keys::named_entries::check_of;
@@ -19,8 +19,30 @@ use crate::keys::{BucketKeys, KeyService};
 const CONCURRENCY: usize = 16;
 /// Ends a round early, so that a slow Vault does not delay the expiry of shares.
 const ROUND_LIMIT: Duration = Duration::from_secs(15);
+const START_LIMIT: Duration = Duration::from_secs(10);
 
 impl BucketKeys {
+    /// The named keys that need Vault.
+    pub fn transit_keys(&self) -> Result<Vec<(KeyName, NamedKeyRecord)>, Fault> {
+        let mut keys = named_keys::all(&self.metadata.local())?;
+        keys.retain(|(_, key)| key.state != NamedKeyState::Destroyed && !key.transit_key.is_empty());
+        Ok(keys)
+    }
+
+    /// Whether Vault has unwrapped this key for this node.
+    pub fn has_share(&self, record: &NamedKeyRecord) -> bool {
+        self.masters.shares.get(record.base).is_some()
+    }
+
+    /// A starting node's one attempt at each Transit key. The job retries and reports those that fail.
+    pub async fn fetch_shares(&self) -> Result<(), NamedKeyError> {
+        let attempt = tokio::time::timeout(START_LIMIT, self.renew_shares(raft_time::monotonic()));
+        if attempt.await.is_err() {
+            self.read_anew()?;
+        }
+        Ok(())
+    }
+
     fn transit(&self, key: &str) -> Result<Arc<dyn KeyService>, NamedKeyError> {
         let service = self.masters.sources.load().service.clone();
         let service = service.ok_or(NamedKeyError::Invalid(

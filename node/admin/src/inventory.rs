@@ -1,0 +1,150 @@
+//! The `Inventory` service of `api/proto/secrets.proto`.
+
+use api_admin::port::Error;
+use api_admin::proto::inventory_server::Inventory;
+use api_admin::proto::{ListSecretsRequest, MasterKey, RevokedAdmin, SecretEntry, SecretList};
+use node_common::audit;
+use node_common::human::{counted, moment};
+use node_config::ClusterConfig;
+use node_config::tls::expiry::end_of_file;
+use node_server::peers::AdminName;
+use raft_machine::{named_keys, secrets};
+use raft_types::current::{Feature, Outcome};
+use raft_types::named_key::NamedKeyState;
+use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
+use tonic::{Request, Response, Status};
+
+use crate::administrator::Administrator;
+use crate::service::{AdminService, fault, no_outcome, require};
+
+#[tonic::async_trait]
+impl Inventory for Administrator {
+    async fn list_secrets(&self, _: Request<ListSecretsRequest>) -> Result<Response<SecretList>, Status> {
+        let mut list = SecretList::default();
+        list.secrets = self.service()?.inventory().await?;
+        Ok(Response::new(list))
+    }
+
+    async fn revoke_admin(&self, request: Request<RevokedAdmin>) -> Result<Response<RevokedAdmin>, Status> {
+        let service = self.service()?;
+        let admin = api_admin::authenticated_admin(&request)?;
+        let name = request.get_ref().name.parse::<AdminName>();
+        let name = name.map_err(|error| Error::Invalid(error.to_string()))?;
+        service.query(|tables| require(tables, Feature::Secrets)).await?;
+        let ids = vec![Credential::Admin(name.as_str()).id()];
+        let revoked = service
+            .metadata
+            .execute(ChangeSecrets::Revoke(Revoke { ids }).command());
+        match revoked.await.map_err(|error| no_outcome(&error))? {
+            Outcome::Done => {}
+            other => return Err(Error::Internal(format!("unexpected outcome {other:?}")).into()),
+        }
+        audit!(WARN, "admin.certificate.revoke", %admin, holder = %name, "admin revoked an admin name");
+        Ok(Response::new(request.into_inner()))
+    }
+}
+
+impl AdminService {
+    /// Every key, what depends on it, and whether it is usable.
+    pub(crate) async fn inventory(&self) -> Result<Vec<SecretEntry>, Error> {
+        let masters = self.key_list(None).await?.master_keys;
+        let mut entries: Vec<_> = masters.iter().map(master).collect();
+        let cluster = self.config.lock().node.cluster.clone();
+        let certificates = self
+            .query(move |_| Ok(cluster.as_ref().map(certificates)))
+            .await?;
+        if !masters.is_empty() {
+            let mut buckets = entry("bucket", "*", "active", Some("encrypted objects"));
+            buckets.problem =
+                (self.keys.locked() > 0).then(|| "this node lacks their master key; configure it".to_owned());
+            entries.push(buckets);
+        }
+        let view = self.metadata.local();
+        for (name, key) in named_keys::all(&view).map_err(fault)? {
+            let objects = (key.state != NamedKeyState::Destroyed).then_some("its SSE-KMS objects");
+            entries.push(entry("named", name.as_str(), key.state.name(), objects));
+        }
+        for (name, key) in self.keys.transit_keys().map_err(fault)? {
+            let mut transit = entry(
+                "transit",
+                &key.transit_key,
+                "active",
+                Some(&format!("named key {name}")),
+            );
+            transit.problem = (!self.keys.has_share(&key))
+                .then(|| "this node cannot use it; `holdfast admin status` says why".to_owned());
+            entries.push(transit);
+        }
+        entries.extend(certificates.into_iter().flatten());
+        for (key, _) in secrets::revoked(&view).map_err(fault)? {
+            let name = key.id.strip_prefix(&Credential::Admin("").id());
+            entries.extend(name.map(|name| entry("admin", name, "revoked", None)));
+        }
+        let generations = counted(self.agreement.secret.generations() as u64, "generation");
+        entries.push(entry(
+            "cluster-secret",
+            &generations,
+            "active",
+            Some("settings, users and backups"),
+        ));
+        entries.extend(self.exposed_secrets()?);
+        Ok(entries)
+    }
+
+    /// The earlier keys that a kit holds, and the keys that it lacks.
+    pub(crate) fn kit_notes(&self) -> Result<Vec<String>, Error> {
+        let earlier = "the kit also holds earlier master keys, which open older backups and the named keys destroyed \
+                       since; write a new kit after dropping them (see `holdfast admin keys inventory`)";
+        let mut notes = Vec::from_iter(self.keys.masters.has_previous().then(|| earlier.to_owned()));
+        for (name, key) in self.keys.transit_keys().map_err(fault)? {
+            notes.push(format!(
+                "named key {name} also needs Transit key {} in Vault",
+                key.transit_key
+            ));
+        }
+        Ok(notes)
+    }
+}
+
+fn entry(kind: &str, name: &str, state: &str, needed_by: Option<&str>) -> SecretEntry {
+    let mut entry = SecretEntry::default();
+    entry.kind = kind.into();
+    entry.name = name.into();
+    entry.state = state.into();
+    entry.needed_by.extend(needed_by.map(str::to_owned));
+    entry
+}
+
+fn master(key: &MasterKey) -> SecretEntry {
+    let needed_by = match key.state.as_str() {
+        _ if key.safe_to_drop => None,
+        "retired" => Some("automatic backups, or a later version of the same key"),
+        "pending" => Some("the running rotation"),
+        _ => Some("bucket keys, named keys and the keyring"),
+    };
+    let mut entry = entry("master", &key.version.to_string(), &key.state, needed_by);
+    let is_missing = key.bucket_keys > 0 && key.held_by.is_empty();
+    entry.problem = is_missing.then(|| format!("no node reports holding it; configure the key {}", key.id));
+    entry
+}
+
+/// Blocks on the disk.
+fn certificates(cluster: &ClusterConfig) -> [SecretEntry; 2] {
+    [&cluster.tls.ca_file, &cluster.tls.cert_file].map(|file| {
+        let end = end_of_file(file).filter(|end| *end > raft_time::since_epoch().as_secs());
+        let state = end.map_or_else(
+            || "unusable".to_owned(),
+            |end| format!("valid until {}", moment(end * 1000)),
+        );
+        let mut entry = entry(
+            "certificate",
+            &file.to_string_lossy(),
+            &state,
+            Some("peer and admin connections"),
+        );
+        entry.problem = end
+            .is_none()
+            .then(|| "expired or unreadable; replace it".to_owned());
+        entry
+    })
+}

@@ -1,0 +1,56 @@
+//! The inventory of keys, and revoked admin names.
+
+use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
+use api_admin::proto::RevokedAdmin;
+use api_admin::proto::inventory_server::Inventory;
+use raft_types::named_key::KeyName;
+
+use super::cluster;
+use crate::roles::{AdminCall, authorize};
+
+#[tokio::test]
+async fn a_revoked_name_is_refused_in_every_role() {
+    let (_world, admin) = cluster().await;
+    let mut request = tonic::Request::new(RevokedAdmin::default());
+    request.get_mut().name = "ann".into();
+    request.extensions_mut().insert(AdminCaller::local(None));
+    request.extensions_mut().insert(AdminCaller::local(None).admin());
+    admin.revoke_admin(request).await.unwrap();
+    for (name, role, kind, is_admitted) in [
+        ("ann", AdminRole::Admin, CredentialKind::Certificate, false),
+        ("ann", AdminRole::Viewer, CredentialKind::Certificate, false),
+        ("anna", AdminRole::Admin, CredentialKind::Certificate, true),
+        ("ann", AdminRole::Admin, CredentialKind::AccessKey, true),
+    ] {
+        let caller = AdminCaller::new(name, role, kind, None);
+        let decision = authorize(&admin, &caller, AdminCall::GetStatus).await;
+        assert_eq!(decision.is_ok(), is_admitted, "{caller:?}");
+    }
+    let entries = admin.service().unwrap().inventory().await.unwrap();
+    assert!(
+        entries
+            .iter()
+            .any(|entry| entry.name == "ann" && entry.state == "revoked")
+    );
+}
+
+#[tokio::test]
+async fn the_inventory_and_the_kit_name_what_needs_a_transit_key() {
+    let (world, admin) = cluster().await;
+    world.add_vault();
+    let name = KeyName::new("acme").unwrap();
+    world.keys.create_named(&name, Some("tenant")).await.unwrap();
+    let service = admin.service().unwrap();
+    let entries = service.inventory().await.unwrap();
+    let of_kind = |kind: &str| entries.iter().find(|entry| entry.kind == kind).unwrap();
+    assert_eq!(of_kind("transit").needed_by, ["named key acme"]);
+    assert_eq!(of_kind("transit").problem, None);
+    assert!(!of_kind("master").needed_by.is_empty());
+    assert!(
+        service
+            .kit_notes()
+            .unwrap()
+            .concat()
+            .contains("Transit key tenant")
+    );
+}
