@@ -3,7 +3,6 @@
 use api_admin::proto::inventory_client::InventoryClient;
 use api_admin::proto::{ListSecretsRequest, RevokedAdmin, SecretList};
 use api_admin::{AdminClient, CallError};
-use node_common::human::printable;
 
 use crate::table::{table, text};
 use crate::{AdminError, OutputFormat, consent};
@@ -21,9 +20,7 @@ pub(crate) fn show(list: &SecretList) -> String {
     for entry in &list.secrets {
         let needed_by = entry.needed_by.join(", ");
         let problem = entry.problem.clone().unwrap_or_default();
-        table.add_row(
-            [&entry.kind, &entry.name, &entry.state, &needed_by, &problem].map(|cell| printable(cell)),
-        );
+        table.add_row([&entry.kind, &entry.name, &entry.state, &needed_by, &problem]);
     }
     text(&table)
 }

@@ -107,6 +107,9 @@ impl KitArgs {
         eprintln!(
             "holdfast: wrote the recovery kit. It holds the master key unencrypted; keep it safe, and off the nodes"
         );
+        for note in &kit.notes {
+            eprintln!("holdfast: {note}");
+        }
         Ok(())
     }
 

@@ -71,6 +71,9 @@ impl Vault {
             TokenSource::Text(_) => {
                 let renewal = self.token_request(Method::POST, "renew-self").await;
                 let lookup = self.token_request(Method::GET, "lookup-self").await;
+                if lookup["data"]["orphan"] == false && self.lifetime.lock().is_none() {
+                    tracing::warn!("the Vault token ends with its parent token; create one with `-orphan`");
+                }
                 Lifetime::of_renewed(&renewal, &lookup)
             }
             // An agent renews or replaces the token in a file.

@@ -142,7 +142,24 @@ fn a_file_is_accepted_with_its_settings_unless_stale() {
     machine.done(report(1, Some(SettingsProposal::Offer)));
     assert_eq!(machine.rejection(report(2, replacing(9))), Rejection::Changed);
     machine.done(report(2, replacing(1)));
+    let register = Command::RegisterNode(raft_types::commands::RegisterNode {
+        name: "other".parse().unwrap(),
+        disk: raft_types::DiskId([9; 16]),
+        address: String::new(),
+    });
+    let raft_types::current::Outcome::NodeRegistered(node) = machine.run(register) else {
+        panic!("the node was not registered");
+    };
     machine.done(report(1, None));
+    // It counts only while a node has it.
+    assert!(secrets::settings_file(&machine.tables).unwrap().is_none());
+    let seen = ReportFile {
+        node,
+        fingerprint: Digest([2; 32]),
+        content: None,
+        settings: None,
+    };
+    machine.done(ChangeSecrets::ReportFile(Box::new(seen)).command());
     assert_eq!(machine.rejection(report(3, replacing(2))), Rejection::Changed);
     let file = secrets::settings_file(&machine.tables).unwrap().unwrap();
     let settings = queries::settings(&machine.tables).unwrap().unwrap();
