@@ -21,7 +21,7 @@ use crate::service::{AdminService, fault, no_outcome, require};
 impl Inventory for Administrator {
     async fn list_secrets(&self, _: Request<ListSecretsRequest>) -> Result<Response<SecretList>, Status> {
         let mut list = SecretList::default();
-        list.secrets = self.service()?.inventory().await?;
+        list.secrets = Box::pin(self.service()?.inventory()).await?;
         Ok(Response::new(list))
     }
 

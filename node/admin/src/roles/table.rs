@@ -174,7 +174,7 @@ calls! {
     PreviewRedundancy:     Operator, Always,          Served;
 
     // secrets.proto
-    ListSecrets:           Operator, Always,          Served;
+    ListSecrets:           Viewer,   Always,          Served;
     RevokeAdmin:           Admin,    UnlessProtected, Served;
 
     // sign_on.proto

@@ -147,7 +147,7 @@ fn a_file_is_accepted_with_its_settings_unless_stale() {
         disk: raft_types::DiskId([9; 16]),
         address: String::new(),
     });
-    let raft_types::current::Outcome::NodeRegistered(node) = machine.run(register) else {
+    let raft_types::current::Outcome::NodeRegistered(node) = machine.command(register) else {
         panic!("the node was not registered");
     };
     machine.done(report(1, None));
