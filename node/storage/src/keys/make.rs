@@ -14,6 +14,7 @@ use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::named_key::SECRETS;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
+use raft_types::secrets::Credential;
 use raft_types::{BucketId, KeyVersion, SessionId};
 
 use super::contents::{self, ContentsError};
@@ -149,6 +150,8 @@ pub struct BucketKeys {
     pub(super) cleared_quarantines: AtomicUsize,
     /// Set once the recorded keyring is known to belong to this incarnation.
     pub(super) owns_keyring: AtomicBool,
+    /// Whether the key files showed a shut-out when this node started.
+    pub was_shut_out: AtomicBool,
     /// When this process last wrote and verified a full keyring.
     pub(super) last_full_write: parking_lot::Mutex<Option<Instant>>,
 }
@@ -203,6 +206,7 @@ impl BucketKeys {
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),
             owns_keyring: AtomicBool::new(false),
+            was_shut_out: AtomicBool::new(false),
             last_full_write: parking_lot::Mutex::new(None),
         })
     }
@@ -294,7 +298,10 @@ impl BucketKeys {
                 let set = self.current();
                 let table = set.of(bucket);
                 let active = table.keyring().active(crypto_bucket);
-                if active.is_some_and(|key| key.version.0 == version.0) && self.has_own_keyring()? {
+                if active.is_some_and(|key| key.version.0 == version.0)
+                    && self.has_own_keyring()?
+                    && !self.is_exposed(Credential::BucketKey(bucket, version))?
+                {
                     return Ok(Encryption::Enabled(Arc::clone(table.keyring())));
                 }
             }
@@ -308,10 +315,11 @@ impl BucketKeys {
     }
 
     /// Returns a keyring that contains the bucket's active key, creating the key if necessary.
-    async fn keyring_with_active(&self, bucket: BucketId) -> Result<Arc<Keyring>, KeysError> {
-        if self.active_version(bucket)?.is_none() {
+    pub(super) async fn keyring_with_active(&self, bucket: BucketId) -> Result<Arc<Keyring>, KeysError> {
+        if self.needs_key(bucket)? {
             let _only_one = self.making.lock().await;
-            if self.active_version(bucket)?.is_none() {
+            // A pending version may be exposed too.
+            while self.needs_key(bucket)? {
                 self.make(bucket).await?;
             }
         }
@@ -320,7 +328,7 @@ impl BucketKeys {
     }
 
     /// The bucket's active key version, which wraps the data keys of new blobs.
-    fn active_version(&self, bucket: BucketId) -> Result<Option<KeyVersion>, KeysError> {
+    pub(super) fn active_version(&self, bucket: BucketId) -> Result<Option<KeyVersion>, KeysError> {
         let record = queries::bucket(&self.metadata.local(), bucket).map_err(ContentsError::from)?;
         Ok(record.and_then(|record| record.key_version))
     }

@@ -5,6 +5,7 @@
 
 mod contents;
 mod delta;
+mod exposed;
 mod holders;
 mod incarnations;
 mod index;

@@ -88,6 +88,7 @@ const ACTIONS: &[Action] = actions! {
     2 operators::change_factor,
     3 operators::rotate_bucket_keys,
     2 operators::rotate_master_key,
+    0 operators::expose_keys,
     4 operators::toggle_encryption,
     2 operators::expire,
     2 operators::change_user,

@@ -409,6 +409,11 @@ impl Node {
         own.runtime.block_on(call(&own.running.keys))
     }
 
+    pub(super) fn expose_keys(&self) {
+        let Member { runtime, running, .. } = self.own();
+        runtime.block_on(running.keys.mark_exposed()).unwrap();
+    }
+
     pub(super) fn commit(&self, command: Command) {
         assert_eq!(self.execute(command), Outcome::Done);
     }

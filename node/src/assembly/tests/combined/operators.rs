@@ -128,6 +128,12 @@ pub(super) fn rotate_bucket_keys(world: &mut World) -> Option<()> {
     Some(())
 }
 
+/// Like a shut-out, which makes the next write to each bucket replace its key.
+pub(super) fn expose_keys(world: &mut World) -> Option<()> {
+    world.node().expose_keys();
+    Some(())
+}
+
 /// Drops the old keys as soon as the node calls that safe.
 pub(super) fn rotate_master_key(world: &mut World) -> Option<()> {
     world

@@ -16,6 +16,7 @@ macro_rules! scenarios {
 }
 
 scenarios! {
+    exposed_keys_survive_recoveries: (1, "put back_up_to_file expose_keys put copy rebuild_from_file put expose_keys restore put"),
     rebuild_keeps_object_lock: (1, "put enable_lock lock_version back_up_to_file rotate_bucket_keys rebuild_from_file"),
     restore_finds_moved_replicas: (0, "toggle_versioning put put put put put rebalance restore_earlier"),
     rebuild_keeps_the_current_version: (0, "toggle_versioning put:1 upload_in_parts:1 wait wait wait wait wait toggle_encryption:1 undelete:9"),

@@ -41,6 +41,7 @@ impl BucketKeys {
     ) -> Result<Encryption, NamedKeyError> {
         if let Some(record) = self.available(name)?
             && self.state_of(bucket, record.newest())? == Some(KeyState::Active)
+            && !self.is_exposed_named(name)?
             && self.has_own_keyring().map_err(KeysError::from)?
             && let Some(encryption) = self.current().of(bucket).encryption(bucket, record.newest())
         {
@@ -49,10 +50,21 @@ impl BucketKeys {
         // Use a separate task, so that a client disconnect cannot interrupt key creation.
         let keys = Arc::clone(self);
         let key = name.clone();
-        let making = tokio::spawn(async move { keys.make_named(bucket, &key).await });
+        let making = tokio::spawn(async move {
+            Box::pin(keys.replace_named(&key)).await?;
+            keys.make_named(bucket, &key).await
+        });
         let version = making.await.map_err(|_| KeysError::Ended)??;
         let encryption = self.refresh()?.of(bucket).encryption(bucket, version);
         encryption.ok_or_else(|| NamedKeyError::Unavailable(name.clone()))
+    }
+
+    /// Rotates the key if it is exposed. After a restore, the next version numbers may be marked too.
+    pub(crate) async fn replace_named(&self, name: &KeyName) -> Result<(), NamedKeyError> {
+        while self.is_exposed_named(name)? {
+            self.rotate_named(name).await?;
+        }
+        Ok(())
     }
 
     fn state_of(&self, bucket: BucketId, version: KeyVersion) -> Result<Option<KeyState>, NamedKeyError> {
