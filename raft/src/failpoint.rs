@@ -12,6 +12,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use raft_types::current::Command;
+use raft_types::secrets::ChangeSecrets;
 
 /// The names of the points at one place.
 pub type Points = &'static [&'static str];
@@ -86,6 +87,9 @@ pub(crate) fn around(command: &Command) -> (Points, Points) {
         Command::RetireNode(_) => (&[], &["cp_s3"]),
         Command::RewrapBucketKeys(_) | Command::RewrapDataKeys(_) | Command::ReplaceBlobs(_) => {
             (&["key_batch"], &[])
+        }
+        Command::ChangeSecrets(change) if matches!(**change, ChangeSecrets::Complete(_)) => {
+            (&["key_phase"], &[])
         }
         Command::ConfirmDeleted(_) => (&["cp_g1"], &[]),
         _ => (&[], &[]),

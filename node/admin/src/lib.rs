@@ -65,6 +65,7 @@ mod placement;
 mod probe;
 mod quarantine;
 mod rebuild;
+mod replacement;
 mod replication;
 pub mod roles;
 mod safety;

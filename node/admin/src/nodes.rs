@@ -134,6 +134,7 @@ impl AdminService {
     }
 
     pub(crate) async fn issue_token(&self, admin: &Admin, request: IssueToken) -> Result<IssuedToken, Error> {
+        self.check_unfenced()?;
         let name = request.name.map(NodeName::new).transpose();
         let name = name.map_err(|error| Error::Invalid(error.to_string()))?;
         if request.uses == 0 || request.lifetime_ms == 0 {

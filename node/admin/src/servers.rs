@@ -17,6 +17,7 @@ use api_admin::proto::keys_server::KeysServer;
 use api_admin::proto::logging_server::LoggingServer;
 use api_admin::proto::named_keys_server::NamedKeysServer;
 use api_admin::proto::placement_server::PlacementServer;
+use api_admin::proto::replacements_server::ReplacementsServer;
 use api_admin::proto::replication_server::ReplicationServer;
 use api_admin::proto::safety_server::SafetyServer;
 use api_admin::proto::sign_on_server::SignOnServer;
@@ -65,6 +66,7 @@ pub(crate) fn services(administrator: &Administrator) -> Routes {
         .add_service(TransfersServer::new(administrator.clone()))
         .add_service(WebsitesServer::new(administrator.clone()))
         .add_service(UsageServer::new(administrator.clone()))
+        .add_service(ReplacementsServer::new(administrator.clone()))
         .add_service(ReplicationServer::new(administrator.clone()))
         .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))

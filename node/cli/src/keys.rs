@@ -10,6 +10,7 @@ use clap::Subcommand;
 
 use crate::follow::Follower;
 use crate::named_keys::NamedKeysCommand;
+use crate::replace_keys::ReplaceCommand;
 use crate::table::{bytes, counted, moment, table, text};
 use crate::{AdminError, OutputFormat, consent, inventory};
 
@@ -37,6 +38,8 @@ pub(crate) enum KeysCommand {
     },
     /// Move all data keys to the newest key of their bucket. The job continues if this command is interrupted.
     Rewrap,
+    #[command(flatten)]
+    Replace(ReplaceCommand),
     /// Rewrite the objects that are stored unencrypted. ETags, version ids and dates stay the same. The job continues
     /// if this command is interrupted. Exits with 1 if an object could not be rewritten.
     EncryptExisting {
@@ -65,6 +68,7 @@ impl KeysCommand {
             Self::Inventory => return form.write(&inventory::list(node).await?, inventory::show),
             Self::Named(command) => return Box::pin(command.at(node, form)).await,
             Self::Rewrap => true,
+            Self::Replace(command) => return Box::pin(command.at(node, form)).await,
             Self::EncryptExisting { detach } => return convert(node, false, detach, form).await,
             Self::DecryptExisting { detach, yes } => {
                 if !yes {

@@ -39,6 +39,7 @@ mod quarantine;
 mod rebuild;
 #[cfg(test)]
 mod reference;
+mod replace_keys;
 mod replication;
 mod settings;
 mod show;

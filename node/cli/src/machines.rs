@@ -47,7 +47,7 @@ impl InviteArgs {
     pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
         let lifetime_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
         let mut request = InviteMachineRequest::default();
-        request.replace = self.replace;
+        request.replace.clone_from(&self.replace);
         request.lifetime_ms = lifetime_ms;
         let invitation = ClusterClient::new(node.channel()).invite_machine(request).await?;
         eprintln!(
@@ -55,6 +55,12 @@ impl InviteArgs {
              secret: it fetches the cluster's keys",
             span(lifetime_ms)
         );
+        if self.replace.is_some() {
+            eprintln!(
+                "holdfast: the old machine has the CA key and all other keys. Unless it is in your hands, also run \
+                 `holdfast admin keys shut-out`"
+            );
+        }
         form.write(invitation.get_ref(), |invitation| invitation.command.clone())
     }
 }
@@ -79,7 +85,7 @@ impl RetireArgs {
         .await?;
         eprintln!(
             "holdfast: {} is retired, and its service stops by itself. It still has the cluster's keys, so erase its \
-             disks before you give it away",
+             disks before you give it away, or replace them and the CA with `holdfast admin keys shut-out`",
             request.node
         );
         Ok(())

@@ -189,6 +189,10 @@ impl Services {
         Ok(&self.0.service()?.agreement.secret)
     }
 
+    pub(crate) fn is_exposed(&self, secret: &str) -> bool {
+        self.0.service().ok().is_none_or(|node| node.is_exposed(secret))
+    }
+
     pub(crate) fn providers(&self) -> Result<&Arc<Providers>, Error> {
         Ok(&self.0.service()?.oidc)
     }

@@ -232,6 +232,7 @@ impl Startup<'_> {
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
         tasks.spawn(administrator.clone().finish_replacements());
+        tasks.spawn(administrator.clone().drive_key_replacements());
         if let Some(prefix) = &context.local.settings().gateway_prefix {
             tasks.spawn(administrator.clone().remove_stopped_gateways(prefix.clone()));
         }

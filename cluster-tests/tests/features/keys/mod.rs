@@ -2,4 +2,5 @@
 
 mod conversion;
 mod key_rotation;
+mod replacement;
 mod vault;

@@ -49,7 +49,7 @@ impl Administrator {
 
 impl AdminService {
     /// A machine's node and disks. After a restore, and before its first start, it has only disks.
-    pub(super) fn machine(&self, name: &NodeName) -> Result<(Option<NodeId>, Vec<BackendSettings>), Error> {
+    pub(crate) fn machine(&self, name: &NodeName) -> Result<(Option<NodeId>, Vec<BackendSettings>), Error> {
         let node = queries::node_by_name(&self.metadata.local(), name).map_err(fault)?;
         let mut disks = self.current_settings()?.backends;
         disks.retain(|backend| backend.node() == Some(name));

@@ -120,6 +120,7 @@ impl AdminService {
                 "invitations need feature level {level}; see `holdfast admin cluster upgrade`"
             )));
         }
+        self.check_unfenced()?;
         self.authority()?;
         let reports = self.latest_reports().await?;
         let unmanaged = reports.iter().find(|(_, received)| {

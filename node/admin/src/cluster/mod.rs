@@ -142,6 +142,6 @@ impl AdminService {
     }
 }
 
-fn failed(error: impl Into<AssembleError>) -> Error {
+pub(crate) fn failed(error: impl Into<AssembleError>) -> Error {
     Error::Refused(chain(&*error.into()))
 }

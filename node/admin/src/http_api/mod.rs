@@ -5,7 +5,7 @@ mod openapi;
 mod orchestrator;
 mod rpc;
 
-use api_admin::port::{AdminCaller, Error};
+use api_admin::port::{AdminCaller, CredentialKind, Error};
 use axum::body::Body;
 use axum::extract::Path;
 use axum::middleware::map_request;
@@ -72,12 +72,21 @@ impl HttpApi {
     }
 
     pub async fn answer(&self, admin: AdminCaller, mut request: Request<Bytes>) -> http::Response<Bytes> {
+        let is_exposed = admin.credential() == CredentialKind::Token
+            && self.administrator.service().is_ok_and(|service| {
+                let token = service.config.lock().node.admin_token.clone();
+                token.is_some_and(|token| service.is_exposed(token.expose()))
+            });
         request.extensions_mut().insert(Caller {
             administrator: self.administrator.clone(),
             services: self.services.clone(),
             admin,
         });
         let response = node_cluster::warnings::attach_to(async {
+            if is_exposed {
+                let why = "a lost machine or kit has this token; change admin_api.token and reload";
+                return Json::from(Status::permission_denied(why)).into_response();
+            }
             let Ok(response) = self.router.clone().oneshot(request.map(Body::from)).await;
             response
         })

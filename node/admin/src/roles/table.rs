@@ -157,6 +157,13 @@ calls! {
     Cordon:                Operator, Always,          Served;
     VerifyObject:          Operator, Always,          Served;
 
+    // secrets.proto: Replacements
+    ReplaceKeys:           Admin,    Never,           Withheld;
+    GetKeyReplacement:     Viewer,   Always,          Served;
+    CancelKeyReplacement:  Admin,    Never,           Withheld;
+    FinishShutOut:         Admin,    Never,           Withheld;
+    DropMasterKey:         Admin,    Never,           Withheld;
+
     // replication.proto
     ListReplication:       Viewer,   Always,          Served;
     GetReplication:        Operator, Always,          Served;

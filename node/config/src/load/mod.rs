@@ -1,5 +1,6 @@
 //! Entry points that parse and build: for a node's files, the cluster's document, and revisions of that document.
 
+mod credentials;
 pub(crate) mod document;
 mod managed;
 pub(crate) mod revision;

@@ -103,11 +103,17 @@ impl Claims {
 }
 
 impl Console {
+    /// `None` also for an admin login that a lost machine knows, because it could fetch the new keys.
     fn credential(&self, policy: &dyn AccessPolicy, login: &str) -> Option<Arc<Credential>> {
         if login != CONSOLE_ADMIN {
-            return policy.credential(login);
+            let key = policy.credential(login)?;
+            let is_refused = policy.role(login).is_some() && self.services.is_exposed(key.secret.expose());
+            return (!is_refused).then_some(key);
         }
         let (name, password) = self.config().admin.clone()?;
+        if self.services.is_exposed(password.expose()) {
+            return None;
+        }
         let secret = SecretKey::new(format!("{}\0{}", name.expose(), password.expose()));
         Some(Arc::new(Credential {
             access_key: login.into(),
@@ -236,8 +242,8 @@ impl Console {
             Ok((_, policy)) => (policy, AdminRole::Admin),
             Err(_) => (self.stores.parts().access.policy(), AdminRole::Viewer),
         };
-        let credential = policy
-            .credential(access_key)
+        let credential = self
+            .credential(&*policy, access_key)
             .filter(|known| known.secret.is(&SecretKey::new(secret.to_owned())))?;
         Some(roles::of_key(
             &credential.user,
@@ -264,6 +270,7 @@ impl Console {
         let Some(login) = self
             .check_password(&*policy, form.get("access_key").trim(), form.text("secret_key"))
             .await
+            .filter(|login| self.credential(&*policy, login).is_some())
         else {
             throttle.fail(client.address);
             audit!(WARN, "console.login_failed", client = %client.address, "console login failed");

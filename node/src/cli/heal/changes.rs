@@ -87,6 +87,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
             ("access", format!("revoked the sessions of role {}", revoke.role))
         }
         Command::RevokeToken(revoke) => ("access", format!("revoked or used join token {}", revoke.id)),
+        Command::ChangeSecrets(_) => ("access", "replaced, revoked or reloaded secrets".to_owned()),
         Command::LogOut(_) => ("access", "ended a console session".to_owned()),
         Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => (
             "access",

@@ -1,0 +1,45 @@
+//! Lists the passwords, tokens and secret keys of a configuration.
+
+use serde_json::Value as Json;
+
+use crate::schema::tree::join;
+use crate::schema::{Form, Key, ROOT};
+use crate::{ClusterSettings, FileSource, Secret};
+
+/// Redacted, but useless on their own.
+const HARMLESS: [&str; 3] = ["access_key_id", "admin_key", "session_secret"];
+
+impl ClusterSettings {
+    /// The cluster-wide secrets, by path.
+    #[doc(hidden)]
+    pub fn credentials(&self) -> Vec<(String, Secret)> {
+        let json: Json = yaml_serde::from_slice(self.document()).unwrap_or_default();
+        find(ROOT, &json, "")
+    }
+}
+
+impl FileSource {
+    /// The node's own secrets, by path.
+    pub fn credentials(&self) -> Vec<(String, Secret)> {
+        find(ROOT, &self.node_keys, "")
+    }
+}
+
+fn find(keys: &[Key], section: &Json, path: &str) -> Vec<(String, Secret)> {
+    let mut found = Vec::new();
+    for key in keys {
+        let path = join(path, key.name);
+        match &section[key.name] {
+            Json::String(text) if matches!(key.form, Form::Secret) && !HARMLESS.contains(&key.name) => {
+                found.push((path, Secret::new(text.replace("$$", "$"))));
+            }
+            Json::Array(items) => {
+                for (index, item) in items.iter().enumerate() {
+                    found.extend(find(key.children(), item, &format!("{path}[{index}]")));
+                }
+            }
+            below => found.extend(find(key.children(), below, &path)),
+        }
+    }
+    found
+}
