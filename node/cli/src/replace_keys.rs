@@ -99,7 +99,9 @@ impl ReplaceCommand {
                 let mut key = DroppedMasterKey::default();
                 key.version = number;
                 let key = client.drop_master_key(key).await?.into_inner();
-                return form.write(&key, |_| format!("dropped master key {number}"));
+                return form.write(&key, |_| {
+                    format!("dropped master key {number}; also remove it from any previous_keys")
+                });
             }
         };
         form.write(&end, show)

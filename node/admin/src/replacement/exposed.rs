@@ -89,7 +89,8 @@ impl AdminService {
             };
             add("master", "a key replacement", "pending", problem);
         }
-        for (name, mark) in self.all_credentials()? {
+        // `status` must also work while the settings are unreadable.
+        for (name, mark) in self.all_credentials().unwrap_or_default() {
             if self.is_marked(mark) {
                 let problem = "is known to a lost machine or kit; replace it";
                 add("credential", &name, "exposed", problem);

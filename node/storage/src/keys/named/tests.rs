@@ -26,6 +26,34 @@ fn key_ids_resolve_to_names() {
 }
 
 #[tokio::test]
+async fn a_write_replaces_an_exposed_key_once() {
+    let world = World::new().await;
+    let keys = &world.keys;
+    let name = KeyName::new("k").unwrap();
+    keys.create_named(&name, None).await.unwrap();
+    world.put("before", &bytes(1, 100)).await.unwrap();
+    keys.mark_exposed().await.unwrap();
+    for _ in 0..2 {
+        world.put("after", &bytes(2, 100)).await.unwrap();
+        keys.named_encryption(BUCKET, &name).await.unwrap();
+        assert_eq!(keys.active_version(BUCKET).unwrap().unwrap().0, 2);
+        assert_eq!(keys.named(&name).unwrap().versions, 2);
+        keys.replace_exposed().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn recovered_keys_take_no_writes_before_they_are_marked() {
+    let world = World::new().await;
+    let name = KeyName::new("k").unwrap();
+    world.keys.create_named(&name, None).await.unwrap();
+    world.put("before", &bytes(1, 100)).await.unwrap();
+    world.keys.was_shut_out.store(true, Ordering::Relaxed);
+    assert!(world.put("after", &bytes(2, 100)).await.is_err());
+    assert!(world.keys.named_encryption(BUCKET, &name).await.is_err());
+}
+
+#[tokio::test]
 async fn only_grantees_use_a_key_or_learn_its_state() {
     let world = World::new().await;
     let name = KeyName::new("k").unwrap();
@@ -113,32 +141,4 @@ async fn a_start_asks_vault_but_does_not_need_it() {
     vault.is_down.store(false, Ordering::Relaxed);
     keys.fetch_shares().await.unwrap();
     keys.named_encryption(BUCKET, &name).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_write_replaces_an_exposed_key_once() {
-    let world = World::new().await;
-    let keys = &world.keys;
-    let name = KeyName::new("k").unwrap();
-    keys.create_named(&name, None).await.unwrap();
-    world.put("before", &bytes(1, 100)).await.unwrap();
-    keys.mark_exposed().await.unwrap();
-    for _ in 0..2 {
-        world.put("after", &bytes(2, 100)).await.unwrap();
-        keys.named_encryption(BUCKET, &name).await.unwrap();
-        assert_eq!(keys.active_version(BUCKET).unwrap().unwrap().0, 2);
-        assert_eq!(keys.named(&name).unwrap().versions, 2);
-        keys.replace_exposed().await.unwrap();
-    }
-}
-
-#[tokio::test]
-async fn recovered_keys_take_no_writes_before_they_are_marked() {
-    let world = World::new().await;
-    let name = KeyName::new("k").unwrap();
-    world.keys.create_named(&name, None).await.unwrap();
-    world.put("before", &bytes(1, 100)).await.unwrap();
-    world.keys.was_shut_out.store(true, Ordering::Relaxed);
-    assert!(world.put("after", &bytes(2, 100)).await.is_err());
-    assert!(world.keys.named_encryption(BUCKET, &name).await.is_err());
 }
