@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -9,7 +10,7 @@ use zeroize::Zeroizing;
 use crate::aead::{self, Aead, AwsLc, NONCE_LEN, TAG_LEN};
 use crate::chunk::{ChunkSize, EncryptionDescriptor, Opener, Sealer};
 use crate::kdf::{Prk, label};
-use crate::keys::{self, KeyFileError, read_key_file};
+use crate::keys::{self, KeyFileError, held, read_key_file};
 use crate::secret::{NoEntropy, SecretKey, WeakKey, fill_random};
 use crate::{BlobId, DomainId, KeyId, KeyRef, KeyVersion};
 
@@ -85,7 +86,39 @@ pub enum SealError {
 }
 
 /// `cluster.secret_file`: 32 random bytes, the same on every node.
-pub struct ClusterSecret(Prk);
+pub struct ClusterSecret(RwLock<Generations>);
+
+/// The earlier, current and pending secrets, oldest first.
+#[derive(Clone)]
+struct Generations {
+    all: Vec<Arc<Prk>>,
+    current: usize,
+}
+
+impl Generations {
+    fn writing(&self, purpose: Purpose) -> &Arc<Prk> {
+        match purpose {
+            // These must stay comparable, and give no access.
+            Purpose::Fingerprints | Purpose::ListTokens => &self.all[0],
+            _ => &self.all[self.current],
+        }
+    }
+
+    fn accepted(&self, purpose: Purpose) -> &[Arc<Prk>] {
+        match purpose {
+            Purpose::Settings | Purpose::UserSecrets | Purpose::Backups => &self.all,
+            _ => std::slice::from_ref(self.writing(purpose)),
+        }
+    }
+}
+
+fn mac_with(secret: &Prk, purpose: Purpose, message: &[u8]) -> [u8; MAC_LEN] {
+    keys::mac(&secret.expand(&[purpose.label(), b"mac\0"]), &[message])
+}
+
+fn is_same(one: &Prk, other: &Prk) -> bool {
+    mac_with(one, Purpose::Fingerprints, b"") == mac_with(other, Purpose::Fingerprints, b"")
+}
 
 impl ClusterSecret {
     /// Creates the secret from its bytes.
@@ -96,9 +129,65 @@ impl ClusterSecret {
         SecretKey::from_operator(bytes).map(|secret| Self::from(&secret))
     }
 
-    /// Reads the secret's file, under the same rules as a master key's.
+    /// Reads the secret's file, under the same rules as a master key's, and its other generations in `held/` beside it.
     pub fn from_file(path: &Path) -> Result<Self, KeyFileError> {
-        read_key_file(path).map(|secret| Self::from(&secret))
+        let read =
+            |path: &Path| read_key_file(path).map(|key| Arc::new(Prk::extract(label::CLUSTER_SECRET, &key)));
+        let own = read(path)?;
+        let files = held::list(path, held::SECRET)?;
+        let all = files
+            .iter()
+            .map(|file| read(file))
+            .collect::<Result<Vec<_>, _>>()?;
+        Ok(match all.iter().position(|secret| is_same(secret, &own)) {
+            Some(current) => Self(RwLock::new(Generations { all, current })),
+            None => Self::single(own),
+        })
+    }
+
+    fn single(secret: Arc<Prk>) -> Self {
+        Self(RwLock::new(Generations {
+            all: vec![secret],
+            current: 0,
+        }))
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Generations> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// How many secrets it holds.
+    #[doc(hidden)]
+    pub fn generations(&self) -> usize {
+        self.read().all.len()
+    }
+
+    /// How many of them precede the current one.
+    #[doc(hidden)]
+    pub fn generation(&self) -> usize {
+        self.read().current
+    }
+
+    /// Takes over the generations of `later`. Returns `false` instead if it does not descend from the current one.
+    #[doc(hidden)]
+    pub fn advance_to(&self, later: &Self) -> bool {
+        let later = later.read().clone();
+        let mut own = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let descends =
+            later.current >= own.current && is_same(&later.all[own.current], &own.all[own.current]);
+        if descends {
+            *own = later;
+        }
+        descends
+    }
+
+    /// The accepted generation that made `mac`, alone.
+    #[doc(hidden)]
+    pub fn signer(&self, purpose: Purpose, message: &[u8], mac: &[u8]) -> Option<Self> {
+        let generations = self.read();
+        let mut accepted = generations.accepted(purpose).iter();
+        let found = accepted.find(|secret| mac_with(secret, purpose, message).as_slice().ct_eq(mac).into());
+        found.cloned().map(Self::single)
     }
 
     /// Encrypts a short message and authenticates it together with `aad`, which is needed to open it. The output is
@@ -121,24 +210,24 @@ impl ClusterSecret {
         let (data, tag) = rest
             .split_last_chunk::<TAG_LEN>()
             .ok_or(SealError::NotAuthentic)?;
-        let mut message = Zeroizing::new(data.to_vec());
-        match self
-            .message_cipher(purpose, salt)?
-            .open(&[0; NONCE_LEN], aad, &mut message, tag)
-        {
-            Ok(()) => Ok(message),
-            Err(_) => Err(SealError::NotAuthentic),
+        for secret in self.read().accepted(purpose) {
+            let mut message = Zeroizing::new(data.to_vec());
+            let cipher = Self::message_cipher(secret, purpose, salt)?;
+            if cipher.open(&[0; NONCE_LEN], aad, &mut message, tag).is_ok() {
+                return Ok(message);
+            }
         }
+        Err(SealError::NotAuthentic)
     }
 
     /// HMAC-SHA256 of `message` under the purpose's own key.
     pub fn mac(&self, purpose: Purpose, message: &[u8]) -> [u8; MAC_LEN] {
-        keys::mac(&self.0.expand(&[purpose.label(), b"mac\0"]), &[message])
+        mac_with(self.read().writing(purpose), purpose, message)
     }
 
     /// Whether `mac` (of full length) is that of `message`. Constant time.
     pub fn verify_mac(&self, purpose: Purpose, message: &[u8], mac: &[u8]) -> bool {
-        self.mac(purpose, message).as_slice().ct_eq(mac).into()
+        self.signer(purpose, message, mac).is_some()
     }
 
     /// Returns a sealer for one blob under this secret instead of a bucket key. For streams too long to seal in one
@@ -190,25 +279,30 @@ impl ClusterSecret {
         out.push(VERSION);
         out.extend_from_slice(&salt);
         out.extend_from_slice(message);
-        let cipher = self.message_cipher(purpose, &salt)?;
+        let cipher = Self::message_cipher(self.read().writing(purpose), purpose, &salt)?;
         let tag = cipher.seal(&[0; NONCE_LEN], aad, &mut out[1 + SALT_LEN..])?;
         out.extend_from_slice(&tag);
         Ok(out)
     }
 
     /// Each message has a key of its own, hence the constant nonce.
-    fn message_cipher(&self, purpose: Purpose, salt: &[u8; SALT_LEN]) -> Result<AwsLc, aead::Error> {
-        AwsLc::new(&self.0.expand(&[purpose.label(), b"seal\0", salt]))
+    fn message_cipher(secret: &Prk, purpose: Purpose, salt: &[u8; SALT_LEN]) -> Result<AwsLc, aead::Error> {
+        AwsLc::new(&secret.expand(&[purpose.label(), b"seal\0", salt]))
     }
 
     fn stream_prk(&self, purpose: Purpose) -> Prk {
-        Prk::from_expanded(&self.0.expand(&[purpose.label(), b"stream\0"]))
+        Prk::from_expanded(
+            &self
+                .read()
+                .writing(purpose)
+                .expand(&[purpose.label(), b"stream\0"]),
+        )
     }
 }
 
 impl From<&SecretKey> for ClusterSecret {
     fn from(secret: &SecretKey) -> Self {
-        Self(Prk::extract(label::CLUSTER_SECRET, secret))
+        Self::single(Arc::new(Prk::extract(label::CLUSTER_SECRET, secret)))
     }
 }
 

@@ -63,7 +63,7 @@ pub enum InvalidBackup {
     /// It was made with another secret.
     #[error(
         "the backup was encrypted with the secret of another cluster; configure the secret of the cluster that it \
-         was taken from"
+         was taken from, or use a newer recovery kit if its keys were replaced"
     )]
     OtherSecret,
     /// The backup is corrupt.

@@ -45,6 +45,14 @@ impl<'a, R: Read> SealedReader<'a, R> {
         })
     }
 
+    /// Whether another generation of the secret than the current one has sealed it.
+    pub(super) fn has_replaced_secret(&self) -> bool {
+        let current = self.secret.mac(Purpose::Backups, b"");
+        self.prologue
+            .signer(self.secret)
+            .is_ok_and(|signer| !signer.verify_mac(Purpose::Backups, b"", &current))
+    }
+
     /// Opens the next piece. After the last one nothing may follow.
     fn next_piece(&mut self) -> io::Result<()> {
         let mut head = [0; 5];
@@ -66,7 +74,8 @@ impl<'a, R: Read> SealedReader<'a, R> {
         let mut sealed = vec![0; length];
         self.fill(&mut sealed)?;
         let binding = self.prologue.binding(self.number, kind);
-        let opened = self.secret.open(Purpose::Backups, &binding, &sealed);
+        let secret = self.prologue.signer(self.secret).map_err(invalid)?;
+        let opened = secret.open(Purpose::Backups, &binding, &sealed);
         let opened = opened.map_err(|error| damaged(format!("piece {}: {error}", self.number)))?;
         self.piece = opened;
         self.taken = 0;

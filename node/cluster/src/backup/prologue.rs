@@ -36,7 +36,7 @@ impl Prologue {
 
     /// Parses and verifies a prologue.
     pub(super) fn read(bytes: [u8; PROLOGUE_LEN], secret: &ClusterSecret) -> Result<Self, InvalidBackup> {
-        let (fixed, rest) = bytes.split_at(FIXED_LEN);
+        let (fixed, _) = bytes.split_at(FIXED_LEN);
         let format = fixed
             .strip_prefix(MAGIC)
             .and_then(|format| format.try_into().ok());
@@ -51,12 +51,18 @@ impl Prologue {
         if check(covered) != expected {
             return Err(InvalidBackup::Damaged("header checksum mismatch".to_owned()));
         }
-        let (id, rest) = rest.split_at(ID_LEN);
-        let (code, _) = rest.split_at(MAC_LEN);
-        if !secret.verify_mac(Purpose::Backups, id, code) {
-            return Err(InvalidBackup::OtherSecret);
-        }
+        Self(bytes).signer(secret)?;
         Ok(Self(bytes))
+    }
+
+    /// The one generation of the secret that seals every piece.
+    pub(super) fn signer(&self, secret: &ClusterSecret) -> Result<ClusterSecret, InvalidBackup> {
+        let signer = secret.signer(
+            Purpose::Backups,
+            &self.0[FIXED_LEN..CODE_AT],
+            &self.0[CODE_AT..CHECK_AT],
+        );
+        signer.ok_or(InvalidBackup::OtherSecret)
     }
 
     pub(super) fn bytes(&self) -> &[u8] {

@@ -56,7 +56,8 @@ impl<R: Read> SealedPieces<R> {
             Kind::More
         };
         let binding = self.prologue.binding(self.number, kind);
-        let sealed = self.secret.seal(Purpose::Backups, &binding, &piece);
+        let secret = self.prologue.signer(&self.secret).map_err(io::Error::other)?;
+        let sealed = secret.seal(Purpose::Backups, &binding, &piece);
         let sealed = sealed.map_err(io::Error::other)?;
         let mut bytes = Vec::with_capacity(5 + sealed.len());
         bytes.push(kind as u8);

@@ -72,6 +72,8 @@ pub struct Progress {
     pub(super) rescued: BTreeSet<Name>,
     /// Whether the newest snapshot has no intact copy.
     needs_snapshot: bool,
+    /// The generation of the cluster secret at the last step.
+    generation: Option<usize>,
     /// Whether this leader has tried to add missing copies.
     has_retried: bool,
 }
@@ -181,6 +183,11 @@ impl Shipper {
     /// The log goes first, so that a slow or failing snapshot does not hold it up.
     async fn ship(&self, progress: &mut Progress) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
+        let generation = self.backup.secret.generation();
+        progress.needs_snapshot |= progress
+            .generation
+            .replace(generation)
+            .is_some_and(|last| last != generation);
         if let Some(mut scrub) = progress.scrub.take() {
             let losses = self.scrub_some(&mut scrub).await?;
             progress.has_surveyed &= !losses.any_file;

@@ -105,6 +105,16 @@ impl Reader<'_> {
         Ok(archive::read_any(&self.stored.files[name], name, after, &self.secret).await?)
     }
 
+    fn unseal<R: Read>(&self, name: &Name, sealed: R) -> Result<SealedReader<'_, R>, Error> {
+        let reader = SealedReader::new(sealed, &self.secret)?;
+        if reader.has_replaced_secret() {
+            (self.warn)(format!(
+                "{name} is sealed with a replaced cluster secret; distrust it if it dates from after the shut-out"
+            ));
+        }
+        Ok(reader)
+    }
+
     /// Takes each piece of the snapshot from any intact copy.
     pub(super) async fn load(&self, snapshot: Name, folder: &TempDir) -> Result<RollForward, Error> {
         let mut sealed = tempfile::tempfile_in(folder)?;
@@ -116,7 +126,7 @@ impl Reader<'_> {
         }
         sealed.rewind()?;
         Ok(RollForward::new(
-            &mut SealedReader::new(BufReader::new(sealed), &self.secret)?,
+            &mut self.unseal(&snapshot, BufReader::new(sealed))?,
             folder.path(),
         )?)
     }
@@ -162,7 +172,7 @@ impl Reader<'_> {
     async fn segment(&self, name: &Name) -> Result<LogSegment, Error> {
         let (sealed, _) = self.read(name, None).await?;
         let mut plain = Vec::new();
-        SealedReader::new(&sealed[..], &self.secret)?.read_to_end(&mut plain)?;
+        self.unseal(name, &sealed[..])?.read_to_end(&mut plain)?;
         Ok(LogSegment::decode(Bytes::from(plain))?)
     }
 

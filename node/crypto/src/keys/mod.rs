@@ -4,6 +4,8 @@
 //! wrapped in one context cannot be unwrapped in another.
 
 mod contents;
+#[doc(hidden)]
+pub mod held;
 mod key_file;
 mod keyring;
 mod master;

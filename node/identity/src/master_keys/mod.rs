@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use node_config::{MasterKeySource, NodeConfig};
 use node_crypto::DomainId;
-use node_crypto::keys::{KeyringContents, LoadRequest, MasterKey, ProviderError};
+use node_crypto::keys::{KeyringContents, LoadRequest, MasterKey, ProviderError, held};
 use node_storage::keys::{KeyService, KeysError, Master, MasterKeys, MasterSources, named_keys_of};
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 const SHARES_AT_ONCE: usize = 16;
 
-/// Reads the local keys. Vault is not contacted.
+/// Reads the local keys, including the held ones. Vault is not contacted.
 pub fn load(config: &NodeConfig, domain: DomainId) -> Result<MasterSources, ProviderError> {
     let load = |source: &MasterKeySource| {
         let provider = source.provider();
@@ -31,7 +31,7 @@ pub fn load(config: &NodeConfig, domain: DomainId) -> Result<MasterSources, Prov
         .map(vault::Vault::new)
         .transpose()
         .map_err(vault_error)?;
-    Ok(MasterSources {
+    let mut sources = MasterSources {
         primary: config.master_key.as_ref().map(load).transpose()?,
         previous: config
             .previous_keys
@@ -39,7 +39,16 @@ pub fn load(config: &NodeConfig, domain: DomainId) -> Result<MasterSources, Prov
             .map(|source| Ok(load(source)?.key))
             .collect::<Result<_, ProviderError>>()?,
         service: vault.map(|vault| Arc::new(vault) as Arc<dyn KeyService>),
-    })
+    };
+    for path in held::list(&crate::secret::place(config), held::MASTER)? {
+        let key = load(&MasterKeySource::File(path))?.key;
+        if sources.primary.as_ref().is_none_or(|primary| primary.key != key)
+            && !sources.previous.contains(&key)
+        {
+            sources.previous.push(key);
+        }
+    }
+    Ok(sources)
 }
 
 /// Waits until Vault has provided the keys that a starting node needs.

@@ -23,24 +23,30 @@ const MAX_CACHED: usize = 2048;
 
 /// Opened sessions by temporary access key. It is part of one [`Grants`], so no entry outlives a change of its parent.
 #[derive(Debug, Default)]
-pub(super) struct SessionCache(RwLock<HashMap<Arc<str>, Arc<Session>>>);
+pub(super) struct SessionCache(RwLock<HashMap<Arc<str>, Cached>>);
+
+/// A session, and the generation of the cluster secret that opened it.
+type Cached = (Arc<Session>, usize);
 
 impl SessionCache {
-    fn get(&self, access_key: &str, token: &str) -> Option<Arc<Session>> {
+    fn get(&self, access_key: &str, token: &str, generation: usize) -> Option<Arc<Session>> {
         let sessions = self.0.read().unwrap_or_else(PoisonError::into_inner);
         sessions
             .get(access_key)
-            .filter(|session| session.token.expose() == token)
-            .cloned()
+            .filter(|(session, opened_by)| *opened_by == generation && session.token.expose() == token)
+            .map(|(session, _)| Arc::clone(session))
     }
 
     /// Starts over when it is full. A miss costs one decryption and one parse of the policy.
-    fn insert(&self, session: &Arc<Session>) {
+    fn insert(&self, session: &Arc<Session>, generation: usize) {
         let mut sessions = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if sessions.len() >= MAX_CACHED {
             sessions.clear();
         }
-        sessions.insert(Arc::clone(&session.credential.access_key), Arc::clone(session));
+        sessions.insert(
+            Arc::clone(&session.credential.access_key),
+            (Arc::clone(session), generation),
+        );
     }
 }
 
@@ -248,18 +254,19 @@ impl SessionIssuer for Grants {
     }
 
     fn open_session(&self, access_key: &str, token: &str) -> Result<Arc<Session>, SessionError> {
-        if let Some(session) = self.opened.get(access_key, token) {
+        let secret = self.token_secret()?;
+        let generation = secret.generation();
+        if let Some(session) = self.opened.get(access_key, token, generation) {
             check_expiry(session.expires.0)?;
             return Ok(session);
         }
-        let secret = self.token_secret()?;
         let claims = Claims::open(token, secret).ok_or(SessionError::Invalid)?;
         if token::access_key(secret, token) != access_key {
             return Err(SessionError::Invalid);
         }
         check_expiry(claims.expires_ms)?;
         let session = self.resolve(claims, token)?;
-        self.opened.insert(&session);
+        self.opened.insert(&session, generation);
         Ok(session)
     }
 

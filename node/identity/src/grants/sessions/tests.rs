@@ -133,7 +133,7 @@ fn expires_whether_cached_or_not() {
         .assume_key(&key_caller(&grants, "ann-key"), &brief)
         .unwrap();
     assert_eq!(open(&grants, &session).unwrap_err(), SessionError::Expired);
-    grants.opened.insert(&session);
+    grants.opened.insert(&session, 0);
     assert_eq!(open(&grants, &session).unwrap_err(), SessionError::Expired);
 }
 
@@ -231,7 +231,7 @@ fn largest_token_is_within_the_limit() {
 fn cache_is_bounded() {
     let grants = node();
     for _ in 0..=MAX_CACHED {
-        grants.opened.insert(&of_key(&grants, "ann-key", None));
+        grants.opened.insert(&of_key(&grants, "ann-key", None), 0);
     }
     assert!(grants.opened.0.read().unwrap().len() <= MAX_CACHED);
 }
