@@ -1,7 +1,7 @@
 //! TLS credentials of a node, loaded from its CA, certificate and key files.
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use raft_types::NodeName;
 use rustls::client::danger::ServerCertVerifier;
@@ -17,6 +17,7 @@ use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig}
 use super::PEER_HOST;
 use super::expiry::Expiry;
 use super::identity::{Identity, parse};
+use super::shut_out::{Fence, digest, is_replaced};
 use super::verifier::RoleVerifier;
 use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
 pub use crate::values::peers::PeerFiles;
@@ -29,6 +30,7 @@ pub struct Credentials {
     client: Arc<ClientConfig>,
     host: ServerName<'static>,
     expiry: Expiry,
+    fence: Arc<Fence>,
 }
 
 /// What peers verify each other by.
@@ -66,6 +68,12 @@ impl Credentials {
         Arc::clone(&self.client)
     }
 
+    /// The first fence that connections with these credentials must pass.
+    #[doc(hidden)]
+    pub fn fence(&self) -> Arc<Fence> {
+        Arc::clone(&self.fence)
+    }
+
     /// What should be told of them, though they can be used.
     pub fn warnings(&self) -> Vec<String> {
         let ending = self
@@ -84,6 +92,8 @@ impl Credentials {
     /// # Errors
     /// Which file cannot be used, and why.
     fn at(files: &PeerFiles, now: UnixTime) -> Result<Self, TlsError> {
+        // First, because a fence is lifted only after the CA file has changed.
+        let fence = Arc::new(Fence::read(&files.ca_file)?);
         let trust = Trust::read(&files.ca_file)?;
         let own = |why: String| TlsError::new(TlsFile::Certificate, &files.cert_file, why);
         let chain = read_chain(TlsFile::Certificate, &files.cert_file)?;
@@ -104,6 +114,7 @@ impl Credentials {
             super::RENEWAL_PROTOCOL.to_vec(),
             super::WORK_PROTOCOL.to_vec(),
             super::INSPECT_PROTOCOL.to_vec(),
+            super::KEYS_PROTOCOL.to_vec(),
         ];
         Ok(Self {
             server: Arc::new(of_peers),
@@ -111,6 +122,7 @@ impl Credentials {
             client: Arc::new(client(trust, chain, key).map_err(wrong)?),
             host: peer_server().map_err(wrong)?,
             expiry,
+            fence,
         })
     }
 }
@@ -157,12 +169,18 @@ pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Result<u64, String> {
 }
 
 impl Trust {
-    /// Reads the CA certificates in a PEM file.
+    /// Reads the CA certificates in a PEM file, except those that it marks as replaced.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
         let wrong = |why: String| TlsError::new(TlsFile::Authorities, path, why);
         let mut roots = RootCertStore::empty();
         let mut until = u64::MAX;
-        for certificate in read_chain(TlsFile::Authorities, path)? {
+        let mut certificates = read_chain(TlsFile::Authorities, path)?;
+        // A pipe can be read only once.
+        if path.is_file() {
+            let text = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+            certificates.retain(|root| !is_replaced(&String::from_utf8_lossy(&text), digest(root)));
+        }
+        for certificate in certificates {
             let parsed = parse(&certificate).map_err(|error| wrong(error.to_string()))?;
             // Else the key of one node, trusted by mistake, could make every other.
             if !parsed.is_ca() {
@@ -254,9 +272,9 @@ pub fn client(
 }
 
 /// The certificates that a node goes by, which can be read again while its connections live. Those that
-/// live keep what they have.
+/// live keep what they have, unless a fence excludes them.
 #[derive(Debug)]
-pub struct PeerTls(Reloadable<Credentials>);
+pub struct PeerTls(Reloadable<Credentials>, Mutex<()>);
 
 impl PeerTls {
     /// Reads the files for the first time.
@@ -264,7 +282,7 @@ impl PeerTls {
     /// # Errors
     /// Which file cannot be used, and why.
     pub fn load(files: PeerFiles) -> Result<Self, TlsError> {
-        let tls = Self(Reloadable::load(files)?);
+        let tls = Self(Reloadable::load(files)?, Mutex::default());
         tls.expiry().tell();
         Ok(tls)
     }
@@ -274,7 +292,10 @@ impl PeerTls {
     /// # Errors
     /// Which file cannot be used; what was in use stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
+        let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = self.current().fence();
         self.0.reload()?;
+        earlier.next.get_or_init(|| self.current().fence());
         self.expiry().tell();
         Ok(())
     }

@@ -11,6 +11,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
 
 use super::credentials::end_of;
+use super::shut_out::served_certificate;
 use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
 use crate::{HttpProtocols, TlsConfig, TlsVersion};
 
@@ -22,7 +23,7 @@ impl FromFiles for ServerConfig {
 
     fn read(files: &TlsConfig) -> Result<Self, TlsError> {
         let config = server_config(files)?;
-        if let Some(Ok(end)) = read_chain(TlsFile::Certificate, &files.cert_file)?
+        if let Some(Ok(end)) = read_chain(TlsFile::Certificate, &served_certificate(&files.cert_file))?
             .first()
             .map(end_of)
         {
@@ -37,7 +38,7 @@ impl FromFiles for ServerConfig {
 /// # Errors
 /// Which file cannot be used, and why.
 pub fn server_config(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
-    let chain = read_chain(TlsFile::Certificate, &config.cert_file)?;
+    let chain = read_chain(TlsFile::Certificate, &served_certificate(&config.cert_file))?;
     let key = read_key(&config.key_file)?;
     let versions: &[_] = match config.min_version {
         TlsVersion::V1_2 => &[&TLS13, &TLS12],

@@ -8,6 +8,8 @@ mod files;
 pub mod identity;
 pub mod listener;
 mod reload;
+#[doc(hidden)]
+pub mod shut_out;
 mod verifier;
 
 pub use files::{TlsError, TlsFile};
@@ -31,3 +33,7 @@ pub const WORK_PROTOCOL: &[u8] = b"holdfast-work/1";
 /// The ALPN name of the streams on which a node asks another about its problems and directories.
 #[doc(hidden)]
 pub const INSPECT_PROTOCOL: &[u8] = b"holdfast-inspect/1";
+
+/// The ALPN name under which nodes fetch new keys.
+#[doc(hidden)]
+pub const KEYS_PROTOCOL: &[u8] = b"holdfast-keys/1";

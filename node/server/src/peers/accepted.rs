@@ -1,9 +1,13 @@
-//! A connection accepted on one runtime and used on another.
+//! A connection accepted on one runtime and used on another, which a fence can end.
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use node_config::tls::shut_out::{Fence, participant};
+use raft_types::secrets::Participant;
+use rustls::CommonState;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -18,6 +22,8 @@ pub struct Accepted {
     /// `None` after a move that failed.
     socket: Option<BufReader<TcpStream>>,
     handed_over: bool,
+    fence: Arc<Fence>,
+    peer: Option<Participant>,
 }
 
 impl Accepted {
@@ -26,7 +32,29 @@ impl Accepted {
             // Every read bypasses a buffer of one byte, so the hand-over loses nothing.
             socket: Some(BufReader::with_capacity(1, socket)),
             handed_over: false,
+            fence: Arc::default(),
+            peer: None,
         }
+    }
+
+    /// A connection that this runtime has opened.
+    pub(super) fn dialed(socket: TcpStream) -> Self {
+        Self {
+            socket: Some(BufReader::with_capacity(READ_BUFFER, socket)),
+            handed_over: false,
+            fence: Arc::default(),
+            peer: None,
+        }
+    }
+
+    /// From now on, every read and write fails once a fence has excluded the other side.
+    pub(super) fn guard(&mut self, session: &CommonState, fence: Arc<Fence>) -> io::Result<()> {
+        self.peer = session
+            .peer_certificates()
+            .and_then(<[_]>::first)
+            .and_then(participant);
+        self.fence = fence;
+        Fence::check(&mut self.fence, self.peer.as_ref())
     }
 
     /// On its next use, registers the socket with the current runtime and starts buffering reads. Call it only once.
@@ -35,6 +63,7 @@ impl Accepted {
     }
 
     fn socket(&mut self) -> io::Result<Pin<&mut BufReader<TcpStream>>> {
+        Fence::check(&mut self.fence, self.peer.as_ref())?;
         if std::mem::take(&mut self.handed_over)
             && let Some(socket) = self.socket.take()
         {

@@ -9,14 +9,15 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use node_config::tls::credentials::PeerTls;
 use node_config::tls::identity::Identity;
+use node_config::tls::shut_out::Fence;
 use raft::{Dial, PeerStream};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::BufReader;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::accepted::Accepted;
 use super::admin::AdminCredentials;
 use super::resolve::{Resolve, SystemResolver};
 use super::socket;
@@ -83,6 +84,7 @@ impl Dialer {
         client.alpn_protocols = vec![protocol.to_vec()];
         let dialling = Dialling {
             client: Arc::new(client),
+            fence: credentials.fence(),
             host: credentials.host(),
             resolver: Arc::clone(&self.resolver),
             limits: self.limits,
@@ -121,6 +123,7 @@ impl Dial for Dialer {
         let credentials = self.tls.current();
         let dialling = Dialling {
             client: credentials.client(),
+            fence: credentials.fence(),
             host: credentials.host(),
             resolver: Arc::clone(&self.resolver),
             limits: self.limits,
@@ -138,6 +141,7 @@ impl Dial for Dialer {
 pub async fn dial_as_admin(credentials: &AdminCredentials, address: &str) -> io::Result<PeerStream> {
     let dialling = Dialling {
         client: credentials.client(),
+        fence: Arc::default(),
         host: credentials.host(),
         resolver: Arc::new(SystemResolver),
         limits: DialLimits::default(),
@@ -163,6 +167,7 @@ pub async fn is_listening(address: &str) -> bool {
 /// One attempt to reach a node.
 struct Dialling {
     client: Arc<ClientConfig>,
+    fence: Arc<Fence>,
     host: ServerName<'static>,
     resolver: Arc<dyn Resolve>,
     limits: DialLimits,
@@ -216,11 +221,13 @@ impl Dialling {
         if let Some(protocol) = self.client.alpn_protocols.first() {
             socket::detect_silence(&stream, protocol)?;
         }
-        let stream = BufReader::with_capacity(socket::READ_BUFFER, stream);
+        let stream = Accepted::dialed(stream);
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let mut stream = timeout(handshake, connector.connect(self.host.clone(), stream))
             .await
             .map_err(|_| timed_out("the TLS handshake", handshake))??;
+        let (connection, session) = stream.get_mut();
+        connection.guard(session, Arc::clone(&self.fence))?;
         if stream.get_ref().1.alpn_protocol().is_some() {
             stream.get_mut().1.set_buffer_limit(Some(socket::WRITE_BUFFER));
         } else if !self.client.alpn_protocols.is_empty() {

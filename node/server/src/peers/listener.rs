@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_config::tls::credentials::PeerTls;
+use node_config::tls::shut_out::Fence;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
@@ -302,13 +303,17 @@ async fn shake<D: CertPolicy>(
         let mut first = [0];
         stream.peek(&mut first).await.map_err(failed)?;
         if first == [INVITED] {
+            Fence::check(&mut tls.current().fence(), None).map_err(failed)?;
             // The receiver is gone only at shutdown.
             let _ = invited.send(stream).await;
             return Ok(());
         }
     }
-    let acceptor = TlsAcceptor::from(D::server(&tls.current()));
-    let stream = acceptor.accept(Accepted::new(stream)).await.map_err(failed)?;
+    let credentials = tls.current();
+    let acceptor = TlsAcceptor::from(D::server(&credentials));
+    let mut stream = acceptor.accept(Accepted::new(stream)).await.map_err(failed)?;
+    let (connection, session) = stream.get_mut();
+    connection.guard(session, credentials.fence()).map_err(failed)?;
     // The handshake itself has refused everybody else.
     let stream = D::enter(stream).map_err(|error| Refused {
         from,

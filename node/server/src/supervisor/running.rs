@@ -59,10 +59,18 @@ impl Running<'_> {
         }
     }
 
-    /// Picks up a renewed certificate without a reload, once the one in use is about to expire.
+    /// Picks up a renewed certificate without a reload, once the one in use is about to expire or its CA is retired.
     async fn renew_certificate(&self) {
-        sleep(CERTIFICATE_CHECK).await;
-        if self.tls.as_ref().is_some_and(|tls| tls.is_due()) {
+        let Some(tls) = &self.tls else {
+            return std::future::pending().await;
+        };
+        for _ in 0..CERTIFICATE_CHECK.as_secs() {
+            sleep(Duration::from_secs(1)).await;
+            if tls.has_moved() {
+                break;
+            }
+        }
+        if tls.is_due() || tls.has_moved() {
             // A failure is logged, and the expiry is reported.
             let _ = self.reload_certificate().await;
         }

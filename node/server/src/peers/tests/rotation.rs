@@ -146,3 +146,32 @@ async fn a_node_resumes_no_session_even_where_it_is_offered() {
         soon(dialled.unwrap().io.read_exact(&mut [0; 4])).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_fence_ends_the_streams_of_other_keys_for_good() {
+    use node_config::tls::shut_out::{FENCE, participant, pin};
+
+    let ca = Ca::new();
+    let pinned = ca.peer("node-2");
+    let one = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
+    let survivor = Node::new("node-2", &pinned, &[&ca]);
+    let namesake = Node::new("node-2", &ca.peer("node-2"), &[&ca]);
+    let mut listening = Listening::start(&one, PATIENT);
+    let (mut here, mut there) = listening.admits_next(&survivor).await;
+    let (mut accepted, _other_end) = listening.admits_next(&namesake).await;
+    let elsewhere = Listening::start(&namesake, PATIENT);
+    let dialer = Dialer::new(Arc::clone(&listening.tls));
+    let mut dialed = dial(&dialer, elsewhere.address()).await.unwrap();
+
+    let fence = one.files.ca_file.with_file_name(FENCE);
+    std::fs::create_dir(fence.parent().unwrap()).unwrap();
+    std::fs::write(&fence, pin(&participant(&der(&pinned)).unwrap())).unwrap();
+    listening.tls.reload().unwrap();
+    assert!(dial(&dialer, elsewhere.address()).await.is_err());
+    std::fs::remove_file(fence).unwrap();
+    listening.tls.reload().unwrap();
+
+    assert!(soon(accepted.io.read_u8()).await.is_err());
+    assert!(soon(dialed.io.read_u8()).await.is_err());
+    flows(&mut here, &mut there).await;
+}
