@@ -6,8 +6,9 @@ use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::peer_client::founders;
 use node_cluster::renewal::Renewal;
+use node_cluster::replacement::{self, Held};
 use node_config::ClusterConfig;
-use node_config::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, WORK_PROTOCOL};
+use node_config::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, KEYS_PROTOCOL, WORK_PROTOCOL};
 use node_server::http::bind;
 use node_server::lifecycle::AssembleError;
 use node_server::peers::{
@@ -132,6 +133,14 @@ async fn route(
                     && let Some(queue) = renewal.access.work_queue.get()
                 {
                     drop(queue.try_send(call.stream));
+                }
+            }
+            Some(KEYS_PROTOCOL) => {
+                if members.contains(&call.stream.name)
+                    && let Ok(service) = administrator.service()
+                {
+                    let held = Held::of(&service.config.lock().node);
+                    serving.spawn(replacement::serve(held, service.metadata.clone(), call));
                 }
             }
             Some(_) => drop(serving.spawn(renewal.clone().serve(call))),

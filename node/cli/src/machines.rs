@@ -107,9 +107,10 @@ impl KitArgs {
             self.check_replaceable(&kit.content)?;
             write_file(&self.file, &kit.content, 0o600, Existing::Replace).map_err(AdminError::other)?;
         }
-        client
-            .confirm_recovery_kit(kit.receipt.unwrap_or_default())
-            .await?;
+        let mut receipt = kit.receipt.unwrap_or_default();
+        // Only a kit that was read back lets a key replacement continue.
+        receipt.replacement.clear();
+        client.confirm_recovery_kit(receipt).await?;
         eprintln!(
             "holdfast: wrote the recovery kit. It holds the master key unencrypted; keep it safe, and off the nodes"
         );

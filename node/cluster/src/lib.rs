@@ -17,6 +17,7 @@ pub mod enrollment;
 pub mod joining;
 pub mod peer_client;
 pub mod renewal;
+pub mod replacement;
 pub mod settings;
 #[cfg(test)]
 mod sts_tests;

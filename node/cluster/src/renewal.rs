@@ -82,7 +82,9 @@ impl Renewal {
         loop {
             sleep(delay).await;
             delay = (2 * delay).min(LONGEST_DELAY);
-            if tls.expiry().own > self.since_epoch().as_secs() + RENEW_WITHIN.as_secs() {
+            if tls.expiry().own > self.since_epoch().as_secs() + RENEW_WITHIN.as_secs()
+                || tls.current().fence().is_up()
+            {
                 continue;
             }
             match self.renew(&tls).await {

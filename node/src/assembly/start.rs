@@ -10,6 +10,7 @@ use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::backup::Backup;
 use node_cluster::joining::restrict_derived_token;
+use node_cluster::replacement::Follower;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::{buckets, history};
@@ -189,6 +190,12 @@ impl Startup<'_> {
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
         let attach = context.attach_backends(self.backend_access).await?;
         raft::failpoint::reach(&["cp_k4"]).await;
+        let follower = Box::new(Follower {
+            metadata: context.metadata.clone(),
+            access: attach.access.clone(),
+            secret: Arc::clone(&context.agreement.secret),
+        });
+        Box::pin(follower.catch_up(context.local)).await?;
         let keys = context.load_keys().await?;
         buckets::ensure(&context.metadata, context.settings).await?;
         Box::pin(history::ensure_default(&context.metadata, context.settings)).await?;
@@ -225,6 +232,13 @@ impl Startup<'_> {
         let gauges = context.start_gauges(&data);
         let config = context.loaded_config();
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
+        if context.local.cluster.is_some() {
+            tasks.spawn(follower.run(
+                Arc::clone(&config),
+                Arc::clone(&data.keys),
+                Arc::clone(&context.local_status),
+            ));
+        }
         let administrator = self.administrator;
         if context.local.settings().iam_api {
             s3.serve_iam(Arc::new(administrator.clone()));

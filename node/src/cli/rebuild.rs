@@ -11,7 +11,7 @@ use node_recovery::rebuild::draft::Draft;
 use node_recovery::rebuild::{
     Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
 };
-use node_recovery::revocations::{LaterStates, lost_without_backup};
+use node_recovery::revocations::{LaterStates, carry_marks, lost_without_backup};
 use raft_machine::queries;
 use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
@@ -161,7 +161,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         } else {
             spinner.suspend(|| warn(lost_without_backup()));
         }
-        Ok(())
+        spinner.suspend(|| carry_marks(&config.node, draft, &warn))
     };
     let hooks = offline::Hooks {
         progress: &show,

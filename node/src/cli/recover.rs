@@ -11,7 +11,7 @@ use node_recovery::incarnation::NewLifeError;
 use node_recovery::rebuild::RebuildError;
 use node_recovery::rebuild::draft::Draft;
 use node_recovery::restore::{Loss, Report, list_absent};
-use node_recovery::revocations::{AccessReport, LaterStates};
+use node_recovery::revocations::{AccessReport, LaterStates, carry_marks};
 use raft::{NewLife, Survey};
 use raft_types::{MillisUtc, NodeName};
 
@@ -137,6 +137,7 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter, &warn));
     let position = (survey.incarnation.counter, survey.last_index);
     print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
+    carry_marks(&config.node, &mut draft, &warn)?;
     if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
         let print = |loss: Loss| {
             let line = format!("lost          {}", loss.because("this node is behind the backup"));

@@ -10,7 +10,7 @@ use node_recovery::destination::{Destination, read_folder};
 use node_recovery::incarnation::open_folder;
 use node_recovery::rebuild::RebuildError;
 use node_recovery::restore::{Report, Staged, Totals};
-use node_recovery::revocations::LaterStates;
+use node_recovery::revocations::{LaterStates, carry_marks};
 use raft_types::{MillisUtc, NodeName};
 use tempfile::NamedTempFile;
 
@@ -116,6 +116,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
             Some(&source.backup.secret),
         )?);
     }
+    carry_marks(&config.node, &mut staged.draft, &warn)?;
     staged.compare_settings(&config, &source.backup, &report)?;
     if arguments.dry_run && arguments.backup.is_none() {
         let (copies, unusable) = runtime.block_on(node_cluster::backup::fetch::verify_all(&config, &warn))?;

@@ -27,6 +27,24 @@ pub fn is_revoked(tables: &impl ReadTables, credential: Credential<'_>) -> Resul
     Ok(rows::get(tables, &RevokedKey { id: credential.id() })?.is_some())
 }
 
+/// The ids of the revoked admin names and secrets, which key files and kits record too. Reads no other rows.
+pub fn marks(tables: &impl ReadTables) -> Result<Vec<String>, Fault> {
+    let mut ids = Vec::new();
+    let range = KeyRange::of_table(Table::Revoked);
+    for prefix in ["admin/", "secret/"] {
+        let mut after = RevokedKey {
+            id: prefix.to_owned(),
+        };
+        while let Some((key, _)) = rows::page(tables, &range, Some(&after), 1)?.pop()
+            && key.id.starts_with(prefix)
+        {
+            ids.push(key.id.clone());
+            after = key;
+        }
+    }
+    Ok(ids)
+}
+
 /// All revocations.
 pub fn revoked(tables: &impl ReadTables) -> Result<Vec<(RevokedKey, RevokedRecord)>, Fault> {
     rows::page(tables, &KeyRange::of_table(Table::Revoked), None, usize::MAX)

@@ -1,14 +1,19 @@
 //! The recovery kit, and whether the last one is out of date.
 
+use std::collections::BTreeMap;
+
 use api_admin::port::{Admin, Error};
 use api_admin::proto::{RecoveryKit, RecoveryKitReceipt};
-use node_cluster::enrollment::bundle::{Bundle, CA_KEY};
+use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, REVOKED};
+use node_cluster::replacement::Held;
 use node_common::audit;
+use node_config::tls::shut_out::without_replaced;
 use node_crypto::Purpose;
 use node_server::lifecycle::AssembleError;
-use raft_machine::queries;
+use raft_machine::{queries, secrets};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::{Command, Feature, Outcome};
+use raft_types::secrets::{ChangeSecrets, Phase, Step};
 
 use super::failed;
 use crate::service::{AdminService, fault, no_outcome, require};
@@ -20,13 +25,27 @@ const ROW: &str = "recovery-kit";
 const PARTS: [&str; 4] = ["the settings", "the nodes", "the master key", "the CA"];
 const PART_BYTES: usize = 8;
 
+/// The keys that a replacement is about to make current. A kit restores as if it had.
+#[derive(Default)]
+struct Pending {
+    files: BTreeMap<String, String>,
+    master: Option<String>,
+}
+
 impl AdminService {
     pub(super) async fn recovery_kit(&self, admin: &Admin) -> Result<RecoveryKit, Error> {
         self.query(|tables| require(tables, Feature::JobControl)).await?;
+        let pending = self.pending_keys().await.map_err(failed)?;
         // First, so that a change in between leaves the kit marked as out of date.
         let mut receipt = RecoveryKitReceipt::default();
-        receipt.fingerprint = hex::encode(self.kit_fingerprint().await?);
+        receipt.fingerprint = hex::encode(self.kit_fingerprint(&pending).await?);
         let mut bundle = self.bundle().await?;
+        bundle.files.extend(pending.files);
+        receipt.replacement = bundle.replacement().unwrap_or_default();
+        let marks = secrets::marks(&self.metadata.local()).map_err(fault)?;
+        if !marks.is_empty() {
+            bundle.files.insert(REVOKED.to_owned(), marks.join("\n"));
+        }
         if !bundle.files.contains_key(CA_KEY) {
             bundle.create_authority().map_err(failed)?;
         }
@@ -36,6 +55,22 @@ impl AdminService {
         kit.notes = self.kit_notes()?;
         audit!(WARN, "admin.recovery_kit", %admin, "admin fetched the recovery kit");
         Ok(kit)
+    }
+
+    async fn pending_keys(&self) -> Result<Pending, AssembleError> {
+        let row = secrets::replacement(&self.metadata.local())?;
+        let Some(row) = row.filter(|row| (Phase::Kit..=Phase::Switch).contains(&row.phase)) else {
+            return Ok(Pending::default());
+        };
+        let held = Held::of(&self.config.lock().node)?;
+        let domain = self.keys.masters.domain;
+        held.with(move |held| {
+            Ok(Pending {
+                files: held.files_after(row.plan.id)?,
+                master: held.master_of(row.plan.id, domain)?,
+            })
+        })
+        .await
     }
 
     /// Fails if the key files no longer hold the keys in use.
@@ -52,7 +87,7 @@ impl AdminService {
         if self.keys.masters.primary().is_some() || self.keys.locked() > 0 {
             self.keys.masters.check(&masters).map_err(failed)?;
         }
-        if secret.mac(Purpose::Fingerprints, b"") != self.agreement.secret.mac(Purpose::Fingerprints, b"") {
+        if secret.mac(Purpose::Backups, b"") != self.agreement.secret.mac(Purpose::Backups, b"") {
             return Err(failed(
                 "this node's cluster secret file has changed since it started; restore the file",
             ));
@@ -60,7 +95,30 @@ impl AdminService {
         Ok(bundle)
     }
 
-    pub(super) async fn confirm_kit(&self, fingerprint: &str) -> Result<(), Error> {
+    /// Records a stored kit, and lets the replacement whose keys it holds continue.
+    pub(super) async fn confirm_kit(&self, receipt: &RecoveryKitReceipt) -> Result<(), Error> {
+        self.record_kit(&receipt.fingerprint).await?;
+        let row = secrets::replacement(&self.metadata.local()).map_err(fault)?;
+        if let Some(row) = row
+            && row.phase == Phase::Kit
+            && row.plan.id.to_string() == receipt.replacement
+        {
+            let step = Step {
+                id: row.plan.id,
+                phase: Phase::Kit,
+                node: self.config.lock().node.name.clone(),
+            };
+            // A rejection means that the replacement no longer waits for a kit.
+            let completed = self
+                .metadata
+                .execute(ChangeSecrets::Complete(step).command())
+                .await;
+            completed.map_err(|error| no_outcome(&error))?;
+        }
+        Ok(())
+    }
+
+    async fn record_kit(&self, fingerprint: &str) -> Result<(), Error> {
         let to = hex::decode(fingerprint)
             .ok()
             .filter(|bytes| bytes.len() == PARTS.len() * PART_BYTES);
@@ -97,7 +155,9 @@ impl AdminService {
         if recorded.is_empty() {
             return Ok(None);
         }
-        let current = self.kit_fingerprint().await?;
+        // A node that lacks the pending keys reports that itself.
+        let pending = self.pending_keys().await.unwrap_or_default();
+        let current = self.kit_fingerprint(&pending).await?;
         let pairs = recorded.chunks(PART_BYTES).zip(current.chunks(PART_BYTES));
         Ok(Some(
             pairs
@@ -108,7 +168,7 @@ impl AdminService {
         ))
     }
 
-    async fn kit_fingerprint(&self) -> Result<Vec<u8>, Error> {
+    async fn kit_fingerprint(&self, pending: &Pending) -> Result<Vec<u8>, Error> {
         let authority = match self.cluster_config() {
             Ok(cluster) => raft_time::host::fs(std::fs::read_to_string, cluster.tls.ca_file)
                 .await
@@ -128,8 +188,12 @@ impl AdminService {
         let parts = [
             settings.unwrap_or_default(),
             nodes.join(" "),
-            self.keys.masters.primary().unwrap_or_default(),
-            authority,
+            pending
+                .master
+                .clone()
+                .or_else(|| self.keys.masters.primary())
+                .unwrap_or_default(),
+            without_replaced(pending.files.get(CA_CERTIFICATE).unwrap_or(&authority)),
         ];
         let macs = parts
             .iter()

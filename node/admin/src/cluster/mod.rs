@@ -77,9 +77,7 @@ impl Cluster for Administrator {
         &self,
         request: Request<RecoveryKitReceipt>,
     ) -> Result<Response<RecoveryKitReceipt>, Status> {
-        self.service()?
-            .confirm_kit(&request.get_ref().fingerprint)
-            .await?;
+        self.service()?.confirm_kit(request.get_ref()).await?;
         Ok(Response::new(request.into_inner()))
     }
 

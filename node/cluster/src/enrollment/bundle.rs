@@ -5,7 +5,8 @@ use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use node_config::{Config, MasterKeySource, SavedCluster};
-use node_server::pki::{Authority, Validity};
+use node_crypto::keys::held;
+use node_server::pki::{Authority, Issued, Validity};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -17,6 +18,15 @@ pub const CA_CERTIFICATE: &str = "ca.crt";
 pub const CA_KEY: &str = "ca.key";
 pub const CLUSTER_SECRET: &str = "cluster.secret";
 pub const MASTER_KEY: &str = "master.key";
+/// The id of the last replacement whose keys became current.
+pub const SWITCHED: &str = "held/switched";
+/// The ids of the exposed master keys.
+pub const EXPOSED: &str = "held/exposed";
+/// The revoked admin names and secrets.
+pub const REVOKED: &str = "held/revoked";
+/// What HTTP listeners serve until clients trust a new CA. Never in a bundle.
+pub const OLD_CERTIFICATE: &str = "held/node.crt";
+const MARKS: [&str; 3] = [SWITCHED, EXPOSED, REVOKED];
 const VAULT_CA: &str = "vault-ca.crt";
 const CLIENT_CA: &str = "client-ca.crt";
 
@@ -32,6 +42,8 @@ pub const FILES: [(&str, &str); 6] = [
 
 const AUTHORITY_DAYS: u32 = 3653;
 const KIT_HEADER: &str = "holdfast recovery kit 1";
+/// For a kit with held files, which release 0.4.0 would silently drop.
+const HELD_KIT_HEADER: &str = "holdfast recovery kit 2";
 
 /// Secret.
 #[derive(Clone, Serialize, Deserialize)]
@@ -47,7 +59,11 @@ impl Bundle {
     /// Reads the files that a node's configuration names. Has no CA unless the node has its key. Blocks on the disk.
     pub fn of(config: &Config, cluster: SavedCluster) -> Result<Self, Error> {
         let node = &config.node;
-        let mut paths = vec![(CLUSTER_SECRET, node_identity::secret::place(node))];
+        let secret_file = node_identity::secret::place(node);
+        // The marks are read first, so that they never claim a switch that the keys lack.
+        let mut paths = Vec::from(MARKS.map(|name| (name, secret_file.with_file_name(name))));
+        paths.retain(|(_, path)| path.exists());
+        paths.push((CLUSTER_SECRET, secret_file.clone()));
         if let Some(section) = &node.cluster
             && let Some(key) = section.ca_key_file.as_ref().filter(|key| key.exists())
         {
@@ -75,7 +91,12 @@ impl Bundle {
         for (name, path) in paths {
             files.insert(name.to_owned(), read_text(&path)?);
         }
-
+        for prefix in [held::SECRET, held::MASTER] {
+            for path in held::list(&secret_file, prefix)? {
+                let name = path.file_name().unwrap_or_default().display();
+                files.insert(format!("{}/{name}", held::FOLDER), read_text(&path)?);
+            }
+        }
         for (index, source) in node.previous_keys.iter().enumerate() {
             if let MasterKeySource::File(path) = source {
                 files.insert(previous_key(index), read_text(path)?);
@@ -101,23 +122,36 @@ impl Bundle {
         })
     }
 
+    /// The held keys and marks, by valid file name.
+    pub fn held(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.files
+            .iter()
+            .filter(|(name, _)| MARKS.contains(&name.as_str()) || is_held_key(name))
+    }
+
+    /// The id of the replacement that made its current keys.
+    pub fn replacement(&self) -> Option<String> {
+        self.files.get(SWITCHED).cloned()
+    }
+
     /// The keys without which objects and backups cannot be read.
     pub fn data_keys(&self) -> Value {
         let configured =
             ["master_key", "master_key_seed", "previous_keys"].map(|key| &self.node_keys["encryption"][key]);
         let previous = Vec::from_iter(self.previous_keys());
+        let held = Vec::from_iter(self.held().filter(|(name, _)| is_held_key(name)));
         json!([
             self.files.get(CLUSTER_SECRET),
             self.files.get(MASTER_KEY),
             configured,
-            previous
+            previous,
+            held
         ])
     }
 
     /// Adds a new CA.
     pub fn create_authority(&mut self) -> Result<Authority, Error> {
-        let validity = Validity::days(OffsetDateTime::from(raft_time::wall()), AUTHORITY_DAYS)?;
-        let (authority, root) = Authority::create("holdfast", validity)?;
+        let (authority, root) = new_authority()?;
         self.files.insert(CA_CERTIFICATE.to_owned(), root.certificate);
         self.files.insert(CA_KEY.to_owned(), root.key.to_string());
         Ok(authority)
@@ -126,15 +160,16 @@ impl Bundle {
     /// Three lines: the header, this bundle in JSON, and the SHA-256 of that.
     pub fn to_kit(&self) -> Result<String, Error> {
         let json = serde_json::to_string(self)?;
+        let header = self.held().next().map_or(KIT_HEADER, |_| HELD_KIT_HEADER);
         Ok(format!(
-            "{KIT_HEADER}\n{json}\n{}\n",
+            "{header}\n{json}\n{}\n",
             hex::encode(Sha256::digest(&json))
         ))
     }
 
     pub fn from_kit(text: &str) -> Result<Self, Error> {
         let mut lines = text.trim_start_matches('\u{feff}').trim().lines().map(str::trim);
-        if lines.next() != Some(KIT_HEADER) {
+        if !matches!(lines.next(), Some(KIT_HEADER | HELD_KIT_HEADER)) {
             return Err("it is not a recovery kit, or a later release wrote it".into());
         }
         let json = lines.next().unwrap_or_default();
@@ -145,13 +180,22 @@ impl Bundle {
     }
 }
 
+pub(crate) fn new_authority() -> Result<(Authority, Issued), Error> {
+    let validity = Validity::days(OffsetDateTime::from(raft_time::wall()), AUTHORITY_DAYS)?;
+    Ok(Authority::create("holdfast", validity)?)
+}
+
+fn is_held_key(path: &str) -> bool {
+    matches!(path.split_once('/'), Some((held::FOLDER, name)) if held::is_name(name, held::SECRET) || held::is_name(name, held::MASTER))
+}
+
 /// The file of an entry of `encryption.previous_keys`.
 fn previous_key(index: usize) -> String {
     format!("previous-{index}.key")
 }
 
 /// A file's text. A key of 32 raw bytes is returned in base64.
-fn read_text(path: &Path) -> Result<String, Error> {
+pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
     let bytes = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     if bytes.len() == 32 {
         return Ok(BASE64_STANDARD.encode(bytes));
@@ -162,6 +206,24 @@ fn read_text(path: &Path) -> Result<String, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn held_files_need_valid_names_and_the_second_format() {
+        let names = [
+            "held/secret-0000",
+            "held/master-/../../x",
+            "held/fence",
+            OLD_CERTIFICATE,
+        ];
+        let bundle = Bundle {
+            node_keys: json!({}),
+            files: names.map(|name| (name.to_owned(), String::new())).into(),
+            cluster: SavedCluster::default(),
+        };
+        let kit = bundle.to_kit().unwrap();
+        assert!(kit.starts_with(HELD_KIT_HEADER));
+        assert_eq!(Bundle::from_kit(&kit).unwrap().held().count(), 1);
+    }
 
     #[test]
     fn a_kit_survives_another_line_ending_but_no_damage() {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use node_config::tls::credentials::peer_server;
+use node_config::tls::shut_out::without_replaced;
 use node_server::peers::INVITED;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -180,7 +181,7 @@ pub async fn connect(address: &str, token: &Token) -> Result<Connection, Error> 
             return Err("its CA is not the one in the token".into());
         }
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(authority.as_bytes()) {
+        for certificate in CertificateDer::pem_slice_iter(without_replaced(&authority).as_bytes()) {
             roots.add(certificate?)?;
         }
         let tls = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;

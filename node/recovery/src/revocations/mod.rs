@@ -7,12 +7,14 @@
 mod buckets;
 pub(crate) mod documents;
 mod facts;
+mod marks;
 mod settings;
 mod taken_back;
 mod users;
 
 use std::collections::BTreeSet;
 
+pub use marks::carry_marks;
 use node_cluster::backup::fetch::{Fetched, fetch};
 use node_config::Config;
 use node_crypto::ClusterSecret;

@@ -5,11 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf, absolute};
 
-use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, CLUSTER_SECRET, FILES};
+use node_cluster::enrollment::bundle::{
+    Bundle, CA_CERTIFICATE, CA_KEY, CLUSTER_SECRET, FILES, OLD_CERTIFICATE,
+};
 use node_cluster::enrollment::{Member, check_path};
 use node_cluster::renewal::DAYS;
+use node_config::tls::shut_out::FENCE;
 use node_config::{Loader, SavedCluster, merge};
 use node_crypto::ClusterSecret;
+use node_crypto::keys::held;
 use node_server::pki::{Authority, Existing, Subject, write_file};
 use serde_json::{Value, json};
 
@@ -162,10 +166,25 @@ impl Machine {
             fs::create_dir_all(folder)?;
             self.hand_over(folder)?;
         }
+        // Both belong to the node key that is replaced below.
+        for path in [self.key_path(FENCE)?, self.key_path(OLD_CERTIFICATE)?] {
+            if path.try_exists()? {
+                fs::remove_file(path)?;
+            }
+        }
+        if bundle.held().next().is_some() {
+            let folder = self.key_path(held::FOLDER)?;
+            fs::create_dir_all(&folder)?;
+            self.hand_over(&folder)?;
+        }
         let shared = FILES
             .iter()
             .filter_map(|(name, _)| bundle.files.get_key_value(*name));
-        for (name, contents) in shared.chain(bundle.previous_keys().map(|(_, name, key)| (name, key))) {
+        for (name, contents) in bundle
+            .held()
+            .chain(shared)
+            .chain(bundle.previous_keys().map(|(_, name, key)| (name, key)))
+        {
             keep_if_different(&self.key_path(name)?, contents)?;
             self.write_key(name, contents)?;
         }

@@ -11,6 +11,7 @@ use node_cluster::enrollment::channel::{Connection, Token, connect, receive, rep
 use node_cluster::enrollment::directory::label_of;
 use node_cluster::enrollment::{Admitted, Member, Vacancy};
 use node_common::human::printable;
+use node_config::tls::shut_out::{is_replaced, roots};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -131,6 +132,9 @@ async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Me
         )
     })?;
     eprintln!("holdfast: joined as {} at {}", member.name, member.address);
+    if roots(&authority).any(|root| is_replaced(&authority, root)) {
+        eprintln!("holdfast: the CA was replaced; S3 clients of this machine need the new keys/ca.crt");
+    }
     for note in notes {
         eprintln!("holdfast: {}", printable(&note));
     }
@@ -141,7 +145,7 @@ async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Me
 /// expired.
 fn earlier_config(machine: &Machine, authority: &str) -> Result<Option<Value>, Error> {
     let known = fs::read_to_string(machine.key_path(CA_CERTIFICATE)?).unwrap_or_default();
-    if known.trim().is_empty() || !(authority.contains(known.trim()) || known.contains(authority.trim())) {
+    if !roots(&known).any(|own| is_replaced(authority, own) || roots(authority).any(|root| root == own)) {
         return Ok(None);
     }
     let file = machine.config_file();

@@ -1,0 +1,228 @@
+//! Keeps a node's key files, and the keys in its memory, in step with the replicated state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_config::NodeConfig;
+use node_crypto::ClusterSecret;
+use node_identity::master_keys;
+use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::jobs::{LocalNodeStatus, next_tick};
+use node_storage::keys::BucketKeys;
+use node_storage::metadata::Metadata;
+use raft_machine::secrets;
+use raft_types::secrets::{ChangeSecrets, Credential, Phase, Replacement, ReplacementKind, Step};
+
+use super::exchange::pull;
+use super::held::{Held, dropped};
+use crate::attachment::access::BackendAccess;
+use crate::enrollment::bundle::{EXPOSED, OLD_CERTIFICATE, REVOKED};
+use crate::joining::{admit_discovered, restrict_derived_token};
+use crate::settings::managed::LoadedConfig;
+
+const TICK: Duration = Duration::from_millis(250);
+/// How long the HTTP listeners of all nodes may take to serve their new certificates.
+const LISTENER_DELAY: Duration = Duration::from_secs(3);
+
+#[derive(Clone)]
+pub struct Follower {
+    pub metadata: Metadata,
+    pub access: BackendAccess,
+    pub secret: Arc<ClusterSecret>,
+}
+
+#[derive(Clone, Default, PartialEq)]
+struct Wanted {
+    row: Option<Replacement>,
+    marks: Vec<String>,
+}
+
+impl Follower {
+    /// Fetches the master key of a rotation that a starting node has missed.
+    pub async fn catch_up(&self, node: &NodeConfig) -> Result<(), Error> {
+        let row = self
+            .wanted()?
+            .row
+            .filter(|row| row.plan.kind == ReplacementKind::MasterKey);
+        if let (Ok(held), Some(row)) = (Held::of(node), row) {
+            self.access.follow(&self.metadata.local())?;
+            if let Err(error) = self.write_keys(&held, &row).await {
+                tracing::warn!(error = chain(&*error), "cannot fetch the new master key");
+            }
+        }
+        Ok(())
+    }
+
+    pub async fn run(self, config: LoadedConfig, keys: Arc<BucketKeys>, status: Arc<LocalNodeStatus>) {
+        // A recovery deletes the row, and leaves the fence.
+        let is_fenced = self
+            .access
+            .tls
+            .as_ref()
+            .is_some_and(|tls| tls.current().fence().is_up());
+        let mut reached = (!is_fenced).then(Wanted::default);
+        loop {
+            next_tick(TICK).await;
+            if reached.is_some() && self.wanted().ok() == reached {
+                continue;
+            }
+            let node = Arc::new(config.lock().node.clone());
+            let outcome = Box::pin(self.step(node, Arc::clone(&keys))).await;
+            let problem = outcome
+                .as_ref()
+                .err()
+                .map(|error| format!("it cannot update its keys: {}", chain(&**error)));
+            status.set_problem("key replacement", problem);
+            reached = outcome.ok();
+        }
+    }
+
+    fn wanted(&self) -> Result<Wanted, Error> {
+        let view = self.metadata.local();
+        Ok(Wanted {
+            row: secrets::replacement(&view)?,
+            marks: secrets::marks(&view)?,
+        })
+    }
+
+    async fn step(&self, node: Arc<NodeConfig>, keys: Arc<BucketKeys>) -> Result<Wanted, Error> {
+        let wanted = self.wanted()?;
+        let Ok(held) = Held::of(&node) else {
+            return Ok(wanted);
+        };
+        let fence = wanted
+            .row
+            .clone()
+            .filter(Replacement::is_fenced)
+            .map(|row| row.plan.members);
+        let is_fenced = fence.is_some();
+        let marks = wanted.marks.clone();
+        held.with(move |held| {
+            held.fence(fence.as_deref())?;
+            held.mark(REVOKED, &marks)
+        })
+        .await?;
+        if let Some(row) = &wanted.row {
+            self.write_keys(&held, row).await?;
+        }
+        let reload = {
+            let follower = self.clone();
+            let wanted = wanted.clone();
+            let node = Arc::clone(&node);
+            move |held: &Held| {
+                follower.reload(held, &node)?;
+                update_masters(held, &node, &keys, &wanted)
+            }
+        };
+        held.with(reload).await?;
+        if let Some(row) = &wanted.row {
+            if row.awaited().any(|name| *name == self.access.own) {
+                let step = Step {
+                    id: row.plan.id,
+                    phase: row.phase,
+                    node: self.access.own.clone(),
+                };
+                // A rejection means that the row has changed, which causes another step.
+                self.metadata
+                    .execute(ChangeSecrets::Complete(step).command())
+                    .await?;
+            } else if row.plan.kind == ReplacementKind::ShutOut && !is_fenced {
+                let admits_gateways = node.settings().gateway_prefix.is_some();
+                admit_discovered(&self.metadata, &node, &self.secret, admits_gateways).await?;
+            }
+        }
+        if !is_fenced {
+            end_old_certificate(&held, &wanted.marks).await?;
+        }
+        Ok(wanted)
+    }
+
+    /// Performs all phases up to the row's, unless this node has done so.
+    async fn write_keys(&self, held: &Held, row: &Replacement) -> Result<(), Error> {
+        let id = row.plan.id;
+        let phase = row.phase;
+        if row.plan.kind == ReplacementKind::Recovered
+            || matches!(phase, Phase::Fence | Phase::Cancelled)
+            || (phase.is_per_member() && row.completed.contains(&self.access.own))
+            || held.with(move |held| held.has_switched(id)).await?
+        {
+            return Ok(());
+        }
+        if held.with(move |held| held.set(id)).await.is_err() {
+            let set = pull(&self.access, &row.plan).await?;
+            held.with(move |held| held.store(&set)).await?;
+        }
+        held.with(move |held| {
+            let set = held.set(id)?;
+            held.distribute(&set)?;
+            if phase >= Phase::Certify {
+                held.certify(id, &set)?;
+            }
+            if phase >= Phase::Switch {
+                held.switch(id, &set)?;
+                tracing::info!(replacement = %id, "switched to the new keys");
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn reload(&self, held: &Held, node: &NodeConfig) -> Result<(), Error> {
+        if let Some(tls) = &self.access.tls {
+            tls.reload()?;
+        }
+        if !self
+            .secret
+            .advance_to(&ClusterSecret::from_file(&held.secret_file)?)
+        {
+            return Err("its cluster secret file has changed since it started; restore the file".into());
+        }
+        restrict_derived_token(&self.metadata, node, &self.secret);
+        Ok(())
+    }
+}
+
+/// Marks the exposed master keys, deletes the dropped ones, and loads the rest.
+fn update_masters(held: &Held, node: &NodeConfig, keys: &BucketKeys, wanted: &Wanted) -> Result<(), Error> {
+    let masters = &keys.masters;
+    if let Some(row) = &wanted.row
+        && row.is_fenced()
+        && row.phase == Phase::Distribute
+    {
+        let new = held.master_of(row.plan.id, masters.domain)?;
+        let mut ids = masters.ids();
+        ids.extend(
+            masters
+                .versions()?
+                .iter()
+                .filter_map(|known| masters.id_of(known)),
+        );
+        ids.retain(|id| Some(id) != new.as_ref());
+        held.mark(EXPOSED, &ids)?;
+    }
+    let sources = master_keys::load(node, masters.domain)?;
+    held.drop_masters(masters.domain, |id| {
+        // A restored state may need a dropped key again.
+        let mut rest = sources.clone();
+        rest.previous.retain(|key| key.id(masters.domain) != id);
+        let is_earlier = rest.previous.len() < sources.previous.len();
+        is_earlier
+            && wanted.marks.contains(&Credential::Secret(dropped(id)).id())
+            && masters.check(&rest).is_ok()
+    })?;
+    Ok(keys.reconfigure(master_keys::load(node, masters.domain)?)?)
+}
+
+/// Ends the old S3 certificate once the operator has revoked its CA.
+async fn end_old_certificate(held: &Held, marks: &[String]) -> Result<(), Error> {
+    let old = held.with(|held| Ok(held.old_authority())).await?;
+    if old.is_some_and(|root| !marks.contains(&Credential::Secret(root).id())) {
+        return Ok(());
+    }
+    held.with(|held| held.remove(OLD_CERTIFICATE)).await?;
+    if old.is_some() {
+        tokio::time::sleep(LISTENER_DELAY).await;
+        held.with(Held::drop_old_authorities).await?;
+    }
+    Ok(())
+}

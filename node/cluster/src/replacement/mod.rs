@@ -1,0 +1,11 @@
+//! One node's part in replacing the cluster's keys (ADR 69).
+
+mod exchange;
+mod follower;
+mod held;
+#[cfg(test)]
+mod tests;
+
+pub use exchange::{probe, serve};
+pub use follower::Follower;
+pub use held::{Held, dropped, marks};

@@ -1,0 +1,35 @@
+//! Repeats the revocations that a node's key files record, as after `init --kit`.
+
+use node_cluster::replacement::{Held, marks};
+use node_config::NodeConfig;
+use node_config::tls::shut_out::FENCE;
+use raft::{Clock, SystemClock};
+use raft_machine::apply::{RecoveryStep, Revocation};
+use raft_types::current::Feature;
+use raft_types::secrets::{RevokedKey, RevokedRecord};
+
+use crate::rebuild::RebuildError;
+use crate::rebuild::draft::Draft;
+
+/// After a shut-out, also raises the feature level, so that the cluster can rotate the exposed keys again.
+pub fn carry_marks(node: &NodeConfig, draft: &mut Draft, warn: &dyn Fn(String)) -> Result<(), RebuildError> {
+    if node_identity::secret::place(node).with_file_name(FENCE).exists() {
+        warn(
+            "a shut-out was interrupted; repeat `holdfast admin keys shut-out` once the node runs".to_owned(),
+        );
+    }
+    let mut ids =
+        marks(node).map_err(|error| RebuildError::Keys(format!("cannot read held/revoked: {error}")))?;
+    if !ids.is_empty() || Held::of(node).is_ok_and(|held| held.was_shut_out()) {
+        draft.enable(Feature::Secrets)?;
+    }
+    for known in raft_machine::secrets::marks(&draft.view())? {
+        ids.remove(&known);
+    }
+    let at = SystemClock.now();
+    for id in ids {
+        let revocation = Revocation::Credential(RevokedKey { id }, RevokedRecord { at });
+        draft.apply(RecoveryStep::Revoke(Box::new(revocation)), "a revocation")?;
+    }
+    Ok(())
+}
