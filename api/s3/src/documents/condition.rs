@@ -23,6 +23,7 @@ pub(super) struct Condition {
     test: Test,
     is_negated: bool,
     if_exists: bool,
+    pub(super) has_arn_operator: bool,
     /// `Some(true)` for `ForAllValues`, `Some(false)` for `ForAnyValue`.
     for_all: Option<bool>,
     /// Normalized like the request's.
@@ -111,7 +112,9 @@ impl Test {
         Ok(match name {
             "StringEquals" | "StringNotEquals" => Self::Equals(texts.map(Pattern::literal).collect()),
             "StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase" => Self::EqualsIgnoreCase,
-            "StringLike" | "StringNotLike" => Self::Like(texts.map(Pattern::new).collect()),
+            "StringLike" | "StringNotLike" | "ArnEquals" | "ArnNotEquals" | "ArnLike" | "ArnNotLike" => {
+                Self::Like(texts.map(Pattern::new).collect())
+            }
             "IpAddress" | "NotIpAddress" => Self::Ip(parse_all(operator, values, network)?),
             "Bool" => Self::Bool(parse_all(operator, values, boolean)?),
             "Null" => Self::Null(parse_all(operator, values, boolean)?),
@@ -147,6 +150,7 @@ impl Condition {
             test: Test::parse(operator, plain_name, &values)?,
             is_negated: name.contains("Not"),
             if_exists: plain_name != name,
+            has_arn_operator: name.starts_with("Arn"),
             for_all,
             values,
         })

@@ -13,11 +13,15 @@ pub struct PolicyChange {
     removed: Vec<Value>,
 }
 
-fn statements(text: &str) -> Vec<Value> {
-    let mut document: Value = serde_json::from_str(text).unwrap_or_default();
-    match document.get_mut("Statement").map(Value::take) {
-        Some(Value::Array(list)) => list,
-        single => Vec::from_iter(single),
+impl Policy {
+    /// The statements of a valid policy of any kind, as they were written.
+    #[doc(hidden)]
+    pub fn json_statements(text: &str) -> Vec<Value> {
+        let mut document: Value = serde_json::from_str(text).unwrap_or_default();
+        match document.get_mut("Statement").map(Value::take) {
+            Some(Value::Array(list)) => list,
+            single => Vec::from_iter(single),
+        }
     }
 }
 
@@ -38,8 +42,8 @@ fn is_part_of(new: &Value, old: &Value) -> bool {
 impl PolicyChange {
     /// An empty text has no statements.
     pub fn between(old: &str, new: &str) -> Self {
-        let old = statements(old);
-        let new = statements(new);
+        let old = Policy::json_statements(old);
+        let new = Policy::json_statements(new);
         let only_in = |one: &[Value], other: &[Value]| {
             one.iter()
                 .filter(|found| !other.contains(found))

@@ -1,6 +1,7 @@
-//! Bucket and session policies, and their evaluation.
+//! Bucket, session and identity policies, and their evaluation.
 
 mod change;
+mod identity;
 mod parse;
 mod prefix;
 mod review;
@@ -25,6 +26,7 @@ const ARN: &str = "arn:aws:s3:::";
 #[derive(Debug)]
 pub struct Policy {
     statements: Vec<Statement>,
+    has_minio_id: bool,
 }
 
 /// The effect of a statement. Deny is the greater one, and wins.
@@ -58,6 +60,10 @@ struct Statement {
     /// User names, or `*`.
     principals: Selector,
     permissions: Vec<Permission>,
+    /// The owners' permissions that it allows without naming them.
+    implied: Vec<Permission>,
+    /// Whether it belongs to a user or group.
+    is_attached: bool,
     /// Empty in a bucket policy.
     service_actions: Vec<ServiceAction>,
     has_unimplemented_action: bool,
@@ -159,10 +165,7 @@ impl Policy {
     ///
     /// It is malformed or uses something that is not supported.
     pub fn parse(text: &str, bucket: &str) -> Result<Self, Invalid> {
-        match parse::statements(text, parse::Kind::Bucket(bucket)) {
-            Ok(statements) => Ok(Self { statements }),
-            Err(why) => malformed(&why),
-        }
+        parse::policy(text, parse::Kind::Bucket(bucket)).or_else(|why| malformed(&why))
     }
 
     /// The effect on a request for `resource`, which is `bucket` or `bucket/key`; `None` if no statement applies.

@@ -8,10 +8,10 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::{ARN, Effect, Selector, ServiceAction, Statement};
-use crate::documents::Permission;
+use super::{ARN, Effect, Policy, Selector, ServiceAction, Statement};
 use crate::documents::condition::Condition;
 use crate::documents::pattern::{Pattern, check_variables};
+use crate::documents::{Audience, Permission};
 
 /// Actions whose operations are refused for everyone, so a Deny of them holds.
 const UNIMPLEMENTED_ACTIONS: &[&str] = &[
@@ -45,6 +45,8 @@ struct Document<'a> {
     version: Option<String>,
     #[serde(rename = "Id")]
     _id: Option<String>,
+    #[serde(rename = "ID")]
+    minio_id: Option<String>,
     #[serde(borrow)]
     statement: &'a serde_json::value::RawValue,
 }
@@ -253,7 +255,8 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         (Kind::Session, (None, None)) => (Some(Value::from("*")), None),
         (Kind::Session, _) => {
             return Err(
-                "a session policy applies to its own session; remove Principal and NotPrincipal".to_owned(),
+                "this policy applies to its own user or session; remove Principal and NotPrincipal"
+                    .to_owned(),
             );
         }
     };
@@ -271,7 +274,15 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
     {
         return Err("holdfast:ReadHistory cannot be allowed to \"*\"; name the users".to_owned());
     }
-    let mut actions = selected_actions(&actions, kind)?;
+    let names = actions;
+    let mut actions = selected_actions(&names, kind)?;
+    let mut implied = actions.permissions.clone();
+    implied.retain(|permission| {
+        let is_literal = |name: &String| name.eq_ignore_ascii_case(permission.name());
+        raw.effect == Effect::Allow
+            && permission.audience() == Audience::Owners
+            && !names.items.iter().any(is_literal)
+    });
     actions
         .permissions
         .extend(covers_history.then_some(Permission::ReadHistory));
@@ -302,6 +313,8 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         effect: raw.effect,
         principals,
         permissions: actions.permissions,
+        implied,
+        is_attached: false,
         service_actions: actions.service,
         has_unimplemented_action: actions.has_unimplemented,
         needs_level_7,
@@ -315,7 +328,7 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
     })
 }
 
-pub(super) fn statements(text: &str, kind: Kind<'_>) -> Result<Vec<Statement>, String> {
+pub(super) fn policy(text: &str, kind: Kind<'_>) -> Result<Policy, String> {
     let document: Document<'_> = serde_json::from_str(text).map_err(|error| error.to_string())?;
     if document
         .version
@@ -330,5 +343,9 @@ pub(super) fn statements(text: &str, kind: Kind<'_>) -> Result<Vec<Statement>, S
         serde_json::from_str(list).map(|one| vec![one])
     };
     let raw = raw.map_err(|error| format!("in Statement: {error}"))?;
-    raw.into_iter().map(|raw| statement(raw, kind)).collect()
+    let statements = raw.into_iter().map(|raw| statement(raw, kind));
+    Ok(Policy {
+        statements: statements.collect::<Result<_, _>>()?,
+        has_minio_id: document.minio_id.is_some(),
+    })
 }

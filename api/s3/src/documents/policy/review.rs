@@ -9,6 +9,10 @@ const MAX_COMPARISONS: usize = 1000;
 const MAX_SEARCHES: usize = 10;
 
 impl Policy {
+    #[doc(hidden)]
+    pub const NEEDS_LEVEL_8: &'static str =
+        "`ID` and the Arn operators require feature level 8; see `holdfast admin cluster upgrade`";
+
     /// Checks a new policy.
     ///
     /// # Errors
@@ -41,6 +45,12 @@ impl Policy {
     #[must_use]
     pub fn needs_level_7(&self) -> bool {
         self.statements.iter().any(|statement| statement.needs_level_7)
+    }
+
+    /// Whether a node at feature level 7 could not parse it.
+    #[doc(hidden)]
+    pub fn needs_level_8(&self) -> bool {
+        self.has_minio_id || self.conditions().any(|condition| condition.has_arn_operator)
     }
 
     /// Whether it names this user in an Allow, or as an exception from a Deny.
@@ -80,15 +90,19 @@ impl Policy {
         })
     }
 
-    pub(super) fn excess_cost(&self) -> Option<String> {
+    pub(super) fn cost(&self) -> Cost {
         let resources = self.statements.iter().flat_map(|statement| &statement.patterns);
+        resources
+            .map(Pattern::cost)
+            .chain(self.conditions().map(Condition::cost))
+            .sum()
+    }
+
+    pub(super) fn excess_cost(&self) -> Option<String> {
         let Cost {
             comparisons,
             searches,
-        } = resources
-            .map(Pattern::cost)
-            .chain(self.conditions().map(Condition::cost))
-            .sum();
+        } = self.cost();
         if comparisons > MAX_COMPARISONS {
             return Some(format!(
                 "it has {comparisons} resources, condition values, `?`s and variables, and the limit is {MAX_COMPARISONS}"
@@ -177,6 +191,7 @@ impl Statement {
                 })
             }),
             (false, false) => resources.any(|path| !path.contains('/')),
+            (true, _) if self.is_attached => resources.all(|path| path != "*"),
             (true, true) => !resources.any(|path| {
                 path.split_once('/')
                     .map_or(path.ends_with('*'), |(_, key)| key == "*")

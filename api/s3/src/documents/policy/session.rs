@@ -8,13 +8,13 @@ use crate::documents::{Facts, Invalid, Permission};
 /// Maximum size in bytes of a session policy.
 pub const MAX_SESSION_POLICY_BYTES: usize = 2048;
 
-/// A policy without principals, for any bucket. It grants nothing: a request needs its Allow and the rights of the
-/// session's parent.
+/// A policy without principals, for any bucket. That of a session grants nothing: a request needs its Allow and the
+/// rights of the session's parent.
 #[derive(Debug)]
 pub struct SessionPolicy {
-    policy: Policy,
+    pub(super) policy: Policy,
     /// For each statement, the part of each resource that names buckets.
-    buckets: Vec<Vec<Pattern>>,
+    pub(super) buckets: Vec<Vec<Pattern>>,
 }
 
 impl SessionPolicy {
@@ -24,16 +24,15 @@ impl SessionPolicy {
     ///
     /// It is too long, malformed or too costly, or has a Deny that can never apply.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
-        if text.len() > MAX_SESSION_POLICY_BYTES {
-            return malformed(&format!(
-                "it has {} bytes, and the limit is {MAX_SESSION_POLICY_BYTES}; remove whitespace or statements",
-                text.len()
-            ));
-        }
-        let statements = parse::statements(text, Kind::Session).or_else(|why| malformed(&why))?;
-        let buckets = statements.iter().map(bucket_patterns).collect();
-        let policy = Policy { statements };
-        policy.review(|_| true)?;
+        check_size(text, MAX_SESSION_POLICY_BYTES)?;
+        let parsed = Self::compile(text)?;
+        parsed.policy.review(|_| true)?;
+        Ok(parsed)
+    }
+
+    pub(super) fn compile(text: &str) -> Result<Self, Invalid> {
+        let policy = parse::policy(text, Kind::Session).or_else(|why| malformed(&why))?;
+        let buckets = policy.statements.iter().map(bucket_patterns).collect();
         Ok(Self { policy, buckets })
     }
 
@@ -81,9 +80,19 @@ impl SessionPolicy {
             } else {
                 matches(buckets)
             };
-            is_named && statement.effect == Effect::Allow && statement.applies_to_client(facts)
+            is_named && statement.opens_buckets() && statement.applies_to_client(facts)
         })
     }
+}
+
+pub(super) fn check_size(text: &str, limit: usize) -> Result<(), Invalid> {
+    let size = text.len();
+    if size > limit {
+        return malformed(&format!(
+            "it has {size} bytes, and the limit is {limit}; remove whitespace or statements"
+        ));
+    }
+    Ok(())
 }
 
 fn bucket_patterns(statement: &Statement) -> Vec<Pattern> {

@@ -15,7 +15,7 @@ impl Policy {
             .statements
             .get(index)
             .and_then(|statement| statement.sid.as_deref());
-        sid.is_some_and(|sid| sid.starts_with(Self::IMPORTED))
+        sid.is_some_and(|sid| sid.starts_with(Self::IMPORTED) || sid == "MinioImport")
     }
 
     /// The principals of all statements.
