@@ -231,6 +231,10 @@ impl Facts {
     }
 
     pub(super) fn users(&mut self) -> Result<(), Fault> {
+        for (key, mut entity) in raft_machine::teams::all(&self.view)? {
+            entity.revision = 0;
+            self.hidden(super::entities::rights_of(&key), entity);
+        }
         for (name, user) in queries::users(&self.view)? {
             self.shown(
                 format!("user {name}"),

@@ -6,6 +6,7 @@
 
 mod buckets;
 pub(crate) mod documents;
+mod entities;
 mod facts;
 mod marks;
 mod settings;
@@ -191,6 +192,11 @@ pub(crate) fn compare(
     }
     if !is_complete {
         report.valid.extend(users::valid(&view)?);
+        for key in raft_machine::teams::all(&view)?.keys() {
+            report.valid.insert(entities::rights_of(key));
+            let warning = "grants, groups and policies may allow what was revoked or denied later; check those listed as valid";
+            report.warnings.insert(warning.to_owned());
+        }
         report
             .valid
             .extend(settings::valid(&view, secret, &config.cluster)?);
@@ -222,7 +228,10 @@ impl Comparison<'_> {
                 Carried::NamedKeys => carry_named_keys(self.draft, &self.later, self.report)?,
                 Carried::WebsiteHosts => self.website_hosts()?,
                 Carried::ReplicationRoles => self.replication_roles()?,
-                Carried::Users => self.users()?,
+                Carried::Users => {
+                    self.users()?;
+                    self.entities()?;
+                }
                 Carried::Settings => is_complete &= self.settings()?,
                 Carried::Logouts => self.logouts()?,
                 Carried::Revoked => self.credentials()?,

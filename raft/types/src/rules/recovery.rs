@@ -99,7 +99,7 @@ impl OnRestore {
             Self::Carried(Carried::NamedKeys) => "named keys",
             Self::Carried(Carried::WebsiteHosts) => "website hosts",
             Self::Carried(Carried::ReplicationRoles) => "replication roles",
-            Self::Carried(Carried::Users) => "managed users",
+            Self::Carried(Carried::Users) => "managed users, groups and policies",
             Self::Carried(Carried::Settings) => "applied settings",
             Self::Carried(Carried::Logouts) => "console logouts",
             Self::Carried(Carried::Revoked) => "revoked admins",
