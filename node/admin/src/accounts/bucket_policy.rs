@@ -13,6 +13,7 @@ pub(crate) struct PolicyReview {
     pub(crate) users: HashSet<String>,
     pub(crate) has_level_6: bool,
     pub(crate) has_history: bool,
+    pub(crate) has_teams: bool,
 }
 
 impl PolicyReview {
@@ -21,6 +22,9 @@ impl PolicyReview {
         policy
             .review(|name| self.users.contains(name))
             .map_err(|error| error.message)?;
+        if policy.needs_level_8() && !self.has_teams {
+            return Err(Policy::NEEDS_LEVEL_8.to_owned());
+        }
         if policy.needs_level_7() && !self.has_history {
             return Err(
                 "an action of the policy requires feature level 7; see `holdfast admin cluster upgrade`"

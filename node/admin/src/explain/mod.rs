@@ -46,15 +46,14 @@ impl AdminService {
             .bucket_documents(&view, &simulated.bucket)
             .await
             .map_err(failed)?;
-        let assumptions = documents
-            .policy
-            .as_ref()
-            .zip(simulated.permission)
-            .and_then(|(policy, permission)| request::assumptions(request, policy, permission));
         let mut response = AccessExplanation::default();
         for candidate in callers::find(view.tables(), &*policy, &users, request)? {
+            let mut policies = Vec::from_iter(&documents.policy);
             let mut explanation = match candidate.caller {
                 Ok(caller) => {
+                    for id in caller.grant_ids() {
+                        policies.extend(policy.attached(id).iter().map(|found| found.policy.as_policy()));
+                    }
                     let caller = caller.with_context(context.clone());
                     self.gateway
                         .explain(&view, caller, simulated.clone())
@@ -69,6 +68,9 @@ impl AdminService {
             if request.role.is_some() && explanation.cause == "no_grant" {
                 explanation.reason.push_str(PERSONAL_ACCESS);
             }
+            let assumptions = simulated
+                .permission
+                .and_then(|permission| request::assumptions(request, &policies, permission));
             explanation.reason.extend(assumptions.as_deref());
             response.allowed |= explanation.is_allowed;
             response.decisions.push(decision(candidate.label, explanation));

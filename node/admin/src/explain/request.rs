@@ -98,7 +98,7 @@ pub(super) fn context(request: &ExplainAccessRequest) -> Result<RequestContext, 
 /// A sentence on the facts that the policy tests and the request does not give.
 pub(super) fn assumptions(
     request: &ExplainAccessRequest,
-    policy: &Policy,
+    policies: &[&Policy],
     permission: Permission,
 ) -> Option<String> {
     use ConditionKey as Key;
@@ -114,11 +114,13 @@ pub(super) fn assumptions(
         _ => true,
     };
     let is_alias = BucketName::or_alias(&request.bucket).is_ok_and(|name| name.alias().is_some());
-    let of_history = policy.tested_keys(Permission::ReadHistory).filter(|_| is_alias);
-    let missing = policy
-        .tested_keys(permission)
-        .chain(of_history)
-        .filter(is_missing);
+    let tested = |permission: Permission| {
+        policies
+            .iter()
+            .flat_map(move |policy| policy.tested_keys(permission))
+    };
+    let of_history = tested(Permission::ReadHistory).filter(|_| is_alias);
+    let missing = tested(permission).chain(of_history).filter(is_missing);
     let names = Vec::from_iter(BTreeSet::from_iter(
         missing.map(|key| key.name().trim_end_matches('/')),
     ));

@@ -125,7 +125,7 @@ impl Edit {
         if let Some(Json::Object(item)) = named {
             for (key, value) in keys {
                 // The schema refuses null for a filter. Any other null stays, so that a misspelled key is reported.
-                if value.is_null() && matches!(key.as_str(), "actions" | "scopes") {
+                if value.is_null() && matches!(key.as_str(), "actions" | "scopes" | "groups") {
                     item.remove(key);
                 } else {
                     item.insert(key.clone(), escaped(value));

@@ -39,6 +39,7 @@ fn role(oidc: &OidcSettings, role: &RoleSettings) -> SignOnRole {
         .iter()
         .map(|action| action.name().to_owned())
         .collect();
+    message.groups = role.groups.clone();
     message.scopes = role.scope.scopes.clone();
     message.admin_role = role.admin_role.map(|role| role.name().to_owned());
     message.max_session_ms = role.max_session.as_millis() as u64;

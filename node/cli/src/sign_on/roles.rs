@@ -57,6 +57,9 @@ pub(crate) struct RoleArgs {
     /// Buckets that it may use, separated by commas. `*` means all.
     #[arg(long, alias = "bucket", value_name = "NAMES", value_delimiter = ',')]
     buckets: Option<Vec<String>>,
+    /// Groups whose grants and policies its sessions have, separated by commas.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    groups: Option<Vec<String>>,
     /// Let its sessions create buckets.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     create_buckets: Option<bool>,
@@ -102,6 +105,7 @@ impl RoleArgs {
             "issuer": self.issuer,
             "conditions": self.claim,
             "allowed_buckets": self.buckets,
+            "groups": self.groups,
             "create_buckets": self.create_buckets,
             "actions": self.allow,
             "scopes": self.scope,
@@ -151,6 +155,7 @@ fn show(roles: &[SignOnRole]) -> String {
         "MAX SESSION",
         "RATE",
         "QUOTA",
+        "GROUPS",
     ]);
     for role in roles {
         let conditions: Vec<_> = role
@@ -177,6 +182,7 @@ fn show(roles: &[SignOnRole]) -> String {
                 0 => "none".to_owned(),
                 quota => bytes(quota),
             },
+            list_or(&role.groups, "none"),
         ]);
     }
     text(&table)

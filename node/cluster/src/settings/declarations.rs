@@ -60,14 +60,15 @@ impl Agreement {
 
 /// Without `users`, the policy is not checked.
 fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Result<Option<String>, Fault> {
-    let needs_level_7 = |document: &BucketDocument| {
-        document.kind == DocumentKind::Policy
-            && Policy::parse(&document.text, bucket.name.as_str()).is_ok_and(|policy| policy.needs_level_7())
-    };
-    if users.is_some()
-        && bucket.documents.iter().any(needs_level_7)
-        && !queries::has_feature(view, Feature::History)?
-    {
+    let policy = bucket
+        .documents
+        .iter()
+        .find(|document| users.is_some() && document.kind == DocumentKind::Policy)
+        .and_then(|document| Policy::parse(&document.text, bucket.name.as_str()).ok());
+    if policy.as_ref().is_some_and(Policy::needs_level_8) && !queries::has_feature(view, Feature::Teams)? {
+        return Ok(Some(Policy::NEEDS_LEVEL_8.to_owned()));
+    }
+    if policy.as_ref().is_some_and(Policy::needs_level_7) && !queries::has_feature(view, Feature::History)? {
         return Ok(Some(
             "an action of the policy requires feature level 7; see `holdfast admin cluster upgrade`"
                 .to_owned(),

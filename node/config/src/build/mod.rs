@@ -161,12 +161,14 @@ fn cluster(
         (Feature::Placement, maintenance::needs_feature(root)),
         (Feature::BucketConfiguration, automation::needs_feature(root)),
     ];
+    let has_groups = root.oidc.roles.iter().any(|role| role.groups.is_given());
     let later_features = [
         classes::needs_feature(root).then_some(Feature::StorageClasses),
         spread::needs_feature(root).then_some(Feature::Spread),
         safeguards::needs_feature(root).then_some(Feature::Safeguards),
         compression::needs_feature(tree, root).then_some(Feature::Compression),
         root.history.window.is_given().then_some(Feature::History),
+        has_groups.then_some(Feature::Teams),
         root.targets.is_given().then_some(Feature::Targets),
         provider_options::needs_feature(root).then_some(Feature::ProviderOptions),
     ];

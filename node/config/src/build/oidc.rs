@@ -14,6 +14,7 @@ use crate::{BucketCreation, ClaimCondition, IssuerSettings, KeyScope, OidcSettin
 
 const MAX_ISSUERS: usize = 16;
 const MAX_CONDITIONS: usize = 16;
+const MAX_GROUPS: usize = 20;
 const MAX_NAME_BYTES: usize = 64;
 /// Items in a list of audiences, scopes or claim values.
 const MAX_TEXTS: usize = 64;
@@ -173,6 +174,8 @@ fn role(keys: &Entry<RoleKeys>, issuers: &[IssuerSettings], findings: &mut Diagn
         MAX_CONDITIONS,
         findings,
     );
+    let groups = keys.groups.value().unwrap_or_default();
+    check_count(keys.groups.path(), groups.len(), MAX_GROUPS, findings);
     RoleSettings {
         name: keys.name.value(),
         issuer: keys.issuer.value(),
@@ -182,6 +185,7 @@ fn role(keys: &Entry<RoleKeys>, issuers: &[IssuerSettings], findings: &mut Diagn
             .map(|item| condition(item, findings))
             .collect(),
         allowed: access::allowed(&keys.allowed_buckets, findings),
+        groups,
         creation: if *keys.create_buckets {
             BucketCreation::Allowed
         } else {

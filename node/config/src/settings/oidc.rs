@@ -60,6 +60,8 @@ pub struct RoleSettings {
     pub conditions: Vec<ClaimCondition>,
     /// The buckets that a session can access in addition to its own.
     pub allowed: AllowedBuckets,
+    /// The groups whose grants and policies its sessions have.
+    pub groups: Vec<String>,
     /// Whether a session can create buckets.
     pub creation: BucketCreation,
     /// The actions and prefixes that a session is confined to.

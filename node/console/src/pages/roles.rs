@@ -98,6 +98,7 @@ fn rights(role: &RoleSettings, public: &PublicBuckets) -> Markup {
     html! {
         div {
             @if has_all { "all" } @else { (public.list_or(&buckets(role), "own only")) }
+            @if !role.groups.is_empty() { br; small { "And those of the groups " (name(&role.groups.join(", "))) } }
             @if !actions.is_empty() { br; small { "Only " (actions.join(", ")) } }
             @if !role.scope.scopes.is_empty() { br; small { "Only in " (name(&role.scope.scopes.join(", "))) } }
             @if role.creation == BucketCreation::Allowed { br; small { "May create buckets" } }

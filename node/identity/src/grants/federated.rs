@@ -10,6 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 
 use super::managed::rate_limiter;
+use super::teams::{Policies, groups_of};
 use super::{Grant, Grants};
 
 /// The limit of a `PrincipalName`.
@@ -81,8 +82,10 @@ impl Grants {
         for role in &oidc.roles {
             let id = Session::role_grant_id(&role.name);
             self.by_role.insert(id.clone(), role.allowed.clone());
+            let attached = self.teams.policies(groups_of(role));
+            self.by_holder.insert(id.clone(), Arc::clone(&attached));
             if oidc.role(&role.name).is_some() {
-                let grant = role_grant(&id, role);
+                let grant = role_grant(&id, role, attached);
                 self.enabled_roles.insert(id, grant);
             }
         }
@@ -119,7 +122,7 @@ impl Grants {
 }
 
 /// Its credential only names the role. Signatures are checked against `by_key`, which has no roles.
-fn role_grant(id: &str, role: &RoleSettings) -> Grant {
+fn role_grant(id: &str, role: &RoleSettings, attached: Policies) -> Grant {
     let mut grant = Grant {
         credential: Arc::new(Credential {
             access_key: id.into(),
@@ -129,6 +132,7 @@ fn role_grant(id: &str, role: &RoleSettings) -> Grant {
         buckets: role.allowed.clone(),
         creation: role.creation,
         limits: None,
+        attached,
     };
     grant.confine(&role.scope);
     if let Some(limits) = &mut grant.limits {

@@ -12,9 +12,10 @@ use node_crypto::{ClusterSecret, Purpose, SealError};
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
+use raft_types::teams::EntityKind;
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 
-use super::{Grant, Grants};
+use super::{Grant, Grants, Teams};
 
 #[derive(Debug)]
 pub(super) struct KeyLimits {
@@ -81,6 +82,7 @@ impl Grants {
         secret: &ClusterSecret,
     ) -> Result<Self, Fault> {
         let mut grants = Self::of(settings);
+        grants.teams = Teams::load(tables, &settings.oidc)?;
         grants.add_roles(&settings.oidc);
         for (name, user) in queries::users(tables)? {
             grants.add_user(&name, user, secret);
@@ -99,6 +101,8 @@ impl Grants {
             AllowedBuckets::Named(user.buckets.into_iter().flat_map(BucketName::new).collect())
         };
         self.by_user.insert(name.to_string(), buckets.clone());
+        let attached = self.teams.policies(vec![EntityKind::User.key(name.as_str())]);
+        self.by_holder.insert(name.to_string(), Arc::clone(&attached));
         let rate = rate_limiter(user.request_rate);
         for key in user
             .keys
@@ -119,6 +123,7 @@ impl Grants {
                     secret: SecretKey::new(String::from_utf8_lossy(&opened).into_owned()),
                 }),
                 buckets: buckets.clone(),
+                attached: Arc::clone(&attached),
                 creation: if user.create_buckets && may_write(&key.actions) {
                     BucketCreation::Allowed
                 } else {

@@ -7,6 +7,8 @@ mod managed;
 pub mod names;
 pub mod people;
 mod sessions;
+#[doc(hidden)]
+pub mod teams;
 mod token;
 
 use std::collections::{HashMap, HashSet};
@@ -18,9 +20,10 @@ use managed::KeyLimits;
 pub use managed::{end_disabled_sessions, key_expiry, key_status};
 use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings, OidcSettings};
 use node_crypto::ClusterSecret;
-use node_storage::objects::{AccessPolicy, CreateBuckets, SessionIssuer};
+use node_storage::objects::{AccessPolicy, AttachedPolicy, CreateBuckets, SessionIssuer};
 use raft_types::records::{Action, AdminRole};
 use sessions::SessionCache;
+use teams::{Policies, Teams};
 
 /// Stands for the console's admin login, which may use every bucket. No access key contains a slash, and it has no
 /// credential, so no S3 request can name it.
@@ -45,6 +48,9 @@ pub struct Grants {
     /// Seals session tokens. Without it, there are no sessions.
     secret: Option<Arc<ClusterSecret>>,
     opened: SessionCache,
+    teams: Teams,
+    /// The policies of every managed user by name, and of every role by grant id.
+    by_holder: HashMap<String, Policies>,
 }
 
 #[derive(Debug)]
@@ -54,6 +60,7 @@ struct Grant {
     creation: BucketCreation,
     /// `None` for an unlimited key of the configuration.
     limits: Option<KeyLimits>,
+    attached: Policies,
 }
 
 impl Grants {
@@ -67,6 +74,7 @@ impl Grants {
                 buckets: user.allowed.clone(),
                 creation: user.creation,
                 limits: None,
+                attached: Policies::default(),
             };
             by_key.insert(user.credential.access_key_id.clone(), grant);
         }
@@ -77,6 +85,7 @@ impl Grants {
                     buckets: AllowedBuckets::Named(vec![bucket.name.clone()]),
                     creation: BucketCreation::Denied,
                     limits: None,
+                    attached: Policies::default(),
                 };
                 by_key.insert(key.access_key_id.clone(), grant);
             }
@@ -104,6 +113,8 @@ impl Grants {
             by_role: HashMap::new(),
             secret: None,
             opened: SessionCache::default(),
+            teams: Teams::default(),
+            by_holder: HashMap::new(),
         }
     }
 
@@ -147,6 +158,10 @@ impl AccessPolicy for Grants {
             || self
                 .grant(access_key)
                 .is_some_and(|grant| includes(&grant.buckets, bucket))
+    }
+
+    fn attached(&self, access_key: &str) -> &[Arc<AttachedPolicy>] {
+        self.grant(access_key).map_or(&[], |grant| &grant.attached[..])
     }
 
     fn create_buckets(&self, access_key: &str) -> CreateBuckets {
@@ -202,7 +217,14 @@ impl AccessPolicy for Grants {
             self.by_user.iter().chain(&self.by_role).filter(|(_, allowed)| {
                 matches!(allowed, AllowedBuckets::Named(_)) && includes(allowed, bucket)
             });
-        granted.map(|(user, _)| user.clone()).collect()
+        let names = |all: &[Arc<AttachedPolicy>]| all.iter().any(|one| one.policy.names_literally(bucket));
+        let holders = self.by_holder.iter().filter(|(_, all)| names(all));
+        let shared = self.teams.shared().filter(|(_, all)| names(all));
+        granted
+            .map(|(user, _)| user.clone())
+            .chain(holders.map(|(holder, _)| holder.clone()))
+            .chain(shared.map(|(key, _)| teams::label(key)))
+            .collect()
     }
 
     fn blocks_public_access(&self) -> bool {

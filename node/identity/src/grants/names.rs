@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use api_s3::documents::BucketDocuments;
-use node_config::{ClusterSettings, OPERATOR};
+use node_config::{ClusterSettings, OPERATOR, OidcSettings};
 use node_crypto::ClusterSecret;
 use node_storage::metadata::Metadata;
 use node_storage::objects::AccessPolicy;
@@ -17,7 +17,7 @@ use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
 use raft_types::{BucketId, BucketName};
 
-use super::{Grants, includes};
+use super::{Grants, Teams, includes};
 
 #[derive(Debug, thiserror::Error)]
 pub enum NameError {
@@ -91,6 +91,12 @@ pub async fn check_settings(
     for scope in scopes(new).filter(|scope| !scopes(old).any(|kept| kept == *scope)) {
         node_config::KeyScope::check_literal(scope).map_err(NameError::Taken)?;
     }
+    for role in &new.oidc.roles {
+        after
+            .teams
+            .check_role(role, &old.oidc)
+            .map_err(NameError::Taken)?;
+    }
     let added = users_only_in(new, old);
     if let Some(name) = added.keys().find(|name| before.has_user(name)) {
         return Err(NameError::Taken(format!(
@@ -152,12 +158,14 @@ fn check_declared_bucket(
     before: &Grants,
     after: &Grants,
 ) -> Result<(), NameError> {
+    let grantees = after.grantees(name.as_str());
     let is_granted = |user: &str| {
         after
             .by_user
             .get(user)
             .or_else(|| after.by_role.get(user))
             .is_some_and(|allowed| includes(allowed, name.as_str()))
+            || grantees.iter().any(|grantee| grantee == user)
     };
     if let Some((_, BucketRecord { owner, .. })) = queries::bucket_by_name(view, name)? {
         if !after.has_user(owner.as_str()) || is_granted(owner.as_str()) {
@@ -178,7 +186,8 @@ fn check_declared_bucket(
         .min()
     {
         Some(user) if was_tenants => Err(NameError::Taken(format!(
-            "user {user} still has a grant on a deleted bucket named {name}; remove the grant first, or choose another name"
+            "{}{user} still has a grant on a deleted bucket named {name}; remove the grant first, or choose another name",
+            if before.has_user(&user) { "user " } else { "" }
         ))),
         _ => Ok(()),
     }
@@ -265,6 +274,14 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
                     queries::bucket(view, id)?.map_or("the deleted but restorable bucket", |_| "bucket");
                 return Ok(Some((name.clone(), format!("{right} {kind} {}", bucket.name))));
             }
+        }
+    }
+    for (name, _) in was_used.iter().filter(|(_, was_used)| **was_used) {
+        let teams = Teams::load(view, &OidcSettings::default())?;
+        let mut shared = teams.shared().flat_map(|(_, policies)| policies);
+        if let Some(found) = shared.find(|found| found.policy.as_policy().depends_on_user(name)) {
+            let right = format!("access depends on aws:username in {}", found.source);
+            return Ok(Some((name.clone(), right)));
         }
     }
     let is_complete = are_grantees_recorded(view)?;

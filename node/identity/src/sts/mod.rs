@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_s3::documents::{Policy, SessionPolicy};
 use api_s3::port::{Caller, Error, Session, SessionError, SessionParent};
 use api_s3::s3::sts::{AssumeRequest, Issued, StsError, TokenService};
 use futures_util::future::BoxFuture;
@@ -41,8 +42,20 @@ impl Sts {
         parts.access.as_of(&view).await.map_err(StsError::Gateway)
     }
 
+    /// Every node must be able to parse the policy in a token.
+    fn check_syntax_level(&self, policy: Option<&str>) -> Result<(), StsError> {
+        let parsed = policy.and_then(|text| SessionPolicy::parse(text).ok());
+        if parsed.is_some_and(|parsed| parsed.as_policy().needs_level_8())
+            && !queries::has_feature(&self.gateway.parts.metadata.local(), Feature::Teams).unwrap_or(false)
+        {
+            return Err(StsError::NotEnabled(Policy::NEEDS_LEVEL_8.to_owned()));
+        }
+        Ok(())
+    }
+
     async fn issue_for_key(&self, caller: &Caller, request: AssumeRequest<'_>) -> Issued {
         let policy = self.policy().await?;
+        self.check_syntax_level(request.policy)?;
         let mut roles = oidc_settings(&*policy)
             .into_iter()
             .flat_map(|settings| &settings.roles);
@@ -63,6 +76,7 @@ impl Sts {
     async fn issue_for_token(&self, token: &str, role: Option<&str>, request: AssumeRequest<'_>) -> Issued {
         let url = claimed_issuer(token).map_err(refused)?;
         let policy = self.policy().await?;
+        self.check_syntax_level(request.policy)?;
         let (settings, issuer) = find_issuer(&*policy, &url).ok_or_else(|| {
             StsError::InvalidIdentity(format!(
                 "No enabled issuer has the URL `{url:.200}`; see `holdfast admin access issuers list`."

@@ -9,6 +9,7 @@ use raft_types::BucketId;
 use raft_types::records::{Action, AdminRole, BucketRecord};
 
 use super::alias::read_only;
+use super::attached::{AttachedPolicy, holders, may_see};
 use super::errors::state_fault;
 use super::sessions::{SessionIssuer, reveals_bucket, service_effect};
 use super::translate;
@@ -31,6 +32,12 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
 
     /// Whether the access key is granted access to the bucket, regardless of its owner.
     fn grants(&self, access_key: &str, bucket: &str) -> bool;
+
+    /// The policies and grants of the access key's user, and of its groups.
+    #[doc(hidden)]
+    fn attached(&self, _access_key: &str) -> &[Arc<AttachedPolicy>] {
+        &[]
+    }
 
     /// Whether the access key's user may create buckets.
     fn create_buckets(&self, access_key: &str) -> CreateBuckets;
@@ -60,7 +67,7 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         false
     }
 
-    /// The users that are granted a bucket by its name, whether or not they have an active key.
+    /// The users, roles, groups and policies that are granted a bucket by its name, whether or not they are in use.
     fn grantees(&self, _bucket: &str) -> Vec<String> {
         Vec::new()
     }
@@ -122,11 +129,14 @@ pub fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Op
 
 /// Whether the caller may create a bucket of this name, if it is free.
 pub(super) fn may_create(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> bool {
+    let with_effect = |effect| holders(policy, caller, effect, ServiceAction::CreateBucket, name);
+    let allowed = with_effect(Effect::Allow);
     let allows = |id: &str| {
-        policy.create_buckets(id) == CreateBuckets::Allowed
+        (policy.create_buckets(id) == CreateBuckets::Allowed || allowed.contains(&id))
             && policy.is_in_scope(id, name, Some((Action::Write, "")))
     };
     caller.grant_ids().any(allows)
+        && with_effect(Effect::Deny).is_empty()
         && service_effect(caller, ServiceAction::CreateBucket, name) == Some(Effect::Allow)
 }
 
@@ -179,8 +189,9 @@ pub(super) fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &Bucke
     let creates = |id: &str| {
         policy.create_buckets(id) == CreateBuckets::Allowed && policy.is_in_scope(id, bucket.as_str(), None)
     };
-    let may_create = caller.grant_ids().any(creates) && reveals_bucket(caller, bucket.as_str());
-    if !caller.is_anonymous() && (may_create || may_use(policy, caller, bucket.as_str(), None)) {
+    let is_creator = caller.grant_ids().any(creates) && reveals_bucket(caller, bucket.as_str())
+        || may_create(policy, caller, bucket.as_str());
+    if !caller.is_anonymous() && (is_creator || may_see(policy, caller, bucket.as_str(), None)) {
         Error::NoSuchBucket
     } else {
         Error::AccessDenied

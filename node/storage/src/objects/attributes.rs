@@ -16,7 +16,7 @@ use super::authorize::{Basis, Guarded};
 use super::configuration::require_level;
 use super::configuration::unless_changed;
 use super::decision::is_admin;
-use super::decision::session_allows;
+use super::decision::own_policies_permit;
 use super::errors::{rejected, state_fault};
 use super::gateway::Gateway;
 use super::kms::check_lockable;
@@ -82,7 +82,7 @@ impl Gateway {
         // WRITE in a bucket's ACL includes the tags and the ACL of the new object, but a Deny of them still holds.
         let is_included = |permission| {
             basis == Basis::Acl
-                && session_allows(caller, permission, record.name.as_str(), key)
+                && own_policies_permit(&*self.policy(), caller, permission, record.name.as_str(), key)
                 && guarded
                     .documents
                     .policy

@@ -12,10 +12,11 @@ use raft_types::commands::{self, BucketTarget, DeleteBucket};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::BucketRecord;
 
-use super::access::{AccessPolicy, UsableBucket, may_create, may_use, owned_bucket};
+use super::access::{AccessPolicy, CreateBuckets, UsableBucket, may_create, may_use, owned_bucket};
+use super::attached::{holders, may_see};
 use super::configuration::check_deletable;
 
-use super::decision::session_allows;
+use super::decision::{attached_effect, own_policies_permit};
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::sessions::service_effect;
@@ -32,10 +33,19 @@ impl Gateway {
         caller: &Caller,
         request: &ListBuckets,
     ) -> Result<BucketList, Error> {
-        if service_effect(caller, ServiceAction::ListAllMyBuckets, "") == Some(Effect::Deny) {
+        let policy = self.policy();
+        if service_effect(caller, ServiceAction::ListAllMyBuckets, "") == Some(Effect::Deny)
+            || !holders(
+                &*policy,
+                caller,
+                Effect::Deny,
+                ServiceAction::ListAllMyBuckets,
+                "",
+            )
+            .is_empty()
+        {
             return Err(Error::AccessDenied);
         }
-        let policy = self.policy();
         let mut buckets = Vec::new();
         let mut after = request
             .after
@@ -49,7 +59,7 @@ impl Gateway {
             after = page.last().map(|(_, record)| record.name.clone()).or(after);
             for (_, record) in page {
                 let name = record.name.as_str();
-                let usable = may_use(&*policy, caller, name, Some(record.owner.as_str()));
+                let usable = may_see(&*policy, caller, name, Some(record.owner.as_str()));
                 let Some(port_name) = translate::port_bucket_name(&record.name).filter(|_| usable) else {
                     continue;
                 };
@@ -120,7 +130,9 @@ impl Gateway {
             })
             .await?;
         let taken = |owner: &PrincipalName| {
-            if may_use(&*policy, &caller, request.name.as_str(), Some(owner.as_str())) {
+            if may_use(&*policy, &caller, request.name.as_str(), Some(owner.as_str()))
+                || denied && may_see(&*policy, &caller, request.name.as_str(), None)
+            {
                 Error::BucketAlreadyOwnedByYou
             } else if denied {
                 Error::AccessDenied
@@ -245,22 +257,25 @@ impl Gateway {
 }
 
 /// Whether the caller may give a new bucket the settings of its request. A key that may only write cannot open the
-/// bucket to others, and a session policy must allow each setting.
+/// bucket to others, nor can an Allow of CreateBucket alone, and the caller's policies must permit each setting.
 fn may_configure_new(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> bool {
     let request = caller.context();
     let change = &request.new_bucket;
-    let is_in_session = |permission| session_allows(caller, permission, name, "");
+    let is_permitted = |permission| own_policies_permit(policy, caller, permission, name, "");
     let has = |permission: Permission| {
         let is_in_scope = |id: &str| {
             let mut actions = permission.key_actions().iter();
             actions.all(|action| policy.is_in_scope(id, name, Some((*action, ""))))
         };
-        caller.grant_ids().any(is_in_scope) && is_in_session(permission)
+        caller.grant_ids().any(is_in_scope) && is_permitted(permission)
     };
-    (change.grants.as_ref().is_none_or(Vec::is_empty) || has(Permission::PutBucketAcl))
+    let is_creator = |id: &str| policy.create_buckets(id) == CreateBuckets::Allowed;
+    let may_share = caller.grant_ids().any(is_creator)
+        || attached_effect(policy, caller, Permission::PutBucketAcl, name, "") == Some(Effect::Allow);
+    (change.grants.as_ref().is_none_or(Vec::is_empty) || may_share && has(Permission::PutBucketAcl))
         && (request.new_bucket_tags.is_empty() || has(Permission::PutBucketTagging))
-        && (change.lock.is_none() || is_in_session(Permission::PutBucketObjectLockConfiguration))
-        && (change.document.is_none() || is_in_session(Permission::PutBucketOwnershipControls))
+        && (change.lock.is_none() || is_permitted(Permission::PutBucketObjectLockConfiguration))
+        && (change.document.is_none() || is_permitted(Permission::PutBucketOwnershipControls))
 }
 
 /// Applies only to new buckets, so that existing ones with such a name stay usable.

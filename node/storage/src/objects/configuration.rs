@@ -20,7 +20,7 @@ use raft_types::records::{
 };
 
 use super::authorize::Guarded;
-use super::decision::is_admin;
+use super::decision::{Decision, is_admin};
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::translate;
@@ -236,16 +236,32 @@ impl Gateway {
         resource: Resource,
         mut change: BucketChange,
     ) -> Result<(), Error> {
-        let Guarded {
-            bucket, documents, ..
-        } = self
+        let guarded = self
             .authorized(&view, &caller, &resource.bucket, resource.permission, "")
             .await?;
+        let is_entrusted = Decision {
+            users: &*self.policy(),
+            caller: &caller,
+            guarded: &guarded,
+            permission: resource.permission,
+            key: "",
+            object: None,
+        }
+        .is_entrusted();
+        let Guarded {
+            bucket, documents, ..
+        } = guarded;
         choose_empty_acl(&view, &documents, &mut change).await?;
         let mut seen = caller.context().seen;
         if let Some(document) = &mut change.document {
             match_declared_policy(&view, bucket.id, &documents, document).await?;
             if document.kind == DocumentKind::Encryption {
+                if !is_entrusted {
+                    super::kms::keep_default_key(&documents, document)?;
+                    // The owner may set a key before this is committed.
+                    let stored = documents.text(document.kind).unwrap_or_default();
+                    seen.get_or_insert(queries::revision_of(stored));
+                }
                 Box::pin(self.check_default_key(&view, &caller, bucket.id, document)).await?;
             }
             if document.kind == DocumentKind::PublicAccessBlock {
@@ -324,6 +340,9 @@ impl Gateway {
         }
         let users = self.policy();
         change.review(name, old.policy.as_ref(), policy, |user| users.has_user(user))?;
+        if policy.needs_level_8() && !has_feature(view, Feature::Teams).await? {
+            return Err(not_finalized());
+        }
         if policy.needs_level_7() && !has_feature(view, Feature::History).await? {
             return Err(not_finalized());
         }

@@ -6,7 +6,7 @@ use raft_types::records::{AclGrant, AclPermission, Action, AdminRole, Grantee, O
 
 use super::access::AccessPolicy;
 use super::authorize::Guarded;
-use super::translate;
+use super::{attached, translate};
 
 /// What has allowed a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +31,8 @@ pub(super) enum Step {
     /// The public access block voids the Allow that matches.
     PolicyRestricted,
     PolicyDeny,
+    AttachedDeny,
+    AttachedAllow,
     Acl,
     PolicyAllow,
     Membership,
@@ -43,6 +45,8 @@ pub(super) struct Verdict {
     pub(super) step: Step,
     /// The index of the deciding statement, in the policy that the step evaluates.
     pub(super) statement: Option<usize>,
+    /// The position of that policy in [`attached::all`].
+    pub(super) attached: Option<usize>,
 }
 
 impl Verdict {
@@ -50,6 +54,7 @@ impl Verdict {
         Self {
             step,
             statement: None,
+            attached: None,
         }
     }
 
@@ -57,6 +62,7 @@ impl Verdict {
         Self {
             step,
             statement: Some(index),
+            attached: None,
         }
     }
 
@@ -64,7 +70,7 @@ impl Verdict {
     pub(super) fn basis(self) -> Option<Basis> {
         match self.step {
             Step::Exempt | Step::Membership => Some(Basis::Membership),
-            Step::PolicyAllow => Some(Basis::Policy),
+            Step::PolicyAllow | Step::AttachedAllow => Some(Basis::Policy),
             Step::Acl => Some(Basis::Acl),
             Step::KeyLimits
             | Step::ExpectedOwner
@@ -73,6 +79,7 @@ impl Verdict {
             | Step::NoGrant
             | Step::AclIgnored
             | Step::PolicyRestricted
+            | Step::AttachedDeny
             | Step::PolicyDeny => None,
         }
     }
@@ -105,9 +112,31 @@ fn is_admin_grant(users: &dyn AccessPolicy, grant: &str) -> bool {
     users.is_operator(grant) || users.role(grant) == Some(AdminRole::Admin)
 }
 
-/// Whether the caller's session policy, if any, allows a permission on a new bucket or object.
-pub(super) fn session_allows(caller: &Caller, permission: Permission, bucket: &str, key: &str) -> bool {
+/// Whether neither the caller's session policy nor an attached Deny forbids a permission on a new bucket or object.
+pub(super) fn own_policies_permit(
+    users: &dyn AccessPolicy,
+    caller: &Caller,
+    permission: Permission,
+    bucket: &str,
+    key: &str,
+) -> bool {
     session_denial(caller, permission, bucket, key, None).is_none()
+        && attached_effect(users, caller, permission, bucket, key) != Some(Effect::Deny)
+}
+
+/// The strongest effect of the caller's attached policies on a new bucket or object.
+pub(super) fn attached_effect(
+    users: &dyn AccessPolicy,
+    caller: &Caller,
+    permission: Permission,
+    bucket: &str,
+    key: &str,
+) -> Option<Effect> {
+    let resource = resource(permission, bucket, key);
+    let facts = facts(caller, permission, key, None);
+    attached::all(users, caller)
+        .filter_map(|(_, found)| found.policy.as_policy().evaluate(permission, &resource, &facts))
+        .max()
 }
 
 fn session_denial(
@@ -153,9 +182,10 @@ impl Decision<'_> {
         self.verdict().basis().ok_or(Error::AccessDenied)
     }
 
-    /// Each role is decided alone, so that the actions of one never apply to the buckets of another.
+    /// Each role is decided alone, so that the actions of one never apply to the buckets of another. An attached
+    /// Deny binds them all.
     pub(super) fn verdict(&self) -> Verdict {
-        if let Some(denial) = self.session_denial() {
+        if let Some(denial) = self.session_denial().or_else(|| self.attached_denial()) {
             return denial;
         }
         let verdicts = self.caller.grant_ids().map(|grant| {
@@ -180,6 +210,7 @@ impl Decision<'_> {
         };
         let verdict = history
             .session_denial()
+            .or_else(|| history.attached_denial())
             .unwrap_or_else(|| history.verdict_for(grant));
         if verdict.basis().is_none() {
             return verdict;
@@ -226,6 +257,7 @@ impl Decision<'_> {
             _ if self.is_allowed_by_acl(block_in_force(self.users, &self.guarded.documents)) => {
                 Verdict::of(Step::Acl)
             }
+            _ if let Some(allowed) = self.attached_allow(grant) => allowed,
             Some((Effect::Allow, index)) => Verdict::by_statement(Step::PolicyRestricted, index),
             None if self.is_allowed_by_acl(PublicAccessBlock::default()) => Verdict::of(Step::AclIgnored),
             None if self.permission == Permission::ReadHistory => Verdict::of(Step::NoHistoryGrant),
@@ -237,7 +269,10 @@ impl Decision<'_> {
     /// user who could read it, as in MinIO.
     pub(super) fn reveals_absence(&self) -> bool {
         let verdict = self.verdict();
-        let policy = self.guarded.documents.policy.as_ref();
+        let policy = match self.deciding_policy(verdict) {
+            Some(found) => Some(found.policy.as_policy()),
+            None => self.guarded.documents.policy.as_ref(),
+        };
         let is_imported = policy
             .zip(verdict.statement)
             .is_some_and(|(policy, index)| policy.is_imported(index));
@@ -262,15 +297,25 @@ impl Decision<'_> {
         }
         let policy = self.guarded.documents.policy.as_ref();
         let effect = policy.and_then(|policy| policy.effect_on_prefix(self.permission, &resource, &facts));
+        let attached_has = |wanted: Effect| {
+            attached::all(self.users, self.caller)
+                .filter(|(grant, _)| wanted == Effect::Deny || self.is_within_key_limits(grant))
+                .map(|(_, found)| found.policy.as_policy())
+                .any(|policy| policy.effect_on_prefix(self.permission, &resource, &facts) == Some(wanted))
+        };
         match self.verdict().step {
             Step::Exempt => true,
+            _ if attached_has(Effect::Deny) => false,
+            Step::PolicyAllow | Step::AttachedAllow if attached_has(Effect::Allow) => {
+                effect != Some(Effect::Deny)
+            }
             Step::Membership | Step::Acl => effect != Some(Effect::Deny),
             Step::PolicyAllow => effect == Some(Effect::Allow),
             _ => false,
         }
     }
 
-    /// Whether a Deny of the session policy or the bucket policy applies.
+    /// Whether a Deny of any policy applies.
     pub(super) fn is_denied_by_policy(&self) -> bool {
         self.policy_denial().is_some()
     }
@@ -279,12 +324,59 @@ impl Decision<'_> {
         if let Some(denial) = self.session_denial().filter(|denial| denial.statement.is_some()) {
             return Some(denial);
         }
-        let is_exempt = self
-            .caller
-            .grant_ids()
-            .any(|grant| self.is_exempt_from_policy(grant));
-        let (effect, index) = self.policy_effect()?;
-        (!is_exempt && effect == Effect::Deny).then_some(Verdict::by_statement(Step::PolicyDeny, index))
+        self.attached_denial().or_else(|| {
+            let (effect, index) = self.policy_effect()?;
+            (effect == Effect::Deny && !self.is_exempt())
+                .then_some(Verdict::by_statement(Step::PolicyDeny, index))
+        })
+    }
+
+    fn is_exempt(&self) -> bool {
+        let mut grants = self.caller.grant_ids();
+        grants.any(|grant| self.is_exempt_from_policy(grant))
+    }
+
+    fn attached_denial(&self) -> Option<Verdict> {
+        self.find_attached(Effect::Deny, Step::AttachedDeny, None)
+            .filter(|_| !self.is_exempt())
+    }
+
+    fn attached_allow(&self, grant: &str) -> Option<Verdict> {
+        self.find_attached(Effect::Allow, Step::AttachedAllow, Some(grant))
+            .filter(|_| !self.would_outlast_role())
+    }
+
+    /// The first statement with an effect, in the policies of one grant id or of all.
+    fn find_attached(&self, effect: Effect, step: Step, only: Option<&str>) -> Option<Verdict> {
+        let mut policies = attached::all(self.users, self.caller)
+            .enumerate()
+            .filter(|(_, (grant, _))| only.is_none_or(|only| only == *grant))
+            .peekable();
+        // Most callers have none, and are spared the allocation.
+        policies.peek()?;
+        let resource = resource(self.permission, self.bucket(), self.key);
+        let facts = facts(self.caller, self.permission, self.key, self.object);
+        policies.find_map(|(position, (_, found))| {
+            Some(Verdict {
+                step,
+                statement: Some(found.policy.find(effect, self.permission, &resource, &facts)?),
+                attached: Some(position),
+            })
+        })
+    }
+
+    pub(super) fn deciding_policy(&self, verdict: Verdict) -> Option<&attached::AttachedPolicy> {
+        Some(attached::all(self.users, self.caller).nth(verdict.attached?)?.1)
+    }
+
+    /// Whether an allowed request rests on more than membership in another user's bucket.
+    pub(super) fn is_entrusted(&self) -> bool {
+        let mut grants = self.caller.grant_ids();
+        self.user() == Some(self.owner())
+            || self.owner() == node_common::OPERATOR
+            || self.is_exempt()
+            || matches!(self.policy_effect(), Some((Effect::Allow, _))) && !self.is_policy_restricted()
+            || grants.any(|grant| self.is_within_key_limits(grant) && self.attached_allow(grant).is_some())
     }
 
     fn session_denial(&self) -> Option<Verdict> {
@@ -387,10 +479,15 @@ impl Decision<'_> {
             && self.users.is_in_scope(grant, self.bucket(), None)
     }
 
-    /// In a declared bucket that no user owns, every member counts as an owner. A role's session cannot change who has
-    /// access there, because the change would outlast the role.
+    /// In a declared bucket that no user owns, every member counts as an owner.
     fn is_owner(&self, grant: &str) -> bool {
         let is_shared = self.owner() == node_common::OPERATOR && self.users.is_configured(self.bucket());
+        let may_act = !self.would_outlast_role();
+        self.is_member(grant) && (self.user() == Some(self.owner()) || is_shared && may_act)
+    }
+
+    /// Whether a role's session changes who has access.
+    fn would_outlast_role(&self) -> bool {
         let changes_access = matches!(
             self.permission,
             Permission::PutBucketPolicy
@@ -401,8 +498,7 @@ impl Decision<'_> {
                 | Permission::PutBucketNotification
                 | Permission::PutReplicationConfiguration
         );
-        let may_act = !changes_access || self.caller.roles().is_empty();
-        self.is_member(grant) && (self.user() == Some(self.owner()) || is_shared && may_act)
+        changes_access && !self.caller.roles().is_empty()
     }
 
     fn user(&self) -> Option<&str> {

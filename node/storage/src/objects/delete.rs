@@ -35,7 +35,9 @@ impl Gateway {
         objects: Vec<DeleteVersion>,
     ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
         let guarded = self.open_guarded(&view, &caller, &bucket).await?;
-        let has_policy = guarded.documents.policy.is_some() || caller.session_policy().is_some();
+        let has_attached = super::attached::all(&*self.policy(), &caller).next().is_some();
+        let has_policy =
+            has_attached || guarded.documents.policy.is_some() || caller.session_policy().is_some();
         let is_costly = objects.len() > 1 && has_policy;
         let gateway = self.clone();
         let requester = caller.clone();
@@ -56,8 +58,9 @@ impl Gateway {
             .map(|result| result.map(|deletion| allowed.push(deletion)))
             .collect();
         if allowed.is_empty()
-            && self.decide(&caller, &guarded, Permission::GetBucketLocation, "", None)
-                != Ok(Basis::Membership)
+            && !self
+                .decide(&caller, &guarded, Permission::GetBucketLocation, "", None)
+                .is_ok_and(|basis| basis == Basis::Membership || has_attached)
         {
             return Err(Error::AccessDenied);
         }

@@ -2,14 +2,13 @@
 
 mod limits;
 
-use api_s3::documents::{Audience, Permission};
+use api_s3::documents::{Audience, Permission, Policy};
 use api_s3::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions};
 use api_s3::s3::ErrorCode;
 use raft::View;
 use raft_machine::queries::{self, Lookup};
 use raft_machine::{ReadTables, history};
 use raft_types::records::{DocumentKind, ObjectRecord};
-use serde_json::Value;
 
 use super::access::may_create;
 use super::authorize::Guarded;
@@ -106,7 +105,7 @@ impl Gateway {
         if !may_create(&*self.policy(), caller, bucket.as_str()) {
             return Ok(Explanation::denied(
                 "create_buckets",
-                "The caller needs `create_buckets`, and the action write on the whole bucket.",
+                "The caller needs `create_buckets` or an Allow of s3:CreateBucket, no Deny of it, and the action write on the whole bucket.",
             ));
         }
         let taken = || Explanation::denied("name_taken", "This name is in use or reserved. Choose another.");
@@ -258,16 +257,15 @@ fn find_object(
 fn describe(decision: &Decision<'_>) -> Explanation {
     let verdict = decision.verdict();
     let is_allowed = verdict.basis().is_some();
-    let index = verdict.statement.filter(|_| {
-        matches!(
-            verdict.step,
-            Step::PolicyDeny | Step::PolicyAllow | Step::PolicyRestricted
-        )
-    });
-    let statement = index.map_or_else(
-        || "The bucket policy".to_owned(),
-        |index| format!("Statement {} of the bucket policy", index + 1),
-    );
+    let index = verdict.statement.filter(|_| verdict.step != Step::SessionPolicy);
+    let (source, text) = match decision.deciding_policy(verdict) {
+        Some(found) => (found.source.as_str(), Some(found.text.as_str())),
+        None => (
+            "the bucket policy",
+            decision.guarded.documents.text(DocumentKind::Policy),
+        ),
+    };
+    let statement = format!("Statement {} of {source}", index.unwrap_or_default() + 1);
     let (cause, reason) = match verdict.step {
         Step::KeyLimits => outside_limits(decision),
         Step::ExpectedOwner => (
@@ -282,7 +280,7 @@ fn describe(decision: &Decision<'_>) -> Explanation {
             "exempt",
             "No policy keeps an admin from a bucket's configuration, or an owner from its policy.".to_owned(),
         ),
-        Step::PolicyDeny => (
+        Step::PolicyDeny | Step::AttachedDeny => (
             "policy_deny",
             format!("{statement} denies it. A Deny overrides every grant."),
         ),
@@ -290,7 +288,7 @@ fn describe(decision: &Decision<'_>) -> Explanation {
             "member",
             "The caller owns the bucket or was granted access to it.".to_owned(),
         ),
-        Step::PolicyAllow => ("policy_allow", format!("{statement} allows it.")),
+        Step::PolicyAllow | Step::AttachedAllow => ("policy_allow", format!("{statement} allows it.")),
         Step::PolicyRestricted => (
             "public_access_block",
             format!(
@@ -313,7 +311,8 @@ fn describe(decision: &Decision<'_>) -> Explanation {
         is_allowed,
         cause,
         reason,
-        statement: index.and_then(|index| statement_json(decision.guarded, index)),
+        statement: index
+            .and_then(|index| serde_json::to_string_pretty(Policy::json_statements(text?).get(index)?).ok()),
     }
 }
 
@@ -362,6 +361,8 @@ fn without_grant(decision: &Decision<'_>) -> String {
             "This is reserved to the bucket's owner, {}",
             decision.guarded.bucket.record.owner
         )
+    } else if super::attached::all(decision.users, decision.caller).count() > 0 {
+        "No grant or policy of the caller or its groups allows it".to_owned()
     } else {
         "The caller neither owns the bucket nor was granted access to it".to_owned()
     };
@@ -373,13 +374,4 @@ fn without_grant(decision: &Decision<'_>) -> String {
         return format!("{lacks}. {policy}. ACLs and public statements do not count for a bucket's past.");
     }
     format!("{lacks}. {policy}, and no ACL in force grants it.")
-}
-
-fn statement_json(guarded: &Guarded, index: usize) -> Option<String> {
-    let policy: Value = serde_json::from_str(guarded.documents.text(DocumentKind::Policy)?).ok()?;
-    let statement = match policy.get("Statement")? {
-        Value::Array(statements) => statements.get(index)?,
-        single => single,
-    };
-    serde_json::to_string_pretty(statement).ok()
 }

@@ -48,6 +48,18 @@ pub fn default_key_name(tables: &impl ReadTables, bucket: BucketId) -> Result<Op
     Ok(documents.default_kms().map(|kms| kms.key_name().to_owned()))
 }
 
+/// Refuses a rule that replaces or removes the default key, which would expose the owner's next uploads.
+pub(super) fn keep_default_key(old: &BucketDocuments, rule: &BucketDocument) -> Result<(), Error> {
+    let new = BucketDocuments::parse("", vec![rule.clone()])?.default_kms();
+    if let Some(old) = old.default_kms()
+        && new.is_none_or(|new| new.key_name() != old.key_name())
+    {
+        let message = "Ask the bucket's owner to change its default key, or to allow you s3:PutEncryptionConfiguration.";
+        return Err(Error::refused(ErrorCode::AccessDenied, message));
+    }
+    Ok(())
+}
+
 /// A lock would promise to keep bytes that cannot be read any more.
 pub(super) fn check_lockable(tables: &impl ReadTables, object: &ObjectRecord) -> Result<(), Error> {
     if key_state(tables, object).map_err(state_fault)? == Some(NamedKeyState::Destroyed) {

@@ -12,6 +12,7 @@
 
 mod access;
 pub mod alias;
+mod attached;
 mod attributes;
 mod authorize;
 mod body;
@@ -80,6 +81,7 @@ mod versions;
 mod website;
 
 pub use access::{AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucket, usable_bucket};
+pub use attached::{AttachedPolicy, granted_prefixes, may_see};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use body::ObjectBody;
 pub use bucket_limits::MAX_BUCKETS;

@@ -9,6 +9,7 @@ use api_s3::port::{Caller, Credential, Error, Session, SessionError};
 use raft_types::records::{Action, AdminRole};
 
 use super::access::{AccessPolicy, CreateBuckets};
+use super::attached::AttachedPolicy;
 
 /// The terms of a new session.
 #[derive(Debug, Clone, Copy)]
@@ -107,7 +108,7 @@ impl dyn AccessPolicy {
     }
 }
 
-fn facts(caller: &Caller) -> Facts<'_> {
+pub(super) fn facts(caller: &Caller) -> Facts<'_> {
     Facts {
         user: Some(&**caller.user()),
         request: caller.context(),
@@ -171,6 +172,10 @@ impl AccessPolicy for SessionAccess {
 
     fn grants(&self, access_key: &str, bucket: &str) -> bool {
         self.ids(access_key).any(|id| self.parent.grants(id, bucket))
+    }
+
+    fn attached(&self, access_key: &str) -> &[Arc<AttachedPolicy>] {
+        self.parent.attached(access_key)
     }
 
     fn create_buckets(&self, access_key: &str) -> CreateBuckets {

@@ -12,6 +12,7 @@ mod server;
 mod sessions;
 mod standby;
 mod table;
+mod teams;
 
 use std::collections::BTreeSet;
 

@@ -7,15 +7,24 @@ use api_s3::port::{
     RequestContext,
 };
 use node_storage::testing::{Options, World};
+use raft_machine::MemoryTables;
+use raft_types::keys::TableKey;
 use raft_types::records::BucketLock;
+use raft_types::teams::{EntityKind, EntityRecord, NamedText};
+use raft_types::{MillisUtc, Record};
 use serde_json::json;
 
-use super::tests::{key_caller, member, node, of_key, of_roles};
+use super::tests::{CONFIGURATION, cluster_secret, key_caller, member, node, of_key, of_roles, settings};
+use crate::grants::Grants;
 
 /// A node on which ann owns `music` and `photos`.
 async fn world() -> World {
+    world_with(node()).await
+}
+
+async fn world_with(grants: Grants) -> World {
     let options = Options {
-        access: Some(Arc::new(node())),
+        access: Some(Arc::new(grants)),
         ..Options::default()
     };
     let world = Box::pin(World::empty(options)).await;
@@ -139,4 +148,57 @@ async fn deleted_name_stays_with_the_role() {
         assert_eq!(created.is_ok(), may_recreate, "{role}: {created:?}");
         world.shutdown().await;
     }
+}
+
+/// Puts each role into a group that has one statement, on every resource.
+async fn world_with_groups(groups: &[(&str, &str, &str)]) -> World {
+    let mut settings = settings(CONFIGURATION);
+    let mut tables = MemoryTables::new();
+    for &(name, effect, action) in groups {
+        let role = settings.oidc.roles.iter_mut().find(|role| role.name == name);
+        role.unwrap().groups.push(name.to_owned());
+        let mut group = EntityRecord::default();
+        group.documents.push(NamedText {
+            name: "inline".to_owned(),
+            text: json!({"Statement": {"Effect": effect, "Action": action, "Resource": "*"}}).to_string(),
+            created: MillisUtc(0),
+        });
+        if effect != "missing" {
+            tables.write([(EntityKind::Group.key(name).to_bytes(), Some(group.encode()))]);
+        }
+    }
+    world_with(Grants::with_users(&settings, &tables, &cluster_secret(1)).unwrap()).await
+}
+
+#[tokio::test]
+async fn one_roles_deny_binds_the_session() {
+    for effect in ["Deny", "invalid", "missing"] {
+        let world = world_with_groups(&[("writer", effect, "s3:*")]).await;
+        let caller = Caller::of_session(of_roles(&node(), &["writer", "reader", "maker"], None).unwrap());
+        assert!(may_read(&world, &member("ann", "reader"), "photos", "a").await);
+        assert!(!may_read(&world, &caller, "photos", "a").await, "{effect}");
+        assert_eq!(listed(&world, &caller).await, Err(Error::AccessDenied));
+        assert_eq!(create(&world, &caller, "films").await, Err(Error::AccessDenied));
+        world.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn a_groups_allow_stays_within_its_role() {
+    let groups = [
+        ("writer", "Allow", "s3:*"),
+        ("team", "Allow", "s3:*"),
+        ("maker", "Allow", "s3:ListAllMyBuckets"),
+    ];
+    let world = world_with_groups(&groups).await;
+    let caller = Caller::of_session(of_roles(&node(), &["writer", "reader"], None).unwrap());
+    assert!(!may_read(&world, &caller, "music", "a").await);
+    assert!(may_read(&world, &member("ann", "team"), "music", "a").await);
+    assert_eq!(
+        listed(&world, &member("ann", "team")).await.unwrap(),
+        ["music", "photos"]
+    );
+    assert!(listed(&world, &member("ann", "maker")).await.unwrap().is_empty());
+    assert_eq!(create(&world, &caller, "films").await, Ok(()));
+    world.shutdown().await;
 }

@@ -12,7 +12,7 @@ use super::*;
 
 const ISSUER: &str = "https://id.example.com";
 const ALLOW_ALL: &str = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
-const CONFIGURATION: &str = "
+pub(super) const CONFIGURATION: &str = "
 backends: [{name: disk, path: /srv/holdfast}]
 users:
   - {name: ann, access_key: ann-key, secret_key: secret-of-ann, create_buckets: true}
@@ -28,7 +28,7 @@ oidc:
     - {name: slow, issuer: corp, conditions: [{claim: groups, values: [staff]}], request_rate: 1}
 ";
 
-fn settings(text: &str) -> ClusterSettings {
+pub(super) fn settings(text: &str) -> ClusterSettings {
     let mut settings = Loader::new().text("test", text).load().unwrap().config.cluster;
     for role in &mut settings.oidc.roles {
         role.stamp = Some(1);
@@ -36,7 +36,7 @@ fn settings(text: &str) -> ClusterSettings {
     settings
 }
 
-fn cluster_secret(seed: u8) -> Arc<ClusterSecret> {
+pub(super) fn cluster_secret(seed: u8) -> Arc<ClusterSecret> {
     let bytes: [u8; 32] = Sha256::digest([seed]).into();
     Arc::new(ClusterSecret::new(&bytes).unwrap())
 }

@@ -53,6 +53,7 @@ mod scenarios;
 mod sim;
 mod simulated;
 mod standby;
+mod teams;
 mod tenants;
 mod timed;
 mod transfer_rules;
@@ -92,6 +93,7 @@ const ACTIONS: &[Action] = actions! {
     4 operators::toggle_encryption,
     2 operators::expire,
     2 operators::change_user,
+    1 teams::grant_and_revoke,
     2 operators::set_budgets,
     3 operators::back_up_to_file,
     2 transfers::import,

@@ -1,0 +1,61 @@
+//! Runs the table with each Deny in a group of the caller.
+
+use api_admin::proto::teams_client::TeamsClient;
+use api_admin::proto::{EntityChange, EntityText};
+use serde_json::{Value, json};
+
+use super::bucket::Bucket;
+use super::cells;
+use super::server::Server;
+use super::sessions::assert_all_passed;
+use super::table::{Case, Entry, Table};
+
+async fn set_group_policy(server: &Server, bucket: &Bucket<'_>, statement: Value) -> Result<(), String> {
+    let mut document = EntityText::default();
+    document.name = "matrix".to_owned();
+    document.text = bucket.expand(&json!({"Statement": statement}).to_string());
+    let mut change = EntityChange::default();
+    change.kind = "group".to_owned();
+    change.name = "staff".to_owned();
+    change.put_documents.push(document);
+    let admin = server.admin().await;
+    let changed = TeamsClient::new(admin.channel()).change_entity(change).await;
+    changed.map(drop).map_err(|status| status.to_string())
+}
+
+async fn check(server: &Server, table: &Table, case: &Case) -> Result<(), String> {
+    let bucket = Bucket::create(server, case).await?;
+    bucket.set_policy(Vec::new()).await?;
+    let cells = cells::of(table, case);
+    for group in cells.chunk_by(|one, next| one.permission == next.permission) {
+        let mut deny = cells::deny_matching(group);
+        deny.as_object_mut().unwrap().remove("Principal");
+        set_group_policy(server, &bucket, deny).await?;
+        let result = bucket.check_stopped(&case.caller).await;
+        set_group_policy(server, &bucket, json!([])).await?;
+        result.map_err(|why| format!("{:?}: {why}", group[0].permission))?;
+    }
+    bucket.check_passed().await
+}
+
+#[tokio::test]
+async fn slow_a_groups_deny_holds() {
+    let table = Table::load();
+    let mut server = Server::start().await;
+    server.run_admin("access groups create staff").await.unwrap();
+    server
+        .run_admin("access roles set creator --groups staff")
+        .await
+        .unwrap();
+    let person = server.sign_on("creator").await.unwrap();
+    let mut cases = table.cases_through(&[Entry::Signed, Entry::SmallForm, Entry::Console, Entry::ShareLink]);
+    let mut results = Vec::new();
+    for case in &mut cases {
+        if case.caller.user == case.owner.user {
+            case.owner = person.clone();
+        }
+        case.caller = person.clone();
+        results.push(Box::pin(check(&server, &table, case)).await);
+    }
+    assert_all_passed(&cases, results);
+}
