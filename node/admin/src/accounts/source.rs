@@ -6,22 +6,13 @@ use api_admin::port::Error;
 use api_admin::proto::ListRemoteBucketsRequest;
 use api_s3::documents::{BucketDocuments, Lifecycle, parse_lock, tags_document};
 use node_backend::plain::{BucketDocument as Document, PlainStore};
+use node_cluster::warnings;
 use node_server::lifecycle::chain;
 use node_storage::objects::{Stores, retried};
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, StorageClass, Versioning};
 use raft_types::{BackendName, limits};
 
 const MAX_BUCKETS: usize = 10_000;
-/// Settings that are only reported, each with a text that shows that it is in use.
-const UNCOPIED: &[(Document, &str)] = &[
-    (Document::Website, "<IndexDocument>"),
-    (Document::Website, "<RedirectAllRequestsTo>"),
-    (Document::PublicAccessBlock, ">true</BlockPublic"),
-    (Document::PublicAccessBlock, ">true</IgnorePublic"),
-    (Document::PublicAccessBlock, ">true</RestrictPublic"),
-    (Document::OwnershipControls, "BucketOwnerEnforced"),
-    (Document::Logging, "<TargetBucket>"),
-];
 
 /// The configuration of a remote's bucket.
 pub(crate) struct SourceBucket {
@@ -67,17 +58,8 @@ impl SourceBucket {
             Document::Encryption => {
                 self.is_encrypted = text.contains("<SSEAlgorithm>");
                 if text.contains("<SSEAlgorithm>aws:kms") {
-                    return Err("its default KMS key; create a named key, and make it the default".to_owned());
+                    self.warn(document, "it has a default KMS key");
                 }
-            }
-            _ if UNCOPIED
-                .iter()
-                .any(|(kind, marker)| *kind == document && text.contains(marker)) =>
-            {
-                return Err("it is not copied; set it up here if you need it".to_owned());
-            }
-            Document::Acl if text.matches("<Grant>").count() > 1 => {
-                return Err("give its grantees access with `holdfast admin access grant`".to_owned());
             }
             Document::Replication if text.contains("<Rule>") => {
                 return Err(
@@ -94,6 +76,15 @@ impl SourceBucket {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Reports a setting that is never copied. Every new bucket at AWS has some, so they fail no migration.
+    fn warn(&self, document: Document, why: &str) {
+        let setting = document.sub_resource();
+        warnings::add([format!(
+            "{}: {setting} is not copied ({why}); set it up here if you need it",
+            self.name
+        )]);
     }
 
     fn add_versioning(&mut self, text: &str) {
@@ -187,11 +178,6 @@ pub(super) async fn read(
         Document::Encryption,
         Document::Replication,
         Document::Notification,
-        Document::Website,
-        Document::PublicAccessBlock,
-        Document::OwnershipControls,
-        Document::Logging,
-        Document::Acl,
     ] {
         let added = match retried(|| store.document(document)).await {
             Ok(None) => Ok(()),
@@ -208,7 +194,34 @@ pub(super) async fn read(
         }
         source.left_out.push(why);
     }
+    for document in [
+        Document::Website,
+        Document::PublicAccessBlock,
+        Document::OwnershipControls,
+        Document::Logging,
+        Document::Acl,
+    ] {
+        let body = retried(|| store.document(document)).await;
+        match body.map(Option::unwrap_or_default) {
+            Ok(bytes) if is_in_use(document, &String::from_utf8_lossy(&bytes)) => {
+                source.warn(document, "the source uses it")
+            }
+            Ok(_) => {}
+            Err(error) => source.warn(document, &format!("cannot read it: {}", chain(&error))),
+        }
+    }
     Ok(source)
+}
+
+fn is_in_use(document: Document, text: &str) -> bool {
+    match document {
+        Document::Website => text.contains("<IndexDocument>") || text.contains("<RedirectAll"),
+        Document::PublicAccessBlock => text.contains(">true<"),
+        Document::OwnershipControls => text.contains("BucketOwnerEnforced"),
+        Document::Logging => text.contains("<TargetBucket>"),
+        Document::Acl => text.matches("<Grant>").count() > 1 || text.contains("<URI>"),
+        _ => false,
+    }
 }
 
 async fn open(stores: &dyn Stores, remote: &str) -> Result<Arc<dyn PlainStore>, Error> {
@@ -230,22 +243,27 @@ fn no_buckets(remote: &str) -> Error {
 mod tests {
     use super::*;
 
-    #[test]
-    fn settings_that_are_not_copied_are_reported() {
+    #[tokio::test]
+    async fn default_key_is_only_a_warning() {
         let mut source = SourceBucket::new("photos");
-        for (document, text) in [
-            (Document::Encryption, "<SSEAlgorithm>aws:kms</SSEAlgorithm>"),
-            (Document::Website, "<IndexDocument></IndexDocument>"),
-            (
-                Document::PublicAccessBlock,
-                "<BlockPublicAcls>true</BlockPublicAcls>",
-            ),
-            (Document::Acl, "<Grant></Grant><Grant></Grant>"),
+        let text = "<SSEAlgorithm>aws:kms</SSEAlgorithm>";
+        let (added, warned) = warnings::collect(async { source.add(Document::Encryption, text) }).await;
+        added.unwrap();
+        assert!(warned[0].starts_with("photos: encryption is not copied"));
+    }
+
+    #[test]
+    fn defaults_are_not_reported() {
+        for (document, used, unused) in [
+            (Document::Website, "<IndexDocument>", ""),
+            (Document::PublicAccessBlock, "<A>true</A>", "<A>false</A>"),
+            (Document::Acl, "<Grant><Grant>", "<Grant>"),
+            (Document::Acl, "<Grant><URI>", ""),
+            (Document::Logging, "<TargetBucket>", "<BucketLoggingStatus/>"),
         ] {
-            assert!(source.add(document, text).is_err(), "{text}");
+            assert!(is_in_use(document, used), "{used}");
+            assert!(!is_in_use(document, unused), "{unused}");
         }
-        source.add(Document::Acl, "<Grant></Grant>").unwrap();
-        source.add(Document::Logging, "<BucketLoggingStatus/>").unwrap();
     }
 
     #[test]

@@ -178,9 +178,11 @@ async fn imported_users_share_their_group() {
 async fn import_links_no_policy_with_other_content() {
     let (_world, admin) = cluster().await;
     import(&admin, "ann", &policy("s3:*", "*")).await;
-    let bob = import(&admin, "bob", &policy("s3:*", "photos/*")).await;
+    let text = policy("s3:*", "photos/*");
+    let (bob, warned) = node_cluster::warnings::collect(import(&admin, "bob", &text)).await;
     assert_eq!(bob.buckets, ["photos"]);
-    assert!(bob.left_out[0].contains("exists with other rights"), "{bob:?}");
+    assert!(bob.left_out.is_empty(), "{bob:?}");
+    assert!(warned[0].contains("exists with other rights"), "{warned:?}");
     assert!(get(&admin, "user", "bob").await.groups.is_empty());
 }
 

@@ -6,6 +6,7 @@ use api_admin::port::{AdminCaller, Error};
 use api_admin::proto::{
     ImportUserRequest, ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserAccessKey,
 };
+use node_cluster::warnings;
 use node_config::OPERATOR;
 use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
@@ -144,11 +145,11 @@ impl AdminService {
             if has_row {
                 return Err(Error::Refused(format!("{why}; the existing user is not changed")));
             }
-            let mut plan = EntityPlan::default();
-            plan.left_out.insert(format!(
-                "its groups and named policies, so it gets its rights bucket by bucket: {why}"
-            ));
-            Ok(plan)
+            warnings::add([format!(
+                "{} gets its rights bucket by bucket, without groups and named policies: {why}",
+                request.name
+            )]);
+            Ok(EntityPlan::default())
         })
     }
 

@@ -10,6 +10,7 @@ use api_admin::proto::ImportedUser;
 use api_admin::proto::accounts_client::AccountsClient;
 use clap::Args;
 use export::Export;
+use node_cluster::warnings;
 use node_common::human::list_or;
 
 use crate::table::{table, text};
@@ -57,7 +58,7 @@ impl ImportUsersArgs {
                 Ok(mut request) => {
                     request.dry_run = self.dry_run;
                     match client.import_user(request).await {
-                        Ok(response) => response.into_inner(),
+                        Ok(response) => warnings::print(response),
                         Err(status) => refused(name, left_out::reason(status)?),
                     }
                 }

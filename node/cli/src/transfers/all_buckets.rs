@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use api_admin::AdminClient;
 use api_admin::proto::accounts_client::AccountsClient;
 use api_admin::proto::{CopiedBucket, CopyBucketRequest, ListRemoteBucketsRequest};
+use node_cluster::warnings;
 use node_common::human::list_or;
 use serde::Serialize;
 
@@ -92,7 +93,7 @@ async fn list(node: &AdminClient, remote: &str) -> Result<Vec<String>, AdminErro
 async fn copy(node: &AdminClient, request: &CopyBucketRequest) -> Result<CopiedBucket, AdminError> {
     let mut client = AccountsClient::new(node.channel());
     match client.copy_bucket(request.clone()).await {
-        Ok(response) => Ok(response.into_inner()),
+        Ok(response) => Ok(warnings::print(response)),
         Err(status) => {
             let mut bucket = CopiedBucket::default();
             bucket.name.clone_from(&request.bucket);
