@@ -106,8 +106,6 @@ impl Teams for Administrator {
         request: Request<RegisterAccessKeyRequest>,
     ) -> Result<Response<UserAccessKey>, Status> {
         let admin = authenticated_caller(&request)?;
-        // Two users must not get the same id at once.
-        let _turn = self.entity_changes.lock().await;
         let key = self.service()?.register_key(&admin, request.into_inner()).await?;
         audit!(INFO, "admin.access_key_create", %admin, user = key.user, access_key = key.id, "admin registered an access key");
         Ok(Response::new(key))

@@ -138,9 +138,9 @@ async fn registered_key_id_is_unique() {
     let (_world, admin) = cluster().await;
     create_user(&admin, "ann").await;
     create_user(&admin, "bob").await;
-    for (user, is_accepted) in [("ann", true), ("ann", false), ("bob", false)] {
+    let register = |user: &str, id: &str| {
         let mut key = ImportedKey::default();
-        key.id = "ELSEWHERE".to_owned();
+        key.id = id.to_owned();
         key.secret = "made-elsewhere".to_owned();
         let mut message = RegisterAccessKeyRequest::default();
         message.key = Some(key);
@@ -148,11 +148,17 @@ async fn registered_key_id_is_unique() {
             user: user.to_owned(),
             ..CreateAccessKeyRequest::default()
         });
-        assert_eq!(
-            admin.register_access_key(request(message)).await.is_ok(),
-            is_accepted
-        );
+        admin.register_access_key(request(message))
+    };
+    for (user, is_accepted) in [("ann", true), ("ann", false), ("bob", false)] {
+        assert_eq!(register(user, "ELSEWHERE").await.is_ok(), is_accepted);
     }
+    let raced = join_all([register("ann", "RACED"), register("bob", "RACED")]).await;
+    let accepted = raced.iter().flatten().count();
+    assert!(accepted <= 1);
+    let users = raft_machine::queries::users(&admin.service().unwrap().metadata.local()).unwrap();
+    let keys: usize = users.iter().map(|(_, user)| user.keys.len()).sum();
+    assert_eq!(keys, 1 + accepted);
 }
 
 #[tokio::test]

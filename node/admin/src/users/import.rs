@@ -179,7 +179,19 @@ impl AdminService {
             user.keys.push(key.clone());
             Ok(describe_key(&name, user, &key))
         });
-        added.await
+        let added = added.await?;
+        // Of two simultaneous registrations, at least the later one sees the other.
+        if self.keys_of_others(&name).await?.contains(&key.id) {
+            let undone = self.edit_user(&name, |user| {
+                user.keys.retain(|own| own.id != key.id);
+                Ok(())
+            });
+            undone.await?;
+            return Err(Error::Refused(
+                "another user got this id meanwhile; use another".to_owned(),
+            ));
+        }
+        Ok(added)
     }
 
     pub(crate) async fn policy_review(&self) -> Result<PolicyReview, Error> {
