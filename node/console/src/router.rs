@@ -123,8 +123,12 @@ impl Console {
             _ if is_read => Ok(Box::pin(pages::render(&context, page)).await),
             "logout" if method == Method::POST => context.log_out().await,
             _ if method == Method::POST => {
+                // Only a browser has a page that can be stale, and it sends `Origin` with every POST.
+                let is_browser = request.headers().contains_key(http::header::ORIGIN);
                 context.params.extend(Params::of_form(request).await?);
-                crate::revisions::require(page, &context.params)?;
+                if is_browser {
+                    crate::revisions::require(page, &context.params)?;
+                }
                 let (done, warnings) =
                     node_cluster::warnings::collect(Box::pin(actions::run(&context, page))).await;
                 Ok(done?.with_warnings(&warnings).into())

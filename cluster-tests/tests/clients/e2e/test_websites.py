@@ -103,7 +103,10 @@ def test_stale_publish_form_opens_nothing(ui, s3, bucket):
     target = html.unescape(re.search(r'"(publish-website[^"]*)', ui.page.content())[1])
     s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "home.html"}})
     assert ui.post(target, public="on").status == 409
-    assert ui.post("publish-website", bucket=bucket, public="on", seen="").status == 400
+    form = ui.page.locator("form[action^=publish-website]")
+    form.evaluate("(form, target) => form.setAttribute('action', target)", f"publish-website?bucket={bucket}")
+    with ui.refused(400):
+        ui.act("Publish", "names no revision", fields={})
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
 

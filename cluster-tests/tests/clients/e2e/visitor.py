@@ -35,6 +35,4 @@ class Visitor(Console):
     def post(self, path, **fields):
         """Sends an action with this session's CSRF token, whether or not a page offers it."""
         token = self.page.locator("meta[name=csrf-token]").get_attribute("content")
-        if "seen=" not in path:
-            fields.setdefault("seen", "*")
         return self.context.request.post(self.url + path, form=fields, headers={"X-CSRF-Token": token})
