@@ -89,11 +89,7 @@ pub async fn fetch(
         report_unread(&stored.unread, warn);
         return Ok(None);
     }
-    let reader = Reader {
-        stored: &stored,
-        secret: cluster_secret(&config.node)?,
-        warn,
-    };
+    let reader = Reader::new(&stored, cluster_secret(&config.node)?, warn).await;
     let snapshots = || archive::snapshots(&stored.files);
     let mut failure = match snapshots().map(|snapshot| snapshot.end).min() {
         Some(time) => format!(
@@ -182,11 +178,7 @@ fn report_unread(unread: &[(BackendName, String)], warn: &dyn Fn(String)) {
 pub async fn verify_all(config: &Config, warn: &dyn Fn(String)) -> Result<(usize, usize), Error> {
     let access = BackendAccess::new(config)?;
     let stored = Stored::list(config, &access).await;
-    let reader = Reader {
-        stored: &stored,
-        secret: cluster_secret(&config.node)?,
-        warn,
-    };
+    let reader = Reader::new(&stored, cluster_secret(&config.node)?, warn).await;
     Ok(reader.verify_all().await)
 }
 
@@ -199,11 +191,7 @@ pub async fn trace_after(
 ) -> Result<(), Error> {
     let access = BackendAccess::new(config)?;
     let stored = Stored::list(config, &access).await;
-    let reader = Reader {
-        stored: &stored,
-        secret: cluster_secret(&config.node)?,
-        warn,
-    };
+    let reader = Reader::new(&stored, cluster_secret(&config.node)?, warn).await;
     let (incarnation, index) = earlier.position();
     let start = (incarnation.0, index);
     let snapshots = || archive::snapshots(&stored.files);

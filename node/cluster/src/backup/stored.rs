@@ -94,9 +94,32 @@ pub(super) struct Reader<'a> {
     pub(super) stored: &'a Stored,
     pub(super) secret: ClusterSecret,
     pub(super) warn: &'a dyn Fn(String),
+    /// The incarnation and index of the first snapshot since the last shut-out.
+    switch: Option<(u32, u64)>,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub(super) async fn new(stored: &'a Stored, secret: ClusterSecret, warn: &'a dyn Fn(String)) -> Self {
+        // While a secret is pending, other nodes may use it already.
+        let has_switched = secret.generation() > 0 && secret.generation() + 1 == secret.generations();
+        let mut reader = Self {
+            stored,
+            secret,
+            warn,
+            switch: None,
+        };
+        for snapshot in archive::snapshots(&stored.files).filter(|_| has_switched) {
+            if let Some(first) = snapshot.pieces().next()
+                && let Ok((bytes, _)) = reader.read(&first, None).await
+                && SealedReader::new(&bytes[..], &reader.secret).is_ok_and(|file| !file.has_replaced_secret())
+            {
+                reader.switch = Some((snapshot.incarnation, snapshot.index));
+                break;
+            }
+        }
+        reader
+    }
+
     async fn read(
         &self,
         name: &Name,
@@ -108,6 +131,14 @@ impl Reader<'_> {
     fn unseal<R: Read>(&self, name: &Name, sealed: R) -> Result<SealedReader<'_, R>, Error> {
         let reader = SealedReader::new(sealed, &self.secret)?;
         if reader.has_replaced_secret() {
+            if self
+                .switch
+                .is_some_and(|switch| (name.incarnation, name.last_index()) > switch)
+            {
+                return Err(
+                    "it follows a shut-out but has the old cluster secret, so it may be forged".into(),
+                );
+            }
             (self.warn)(format!(
                 "{name} is sealed with a replaced cluster secret; distrust it if it dates from after the shut-out"
             ));
