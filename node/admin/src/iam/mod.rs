@@ -59,6 +59,7 @@ async fn admit(node: &Administrator, caller: &Caller) -> Result<AdminCaller, Sta
             "the IAM API needs a permanent, unrestricted key of a user with the role admin; create one with `holdfast admin access users create NAME --role admin --with-key`",
         ));
     }
+    service.check_unexposed(caller).map_err(roles::denied)?;
     let level = service.query(|tables| require(tables, Feature::Teams));
     level.await.map_err(roles::denied)?;
     let expires = key_expiry(&*policy, caller.access_key());

@@ -2,6 +2,8 @@
 
 use api_admin::port::Error;
 use api_admin::proto::SecretEntry;
+use api_s3::port::Caller;
+use node_config::{MAX_TOKEN_FILE_BYTES, TokenSource, read_text};
 use node_crypto::Purpose;
 use raft_machine::{queries, secrets};
 use raft_types::Digest;
@@ -17,6 +19,16 @@ impl AdminService {
     /// Whether a machine that was shut out knows this secret.
     pub fn is_exposed(&self, secret: &str) -> bool {
         self.is_marked(self.mark_of(secret.as_bytes()))
+    }
+
+    /// A key that a lost machine knows must not create others, which `status` would not list.
+    pub(crate) fn check_unexposed(&self, caller: &Caller) -> Result<(), Error> {
+        self.check_unfenced()?;
+        if self.is_exposed(caller.credential().secret.expose()) {
+            let why = "a lost machine or kit has this access key; ask an administrator for a new one";
+            return Err(Error::Refused(why.to_owned()));
+        }
+        Ok(())
     }
 
     /// An unreadable row counts as a mark.
@@ -53,6 +65,13 @@ impl AdminService {
         for (path, secret) in self.config.lock().cluster.file.credentials() {
             let name = format!("{path} on {}", self.metadata.handle().identity().name);
             found.push((name, self.mark_of(secret.expose().as_bytes())));
+        }
+        let vault = self.config.lock().node.vault.clone();
+        if let Some(TokenSource::File(path)) = vault.map(|vault| vault.token)
+            && let Ok(token) = read_text(&path, MAX_TOKEN_FILE_BYTES)
+        {
+            let name = format!("the Vault token in {}", path.display());
+            found.push((name, self.mark_of(token.trim().as_bytes())));
         }
         Ok(found)
     }

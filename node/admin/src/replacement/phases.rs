@@ -60,6 +60,10 @@ impl AdminService {
             _ if is_rebuilding || !self.metadata.leads() => Ok(()),
             Some(row) => Box::pin(self.lead_phase(&row)).await,
             None => {
+                // A recovery through the library has not applied the kit's marks.
+                let node = self.config.lock().node.clone();
+                let ids = Vec::from_iter(node_cluster::replacement::marks(&node).map_err(failed)?);
+                self.keys.revoke(&ids).await.map_err(failed)?;
                 let mut plan = Plan {
                     id: Digest([0; 32]),
                     kind: ReplacementKind::Recovered,

@@ -360,3 +360,29 @@ async fn reenabled_admin_key_cannot_outlive_the_login() {
         assert_eq!(fixture.accepts(&key).await, refusal.is_none(), "{limits:?}");
     }
 }
+
+#[tokio::test]
+async fn exposed_key_manages_no_keys() {
+    let node = Fixture::new().await;
+    let service = node.admin.service().unwrap();
+    let key = node.create_key(unlimited()).await;
+    let other = node.create_key(unlimited()).await;
+    let secret = &service.agreement.secret;
+    let mark = secret.mac(
+        node_crypto::Purpose::Fingerprints,
+        key.secret_access_key.as_bytes(),
+    );
+    let id = raft_types::secrets::Credential::Secret(raft_types::Digest(mark)).id();
+    service.keys.revoke(&[id]).await.unwrap();
+
+    let exposed = node.caller(&key).await;
+    assert!(service.create_own_key(&exposed, unlimited()).await.is_err());
+    assert!(
+        service
+            .delete_own_key(&exposed, &other.access_key_id)
+            .await
+            .is_err()
+    );
+    let owner = node.caller(&other).await;
+    service.delete_own_key(&owner, &key.access_key_id).await.unwrap();
+}

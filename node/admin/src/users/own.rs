@@ -97,6 +97,7 @@ impl AdminService {
         caller: &Caller,
         change: impl Fn(&mut UserRecord) -> Result<R, Error>,
     ) -> Result<R, Error> {
+        self.check_unexposed(caller)?;
         let name = user_name(caller)?;
         let edit = |row: &mut Option<UserRecord>| match row {
             Some(user) if manages_keys(user, caller) => change(user),

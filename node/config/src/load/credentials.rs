@@ -30,7 +30,7 @@ fn find(keys: &[Key], section: &Json, path: &str) -> Vec<(String, Secret)> {
     for key in keys {
         let path = join(path, key.name);
         match &section[key.name] {
-            Json::String(text) if matches!(key.form, Form::Secret) && !HARMLESS.contains(&key.name) => {
+            Json::String(text) if is_credential(key, text) => {
                 found.push((path, Secret::new(text.replace("$$", "$"))));
             }
             Json::Array(items) => {
@@ -42,4 +42,25 @@ fn find(keys: &[Key], section: &Json, path: &str) -> Vec<(String, Secret)> {
         }
     }
     found
+}
+
+fn is_credential(key: &Key, text: &str) -> bool {
+    match key.form {
+        Form::Secret => !HARMLESS.contains(&key.name),
+        Form::Url => text.contains(['@', '?']),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_counts_if_it_has_a_login_or_a_query() {
+        for (url, count) in [("https://a", 0), ("https://u:p@a", 1), ("https://a?token=t", 1)] {
+            let settings = serde_json::json!({"backends": [{"endpoint": url}]});
+            assert_eq!(find(ROOT, &settings, "").len(), count, "{url}");
+        }
+    }
 }
