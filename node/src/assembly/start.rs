@@ -164,7 +164,7 @@ impl Startup<'_> {
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
         // node to run alone.
         agreement.fits(self.own)?;
-        let agreed = agreement.reach(self.own).await?;
+        let agreed = agreement.reach_at_start(self.own).await?;
         let settings = match &agreed {
             Agreed::Own => self.own,
             Agreed::Others(others) => others,

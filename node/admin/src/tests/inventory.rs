@@ -3,19 +3,49 @@
 use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
 use api_admin::proto::RevokedAdmin;
 use api_admin::proto::inventory_server::Inventory;
+use axum::Router;
+use axum::body::Body;
+use futures_util::stream;
+use http_body_util::BodyExt;
 use raft_types::named_key::KeyName;
+use tower::ServiceExt;
 
 use super::cluster;
-use crate::roles::{AdminCall, authorize};
+use crate::Administrator;
+use crate::roles::{AdminCall, authorize, guarded};
 
-#[tokio::test]
-async fn a_revoked_name_is_refused_in_every_role() {
-    let (_world, admin) = cluster().await;
+async fn revoke_ann(admin: &Administrator) {
     let mut request = tonic::Request::new(RevokedAdmin::default());
     request.get_mut().name = "ann".into();
     request.extensions_mut().insert(AdminCaller::local(None));
     request.extensions_mut().insert(AdminCaller::local(None).admin());
     admin.revoke_admin(request).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_revocation_ends_an_open_stream() {
+    let (_world, admin) = cluster().await;
+    let endless = async || Body::from_stream(stream::repeat(Ok::<_, std::convert::Infallible>("chunk")));
+    let router: Router = Router::new().fallback(endless);
+    let caller = AdminCaller::new("ann", AdminRole::Admin, CredentialKind::Certificate, None);
+    let request = http::Request::post("/holdfast.admin.v1.Admin/Backup")
+        .extension(caller)
+        .body(Body::empty())
+        .unwrap();
+    let response = guarded(admin.clone(), router.into())
+        .oneshot(request)
+        .await
+        .unwrap();
+    let mut body = response.into_body();
+    assert!(body.frame().await.is_some());
+    revoke_ann(&admin).await;
+    assert!(body.frame().await.is_none());
+}
+
+#[tokio::test]
+async fn a_revoked_name_is_refused_in_every_role() {
+    let (_world, admin) = cluster().await;
+    revoke_ann(&admin).await;
     for (name, role, kind, is_admitted) in [
         ("ann", AdminRole::Admin, CredentialKind::Certificate, false),
         ("ann", AdminRole::Viewer, CredentialKind::Certificate, false),

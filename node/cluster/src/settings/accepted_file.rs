@@ -39,8 +39,10 @@ impl Agreement {
         let Some(merged) = self.merged(&present, own)? else {
             return self.send(self.report(own, false)?).await;
         };
-        self.validate(&merged)?;
-        Box::pin(self.prepare(&merged)).await?;
+        let is_own = merged.document() == own.document();
+        let refused = |error: SettingsError| if is_own { error } else { error.of_merge() };
+        self.validate(&merged).map_err(refused)?;
+        Box::pin(self.prepare(&merged)).await.map_err(refused)?;
         let mut report = self.report(own, true)?;
         if own.document().len() + merged.document().len() > SETTINGS_SIZE {
             // Too large for one command. After a crash in between, the merge is repeated and changes nothing.
@@ -76,7 +78,9 @@ impl Agreement {
         let old = ClusterSettings::read(std::str::from_utf8(&document)?)?.to_json()?;
         let new = own.to_json()?;
         let merged = self.open(present)?.edited(|json| apply_changes(json, &old, &new));
-        merged.map(Some).map_err(SettingsError::Conflict)
+        merged
+            .map(Some)
+            .map_err(|problems| SettingsError::from(problems).of_merge())
     }
 
     /// Accepts a first file, once it equals the settings or every node has it. The settings stay as they are.

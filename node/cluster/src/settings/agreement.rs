@@ -12,6 +12,7 @@ use node_config::{ClusterSettings, Problems};
 use node_crypto::{ClusterSecret, Purpose, SealError};
 use node_identity::grants::names::NameError;
 use node_identity::grants::{Grants, names};
+use node_server::lifecycle::chain;
 use node_storage::metadata::Metadata;
 use node_storage::objects::{Granted, ReadGranted};
 use raft::{ExecuteError, View};
@@ -58,7 +59,7 @@ pub enum SettingsError {
     #[error(
         "this file's changes conflict with an admin's; undo them, and use `holdfast admin cluster settings apply`"
     )]
-    Conflict(#[source] Problems),
+    Conflict(#[source] Box<Self>),
     /// The settings omit a backend that holds data.
     #[error(transparent)]
     Backends(#[from] UnnamedBackends),
@@ -83,6 +84,16 @@ pub enum SettingsError {
     /// The cluster has no settings, even after a proposal.
     #[error("the cluster has no settings")]
     Missing,
+}
+
+impl SettingsError {
+    /// Marks a refusal of merged settings as a conflict. A failure to reach the cluster stays as it is.
+    pub(super) fn of_merge(self) -> Self {
+        match self {
+            Self::Fault(_) | Self::Execute(_) | Self::Changed => self,
+            _ => Self::Conflict(Box::new(self)),
+        }
+    }
 }
 
 /// The settings that this node must use.
@@ -144,6 +155,20 @@ impl Agreement {
         let others = self.open(&present)?;
         self.check_backends(&others)?;
         Ok(Agreed::Others(Box::new(others)))
+    }
+
+    /// Like [`reach`](Self::reach), but a conflict is only drift: an admin's change must not keep a node from starting.
+    pub async fn reach_at_start(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        match Box::pin(self.reach(own)).await {
+            Err(error @ SettingsError::Conflict(_)) => {
+                tracing::error!(
+                    error = chain(&error),
+                    "cannot apply this node's file; using the cluster settings"
+                );
+                Ok(Agreed::Others(Box::new(self.present()?.1)))
+            }
+            result => result,
+        }
     }
 
     /// With a different secret, an unchanged file looks new and would become settings that no other node can decrypt. A

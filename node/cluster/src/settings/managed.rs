@@ -61,7 +61,9 @@ impl Agreement {
                 merged.is_ok_and(|merged| merged.document() == present.document())
             };
             if has_no_effect(&new, old) && !has_no_effect(old, &new) {
-                Box::pin(self.edit(|json| apply_changes(json, old, &new))).await?;
+                Box::pin(self.edit(|json| apply_changes(json, old, &new)))
+                    .await
+                    .map_err(SettingsError::of_merge)?;
             }
         }
         Ok(Agreed::Others(Box::new(self.present()?.1)))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use node_cluster::settings::agreement::{Agreed, Agreement, SettingsError};
 use node_cluster::settings::standalone::check_root;
 use node_cluster::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
-use node_config::{ClusterSettings, Loader};
+use node_config::{ClusterSettings, FileSource, Loader, SavedCluster};
 use node_crypto::{ClusterSecret, SealError};
 use node_storage::testing::{Fate, World, bytes};
 use raft_machine::queries;
@@ -411,5 +411,61 @@ async fn a_rotated_secret_takes_effect_after_an_admins_change() {
         let secret = present.users[0].credential.secret_access_key.expose();
         assert_eq!(secret, format!("secret-number-{expected}"));
         assert_eq!(present.buckets.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_fails_a_reload_but_not_a_start() {
+    let world = World::new().await;
+    let node = agreement(&world, first(&world));
+    node.reach(&ann()).await.unwrap();
+    // Two users cannot have the same key id.
+    let add = |json: &mut serde_json::Value, name: &str| {
+        let mut user = bob().to_json().unwrap()["users"][0].take();
+        user["name"] = name.into();
+        json["users"].as_array_mut().unwrap().push(user);
+    };
+    Box::pin(node.edit(|json| add(json, "of-admin"))).await.unwrap();
+    let before = kept(&world);
+    let own = ann().edited(|json| add(json, "of-file")).unwrap();
+    assert!(matches!(node.reach(&own).await, Err(SettingsError::Conflict(_))));
+    assert!(matches!(node.reach_at_start(&own).await, Ok(Agreed::Others(_))));
+    assert_eq!(kept(&world), before);
+    // A corrected file is not stale.
+    let agreed = node.reach(&eve()).await.unwrap();
+    assert_eq!(users(&agreed, &eve()), "eve");
+}
+
+#[tokio::test]
+async fn a_managed_file_rotates_a_secret_and_keeps_an_admins_user() {
+    let world = World::new().await;
+    let node = agreement(&world, first(&world));
+    let version = |n: u8| {
+        file(&format!(
+            "{{access_key: ann, secret_key: secret-number-{n}, allowed_buckets: ['*']}}"
+        ))
+    };
+    node.reach(&version(1)).await.unwrap();
+    let added = bob().to_json().unwrap()["users"][0].take();
+    Box::pin(node.edit(|json| json["users"].as_array_mut().unwrap().push(added.clone())))
+        .await
+        .unwrap();
+    // The third edit is stale.
+    for (old, new, expected) in [(1, 2, 2), (2, 3, 3), (1, 2, 3)] {
+        let mut own = version(new);
+        own.file = Arc::new(FileSource {
+            cluster_keys: own.to_json().unwrap(),
+            settings_file: Some("settings".into()),
+            saved: SavedCluster {
+                file_keys: Some(version(old).to_json().unwrap()),
+                ..SavedCluster::default()
+            },
+            ..FileSource::default()
+        });
+        node.reach(&own).await.unwrap();
+        let (_, present) = node.present().unwrap();
+        let secret = present.users[0].credential.secret_access_key.expose();
+        assert_eq!(secret, format!("secret-number-{expected}"));
+        assert_eq!(present.users.len(), 2);
     }
 }
