@@ -14,6 +14,7 @@ use crate::keys::{KeyService, MasterSources};
 #[derive(Clone, Debug, Default)]
 pub struct FakeVault {
     pub is_down: Arc<AtomicBool>,
+    pub has_lost_keys: Arc<AtomicBool>,
     /// Every key exists except the one named `missing`.
     is_missing: bool,
 }
@@ -36,6 +37,9 @@ impl KeyService for FakeVault {
             if self.is_down.load(Ordering::Relaxed) {
                 return Err("down".to_owned());
             }
+            if self.has_lost_keys.load(Ordering::Relaxed) {
+                return Err("400 Bad Request: encryption key not found".to_owned());
+            }
             Ok(MasterKey::new(sealed.try_into().unwrap()).unwrap())
         })
     }
@@ -47,6 +51,7 @@ impl KeyService for FakeVault {
     fn with_key(&self, name: &str) -> Result<Arc<dyn KeyService>, String> {
         Ok(Arc::new(Self {
             is_down: Arc::clone(&self.is_down),
+            has_lost_keys: Arc::clone(&self.has_lost_keys),
             is_missing: name == "missing",
         }))
     }

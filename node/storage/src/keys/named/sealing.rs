@@ -30,6 +30,10 @@ impl BucketKeys {
             result => result?,
         };
         self.check_share(name, &record)?;
+        // Reads go on, so that objects can be rescued. A new one would be unreadable after a restart.
+        if self.masters.shares.is_lost(record.base) {
+            return Err(NamedKeyError::Unavailable(name.clone()));
+        }
         Ok(Some(record))
     }
 

@@ -127,6 +127,23 @@ async fn a_reload_keeps_vault_for_named_keys() {
 }
 
 #[tokio::test]
+async fn a_deleted_transit_key_stops_writes_before_reads() {
+    let world = World::new().await;
+    let keys = &world.keys;
+    let vault = world.add_vault();
+    let name = KeyName::new("k").unwrap();
+    keys.create_named(&name, Some("transit")).await.unwrap();
+    keys.fetch_shares().await.unwrap();
+    let later = raft_time::monotonic() + Duration::from_mins(6);
+    for is_lost in [true, false] {
+        vault.has_lost_keys.store(is_lost, Ordering::Relaxed);
+        keys.renew_shares(later).await.unwrap();
+        assert_eq!(keys.named_encryption(BUCKET, &name).await.is_err(), is_lost);
+        keys.check_share(&name, &keys.named(&name).unwrap()).unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_start_asks_vault_but_does_not_need_it() {
     let world = World::new().await;
     let keys = &world.keys;

@@ -20,6 +20,8 @@ const CONCURRENCY: usize = 16;
 /// Ends a round early, so that a slow Vault does not delay the expiry of shares.
 const ROUND_LIMIT: Duration = Duration::from_secs(15);
 const START_LIMIT: Duration = Duration::from_secs(10);
+/// Vault has no status code for a deleted key.
+const DELETED: &str = "encryption key not found";
 
 impl BucketKeys {
     /// The named keys that need Vault.
@@ -29,9 +31,9 @@ impl BucketKeys {
         Ok(keys)
     }
 
-    /// Whether Vault has unwrapped this key for this node.
+    /// Whether Vault has unwrapped this key for this node, and still has its Transit key.
     pub fn has_share(&self, record: &NamedKeyRecord) -> bool {
-        self.masters.shares.get(record.base).is_some()
+        self.masters.shares.get(record.base).is_some() && !self.masters.shares.is_lost(record.base)
     }
 
     /// A starting node's one attempt at each Transit key. The job retries and reports those that fail.
@@ -97,6 +99,9 @@ impl BucketKeys {
         while began.age() < ROUND_LIMIT
             && let Some((name, base, result)) = results.next().await
         {
+            if matches!(&result, Err(NamedKeyError::Vault(why)) if why.contains(DELETED)) {
+                shares.mark_lost(base);
+            }
             match result {
                 Ok(share) => shares.insert(base, share, now),
                 Err(error) => failures.push(format!("{name}: {error}")),
