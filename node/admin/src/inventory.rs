@@ -48,7 +48,12 @@ impl AdminService {
     /// Every key, what depends on it, and whether it is usable.
     pub(crate) async fn inventory(&self) -> Result<Vec<SecretEntry>, Error> {
         let masters = self.key_list(None).await?.master_keys;
-        let mut entries: Vec<_> = masters.iter().map(master).collect();
+        let backups = self.config.lock().node.backup.clone();
+        let retention = backups.retention.as_millis() as u64;
+        let retained_since = backups
+            .enabled
+            .then(|| self.metadata.expiry_now().0.saturating_sub(retention));
+        let mut entries: Vec<_> = masters.iter().map(|key| master(key, retained_since)).collect();
         let cluster = self.config.lock().node.cluster.clone();
         let certificates = self
             .query(move |_| Ok(cluster.as_ref().map(certificates)))
@@ -115,9 +120,14 @@ fn entry(kind: &str, name: &str, state: &str, needed_by: Option<&str>) -> Secret
     entry
 }
 
-fn master(key: &MasterKey) -> SecretEntry {
+fn master(key: &MasterKey, retained_since: Option<u64>) -> SecretEntry {
     let needed_by = match key.state.as_str() {
-        _ if key.safe_to_drop => None,
+        "retired" if retained_since.is_some() && key.replaced_ms > retained_since => {
+            Some("automatic backups, until backup.retention has passed")
+        }
+        _ if key.safe_to_drop => key
+            .needed_by_last_backup
+            .then_some("the last backup file, until the next `backups create`"),
         "retired" => Some("automatic backups, or a later version of the same key"),
         "pending" => Some("the running rotation"),
         _ => Some("bucket keys, named keys and the keyring"),

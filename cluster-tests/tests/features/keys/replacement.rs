@@ -117,7 +117,66 @@ async fn slow_the_master_key_rotates_under_load() {
             .words
             .contains("still needed")
     );
+    let refusal = first.admin("keys drop 1 --yes").expect(1).words;
+    assert!(refusal.contains("backup.retention"), "{refusal}");
     first.until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_node_that_missed_a_rotation_starts_together_with_its_peer() {
+    let ([mut first, mut second, mut third], key) = grown().await;
+    fill(&first.client(&key)).await;
+    third.process = None;
+    first.until_status("can survive 0 node failures").await;
+    let rotate = with_kit("rotate-master --without node-3", &first.path("kit"));
+    first.admin(&rotate).expect(0);
+
+    first.process = None;
+    second.process = None;
+    third.serve();
+    first.serve();
+    third.until_admin("keys list").await;
+    assert!(key_files(&third) == key_files(&first));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_master_key_stays_while_a_backup_needs_it() {
+    let no_window = "restore_window: 0s\n  retention: 0s";
+    let ([mut machine], key) = grown_with(|first| first.configure("restore_window: 24h", no_window)).await;
+    fill(&machine.client(&key)).await;
+    let [old, ..] = key_files(&machine);
+    let kit = machine.path("kit");
+    let back_up = |name| format!("backups create {}", machine.path(name).display());
+    machine.admin(&back_up("before")).expect(0);
+    machine.admin(&with_kit("rotate-master", &kit)).expect(0);
+    let held = fs::read_dir(machine.path("etc/keys/held")).unwrap();
+    let file = held
+        .map(|entry| entry.unwrap().path())
+        .find(|path| fs::read(path).unwrap() == old)
+        .unwrap();
+    wait::until_true("the automatic backup", PATIENCE, || {
+        let refusal = machine.admin("keys drop 1 --yes").expect(1).words;
+        refusal.contains("last backup file")
+    })
+    .await;
+    machine.admin(&back_up("after")).expect(0);
+    machine.until_admin("keys drop 1 --yes").await;
+    wait::until_true("the deletion", PATIENCE, || !file.exists()).await;
+
+    // The mark of the drop survives in the key files.
+    let marks = fs::read(machine.path("etc/keys/held/revoked")).unwrap();
+    machine.wipe(&["etc", "var/metadata"]);
+    tools::succeed(&mut machine.setup(&format!("init --address 127.0.0.1 --kit {}", kit.display())));
+    fs::write(machine.path("etc/keys/held/revoked"), marks).unwrap();
+    tools::succeed(&mut machine.command("restore --config etc/config.yaml before"));
+    machine.serve();
+    for name in ["second", "third"] {
+        machine
+            .until_admin(&with_kit("rotate-master", &machine.path(name)))
+            .await;
+    }
+    assert!(file.exists());
+    read_all(&machine.client(&key)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -83,7 +83,7 @@ impl Replacements for Administrator {
         let versions = masters.versions().map_err(failed)?;
         let known = versions.iter().find(|known| known.entry.version.0 == version);
         let id = known.and_then(|known| masters.id_of(known)).ok_or_else(unknown)?;
-        let ids = [Credential::Secret(dropped(&id)).id()];
+        let ids = [Credential::Secret(dropped(&service.identity, &id)).id()];
         service.keys.revoke(&ids).await.map_err(failed)?;
         audit!(WARN, "admin.keys.drop", %admin, version, "admin dropped a master key");
         Ok(Response::new(request.into_inner()))

@@ -21,6 +21,8 @@ use crate::joining::{admit_discovered, restrict_derived_token};
 use crate::settings::managed::LoadedConfig;
 
 const TICK: Duration = Duration::from_millis(250);
+/// The other nodes may be starting too, and may need this one for their quorum.
+const CATCH_UP_ATTEMPTS: u32 = 30;
 /// How long the HTTP listeners of all nodes may take to serve their new certificates.
 const LISTENER_DELAY: Duration = Duration::from_secs(3);
 
@@ -43,11 +45,15 @@ impl Follower {
         let row = self
             .wanted()?
             .row
-            .filter(|row| row.plan.kind == ReplacementKind::MasterKey);
+            .filter(|row| row.plan.kind == ReplacementKind::MasterKey && row.phase >= Phase::Switch);
         if let (Ok(held), Some(row)) = (Held::of(node), row) {
             self.access.follow(&self.metadata.local())?;
-            if let Err(error) = self.write_keys(&held, &row).await {
+            for _ in 0..CATCH_UP_ATTEMPTS {
+                let Err(error) = self.write_keys(&held, &row).await else {
+                    break;
+                };
                 tracing::warn!(error = chain(&*error), "cannot fetch the new master key");
+                tokio::time::sleep(Duration::from_secs(1)).await;
             }
         }
         Ok(())
@@ -202,13 +208,12 @@ fn update_masters(held: &Held, node: &NodeConfig, keys: &BucketKeys, wanted: &Wa
     }
     let sources = master_keys::load(node, masters.domain)?;
     held.drop_masters(masters.domain, |id| {
-        // A restored state may need a dropped key again.
+        // The operator may have configured a dropped key again.
         let mut rest = sources.clone();
         rest.previous.retain(|key| key.id(masters.domain) != id);
         let is_earlier = rest.previous.len() < sources.previous.len();
-        is_earlier
-            && wanted.marks.contains(&Credential::Secret(dropped(id)).id())
-            && masters.check(&rest).is_ok()
+        let mark = Credential::Secret(dropped(&masters.identity, id)).id();
+        is_earlier && wanted.marks.contains(&mark) && masters.check(&rest).is_ok()
     })?;
     Ok(keys.reconfigure(master_keys::load(node, masters.domain)?)?)
 }

@@ -13,6 +13,7 @@ use node_crypto::{ClusterSecret, DomainId};
 use node_server::lifecycle::AssembleError as Error;
 use node_server::pki::{Authority, Existing, Subject, write_file};
 use raft_types::Digest;
+use raft_types::records::Identity;
 use raft_types::secrets::{Credential, Participant, ReplacementKind};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -47,9 +48,9 @@ pub struct Held {
     pub(super) serves_tls: bool,
 }
 
-/// The mark of a master key that the nodes are to delete.
-pub fn dropped(master_id: &str) -> Digest {
-    digest(format!("dropped master key {master_id}").as_bytes())
+/// The mark of a master key that the nodes are to delete. It lapses at a recovery, whose backups may need the key.
+pub fn dropped(cluster: &Identity, master_id: &str) -> Digest {
+    digest(format!("dropped master key {master_id} in {}", cluster.incarnation.tag).as_bytes())
 }
 
 /// The revocations that a node's key files record.

@@ -70,7 +70,7 @@ pub struct KnownMaster {
 
 pub struct MasterKeys {
     pub(super) metadata: Metadata,
-    pub(super) identity: Identity,
+    pub identity: Identity,
     pub domain: DomainId,
     pub(crate) sources: ArcSwap<MasterSources>,
     /// The keys that a service has decrypted, with its name.
