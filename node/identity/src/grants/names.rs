@@ -158,14 +158,13 @@ fn check_declared_bucket(
     before: &Grants,
     after: &Grants,
 ) -> Result<(), NameError> {
-    let grantees = after.grantees(name.as_str());
+    // Only membership confirms an owner's access, because a policy or grant may give far less.
     let is_granted = |user: &str| {
         after
             .by_user
             .get(user)
             .or_else(|| after.by_role.get(user))
             .is_some_and(|allowed| includes(allowed, name.as_str()))
-            || grantees.iter().any(|grantee| grantee == user)
     };
     if let Some((_, BucketRecord { owner, .. })) = queries::bucket_by_name(view, name)? {
         if !after.has_user(owner.as_str()) || is_granted(owner.as_str()) {
@@ -173,16 +172,17 @@ fn check_declared_bucket(
         }
         return Err(NameError::Taken(format!(
             "bucket {name} exists already and belongs to user {owner}, who would keep access to it. Choose another \
-             name, grant the bucket to {owner} to confirm that access, or take it over with `holdfast admin buckets \
+             name, make {owner} a member to confirm that access, or take it over with `holdfast admin buckets \
              set-owner {name} {OPERATOR}`"
         )));
     }
     let was_tenants = queries::former_name(view, NameKind::Bucket, name.as_str())?
         .is_some_and(|former| former.holder != OPERATOR);
+    let grantees = after.grantees(name.as_str());
     match before
         .grantees(name.as_str())
         .into_iter()
-        .filter(|user| is_granted(user))
+        .filter(|user| is_granted(user) || grantees.contains(user))
         .min()
     {
         Some(user) if was_tenants => Err(NameError::Taken(format!(

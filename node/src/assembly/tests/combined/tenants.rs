@@ -198,7 +198,9 @@ fn declaring_a_tenants_bucket_needs_a_takeover() {
         200
     );
     world.config["buckets"] = json!([{"name": "team"}]);
+    world.admin("access grant --user ann --read team/docs/");
     assert!(world.reload_refusal().contains("belongs to user ann"));
+    world.admin("access revoke --user ann team/docs/");
     assert!(
         world
             .admin_refusal("buckets set-owner team missing")
