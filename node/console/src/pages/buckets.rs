@@ -19,7 +19,6 @@ const PAGE: u32 = 200;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let search = context.params.get("search").trim().to_lowercase();
-    let key = context.caller.access_key();
     let mut buckets = Vec::new();
     let mut next = context.params.optional("after");
     loop {
@@ -39,8 +38,13 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let public = PublicBuckets::among(context, names).await;
     let deleted = super::deleted_buckets::list(context, &search).await?;
     let replication = Box::pin(super::replication::section(context, &search)).await?;
+    let may_create = context.caller.grant_ids().any(|id| {
+        let mut attached = context.policy.attached(id).iter();
+        context.policy.create_buckets(id) == CreateBuckets::Allowed
+            || attached.any(|found| found.policy.allows_creation())
+    });
     let create = html! {
-        @if context.policy.create_buckets(key) == CreateBuckets::Allowed {
+        @if may_create {
             (create_dialog())
         }
     };

@@ -1,7 +1,7 @@
 //! The policies of users and groups. They have the syntax of session policies, but their Allows grant access.
 
 use super::session::check_size;
-use super::{Effect, Policy, SessionPolicy, Statement};
+use super::{Effect, Policy, ServiceAction, SessionPolicy, Statement};
 use crate::documents::pattern::{Cost, substitute};
 use crate::documents::{Facts, Invalid, MAX_POLICY_BYTES, Permission};
 
@@ -69,6 +69,14 @@ impl SessionPolicy {
         })
     }
 
+    /// Whether it has an Allow of CreateBucket, for whatever names.
+    pub fn allows_creation(&self) -> bool {
+        self.policy.statements.iter().any(|statement| {
+            statement.effect == Effect::Allow
+                && statement.service_actions.contains(&ServiceAction::CreateBucket)
+        })
+    }
+
     /// Whether an Allow names the bucket without a wildcard.
     pub fn names_literally(&self, bucket: &str) -> bool {
         let statements = self.policy.statements.iter();
@@ -124,6 +132,19 @@ mod tests {
                 SessionPolicy::withheld_actions(&text).contains(&"s3:PutBucketPolicy"),
                 is_allowed
             );
+        }
+    }
+
+    #[test]
+    fn creation_needs_an_allow_of_it() {
+        for (effect, action, expected) in [
+            ("Allow", "s3:CreateBucket", true),
+            ("Deny", "s3:CreateBucket", false),
+            ("Allow", "s3:PutObject", false),
+        ] {
+            let policy = json!({"Statement": {"Effect": effect, "Action": action, "Resource": "*"}});
+            let parsed = SessionPolicy::parse_identity(&policy.to_string()).unwrap();
+            assert_eq!(parsed.allows_creation(), expected, "{policy}");
         }
     }
 
