@@ -123,3 +123,24 @@ pub(super) fn sort_lists(value: &mut Value) {
         _ => {}
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arn_operator_needs_level_8() {
+        let condition = json!({"ArnNotEquals": {"s3:x-amz-server-side-encryption-aws-kms-key-id": "acme"}});
+        let statement = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::own/*", "Condition": condition});
+        let text = json!({"Statement": statement}).to_string();
+        let mut review = PolicyReview {
+            users: HashSet::new(),
+            has_level_6: true,
+            has_history: true,
+            has_teams: false,
+        };
+        assert_eq!(review.check(&text, "own").unwrap_err(), Policy::NEEDS_LEVEL_8);
+        review.has_teams = true;
+        review.check(&text, "own").unwrap();
+    }
+}
