@@ -216,7 +216,7 @@ impl PoliciesCommand {
 /// The change that makes `text` the current version of a policy.
 async fn new_version(entities: &mut Entities, name: &str, text: &str) -> Result<EntityChange, AdminError> {
     let mut change = EntityChange::new("policy", name, |change| {
-        change.new_version = Some(text.to_owned())
+        change.new_version = Some(text.to_owned());
     });
     match entities.get("policy", name).await {
         Err(status) if status.code() == Code::NotFound => change.create = true,

@@ -110,7 +110,7 @@ fn merge(key: &EntityKey, ours: &Entities, theirs: &Entities) -> EntityRecord {
             return later.documents.contains(document);
         }
         edit(document, |all| {
-            all.retain(|one| is_deny(one) || later_statements.contains(one))
+            all.retain(|one| is_deny(one) || later_statements.contains(one));
         });
         is_default || !Policy::json_statements(&document.text).is_empty()
     });
