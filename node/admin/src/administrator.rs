@@ -1,8 +1,10 @@
 //! The handle that the listeners share. It exists before the node has started.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use api_admin::port::{Error, Problem};
+use raft::MetadataHandle;
 
 use crate::service::AdminService;
 
@@ -14,6 +16,18 @@ pub struct Administrator {
     pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
     pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
+    pub startup_revocations: Arc<parking_lot::Mutex<StartupRevocations>>,
+}
+
+/// What a node knows of revoked admins until it has started.
+#[derive(Clone, Debug, Default)]
+pub struct StartupRevocations {
+    /// The revocations in its key files.
+    pub marks: BTreeSet<String>,
+    /// Its state, once that is open.
+    pub state: Option<MetadataHandle>,
+    /// No key file records revocations, and the state may have lost some in a crash.
+    pub awaits_replay: bool,
 }
 
 impl Administrator {

@@ -94,6 +94,7 @@ pub(super) async fn enter_cluster(
         (None, Condition::HalfBootstrapped(_)) => store.bootstrap(running).await?,
         (None, Condition::Member(_)) => store.start(running).await?,
     };
+    administrator.startup_revocations.lock().state = Some(node.handle());
     // Until the jobs run, no learner is known to be able to serve.
     node.handle().set_serving(BTreeSet::new());
     let publish_problems = async {
@@ -108,6 +109,7 @@ pub(super) async fn enter_cluster(
         () = publish_problems => {}
     }
     administrator.set_startup_problems([]);
+    administrator.startup_revocations.lock().awaits_replay = false;
     Ok(node)
 }
 

@@ -10,7 +10,7 @@ use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::backup::Backup;
 use node_cluster::joining::restrict_derived_token;
-use node_cluster::replacement::Follower;
+use node_cluster::replacement::{Follower, Held, marks};
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::{buckets, history};
@@ -72,6 +72,10 @@ impl NodeAssembly {
         let began = raft_time::monotonic();
         let (fatal, failed) = fatal();
         let administrator = Administrator::default();
+        match Held::of(local).ok().and_then(|_| marks(local).ok()) {
+            Some(marks) => administrator.startup_revocations.lock().marks = marks,
+            None => administrator.startup_revocations.lock().awaits_replay = true,
+        }
         let mut admins = AdminServers::new(administrator.clone());
         let access = BackendAccess::new(&config)?;
         let (peers, mut peering) = match &local.cluster {

@@ -4,11 +4,14 @@ use api_admin::port::{AdminCaller, AdminRole, CredentialKind, Error};
 use node_common::audit;
 use node_storage::rows;
 use raft::View;
-use raft_machine::secrets;
+use raft_machine::{queries, secrets};
+use raft_types::current::Feature;
 use raft_types::secrets::Credential;
 
 use crate::administrator::Administrator;
 use crate::service::fault;
+
+const REVOKED: &str = "your certificate's name is revoked; ask for a certificate with another name";
 
 /// When access keys and sign-on sessions have a permission of their role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +106,8 @@ impl Permission {
     pub(crate) async fn require(self, caller: &AdminCaller, node: &Administrator) -> Result<(), Error> {
         if let Ok(service) = node.service() {
             self.check_credential(caller, &service.metadata.local())?;
+        } else if let Some(name) = caller.certificate_name() {
+            self.check_while_starting(caller, name, node)?;
         }
         let depends_on_history = self.decide(caller, || true) == Some(Refusal::KeyWhileProtected);
         let mut is_protected = false;
@@ -112,6 +117,29 @@ impl Permission {
         self.enforce(caller, self.decide(caller, || is_protected))
     }
 
+    fn check_while_starting(
+        self,
+        admin: &AdminCaller,
+        name: &str,
+        node: &Administrator,
+    ) -> Result<(), Error> {
+        let known = node.startup_revocations.lock().clone();
+        if known.marks.contains(&Credential::Admin(name).id()) {
+            return self.refuse(admin, REVOKED);
+        }
+        let mut is_unknown = known.awaits_replay;
+        if let Some(view) = known.state.map(|state| state.local_view()) {
+            self.check_credential(admin, &view)?;
+            let identity = queries::identity(&view).map_err(fault)?;
+            is_unknown &= identity.is_none_or(|identity| identity.feature_level.has(Feature::Secrets));
+        }
+        if is_unknown {
+            // Fails with the startup problems, unless the node has just started.
+            self.check_credential(admin, &node.service()?.metadata.local())?;
+        }
+        Ok(())
+    }
+
     /// Refuses a revoked certificate, and every remote caller while a machine is being shut out.
     pub(super) fn check_credential(self, admin: &AdminCaller, tables: &View) -> Result<(), Error> {
         let why = if admin.credential() == CredentialKind::LocalSocket {
@@ -119,7 +147,7 @@ impl Permission {
         } else if let Some(name) = admin.certificate_name()
             && secrets::is_revoked(tables, Credential::Admin(name)).map_err(fault)?
         {
-            "your certificate's name is revoked; ask for a certificate with another name"
+            REVOKED
         } else if secrets::replacement(tables)
             .map_err(fault)?
             .is_some_and(|job| job.is_fenced())
@@ -128,6 +156,10 @@ impl Permission {
         } else {
             return Ok(());
         };
+        self.refuse(admin, why)
+    }
+
+    fn refuse(self, admin: &AdminCaller, why: &str) -> Result<(), Error> {
         audit!(WARN, "admin.denied", %admin, call = ?self.name, "admin call refused: {why}");
         Err(Error::Refused(why.to_owned()))
     }

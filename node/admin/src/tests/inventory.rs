@@ -84,3 +84,30 @@ async fn the_inventory_and_the_kit_name_what_needs_a_transit_key() {
             .contains("Transit key tenant")
     );
 }
+
+#[tokio::test]
+async fn a_starting_node_refuses_revoked_names() {
+    let (world, started) = cluster().await;
+    revoke_ann(&started).await;
+    let node = Administrator::default();
+    let known = &node.startup_revocations;
+    let refusal = async |name: &str| {
+        let caller = AdminCaller::new(name, AdminRole::Admin, CredentialKind::Certificate, None);
+        let decision = authorize(&node, &caller, AdminCall::SetLogLevel).await;
+        decision.err().map(|status| status.code())
+    };
+    known.lock().marks.insert("admin/eve".to_owned());
+    assert_eq!(refusal("eve").await, Some(tonic::Code::PermissionDenied));
+    assert_eq!(refusal("bob").await, None);
+
+    known.lock().awaits_replay = true;
+    assert_eq!(refusal("ann").await, Some(tonic::Code::Unavailable));
+    known.lock().state = Some(world.handle());
+    assert_eq!(refusal("bob").await, Some(tonic::Code::Unavailable));
+    let local = AdminCaller::local(None);
+    authorize(&node, &local, AdminCall::SetLogLevel).await.unwrap();
+
+    known.lock().awaits_replay = false;
+    assert_eq!(refusal("ann").await, Some(tonic::Code::PermissionDenied));
+    assert_eq!(refusal("bob").await, None);
+}
