@@ -361,13 +361,41 @@ async fn slow_the_new_kit_restores_backups_from_before_and_after() {
         fill(&s3).await;
         let kit = machine.path("kit");
         let back_up = |name| format!("backups create {}", machine.path(name).display());
+        let oldest_snapshot = || {
+            let files = machine.backups().into_iter();
+            files
+                .filter(|file| file.extension().is_some_and(|kind| kind == "last"))
+                .min()
+        };
+        wait::until_true("a snapshot", PATIENCE, || oldest_snapshot().is_some()).await;
+        let old_snapshot = oldest_snapshot().unwrap();
+        machine.admin("users create revived --with-key").expect(0);
         machine.admin(&back_up("before")).expect(0);
+        machine.admin("users delete revived --yes").expect(0);
         machine.admin(&with_kit("shut-out", &kit)).expect(0);
+        machine.admin("users create newcomer --with-key").expect(0);
         machine.admin(&back_up("after")).expect(0);
         let new = key_files(&machine);
 
         machine.wipe(&["etc", "var/metadata"]);
         tools::succeed(&mut machine.setup(&format!("init --address 127.0.0.1 --kit {}", kit.display())));
+        let drill = "restore --dry-run --config etc/config.yaml";
+        if restored == "before" {
+            tools::succeed(machine.command(drill).arg(restored));
+            // They would repeat the deletion of the user.
+            for file in machine.backups() {
+                fs::remove_file(file).unwrap();
+            }
+        } else {
+            // A snapshot under the old secret that claims to be the newest.
+            let name = old_snapshot.file_name().unwrap().to_str().unwrap();
+            let forged = old_snapshot.with_file_name(name.replacen("-00", "-01", 1));
+            fs::rename(&old_snapshot, &forged).unwrap();
+            let output = machine.command(drill).output().unwrap();
+            let warnings = String::from_utf8_lossy(&output.stderr);
+            assert!(warnings.contains("may be forged"), "{warnings}");
+            fs::rename(forged, old_snapshot).unwrap();
+        }
         tools::succeed(&mut machine.command(&format!("restore --config etc/config.yaml {restored}")));
         machine.serve();
         wait::until("the replacement of the restored keys", PATIENCE, || async {
@@ -381,6 +409,9 @@ async fn slow_the_new_kit_restores_backups_from_before_and_after() {
         read_all(&s3).await;
         s3.put("/bucket/later", "later").await.expect(200);
         assert!(bucket_key_version(&machine) > 1);
+        let status = machine.admin("status").out;
+        assert_eq!(status.contains("of revived"), restored == "before", "{status}");
+        assert!(!status.contains("of newcomer"), "{status}");
         assert!(key_files(&machine) == new);
     }
 }

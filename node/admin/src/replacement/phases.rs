@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api_admin::port::Error;
 use node_cluster::backup::position::{JOB, Position};
+use node_cluster::replacement::{exposed_in, marks};
 use node_storage::jobs::{JobId, next_tick};
 use node_storage::keys::Rotation;
 use node_storage::node_report::LIVE_WITHIN;
@@ -62,7 +63,8 @@ impl AdminService {
             None => {
                 // A recovery through the library has not applied the kit's marks.
                 let node = self.config.lock().node.clone();
-                let ids = Vec::from_iter(node_cluster::replacement::marks(&node).map_err(failed)?);
+                let mut ids = Vec::from_iter(marks(&node).map_err(failed)?);
+                ids.extend(exposed_in(&self.metadata.local(), &self.agreement.secret).map_err(fault)?);
                 self.keys.revoke(&ids).await.map_err(failed)?;
                 let mut plan = Plan {
                     id: Digest([0; 32]),

@@ -1,6 +1,8 @@
 //! Repeats the revocations that a node's key files record, as after `init --kit`.
 
-use node_cluster::replacement::{Held, marks};
+use std::collections::BTreeSet;
+
+use node_cluster::replacement::{Held, exposed_in, marks};
 use node_config::NodeConfig;
 use node_config::tls::shut_out::FENCE;
 use raft::{Clock, SystemClock};
@@ -20,14 +22,23 @@ pub fn carry_marks(node: &NodeConfig, draft: &mut Draft, warn: &dyn Fn(String)) 
     }
     let mut ids =
         marks(node).map_err(|error| RebuildError::Keys(format!("cannot read held/revoked: {error}")))?;
-    if !ids.is_empty() || Held::of(node).is_ok_and(|held| held.was_shut_out()) {
+    if Held::of(node).is_ok_and(|held| held.was_shut_out()) {
         draft.enable(Feature::Secrets)?;
     }
+    if let Ok(secret) = crate::incarnation::earlier_secret(node) {
+        ids.extend(exposed_in(&draft.view(), &secret)?);
+    }
+    add(draft, ids)
+}
+
+/// Revokes the ids that are not revoked yet.
+pub(super) fn add(draft: &mut Draft, mut ids: BTreeSet<String>) -> Result<(), RebuildError> {
     for known in raft_machine::secrets::marks(&draft.view())? {
         ids.remove(&known);
     }
     let at = SystemClock.now();
     for id in ids {
+        draft.enable(Feature::Secrets)?;
         let revocation = Revocation::Credential(RevokedKey { id }, RevokedRecord { at });
         draft.apply(RecoveryStep::Revoke(Box::new(revocation)), "a revocation")?;
     }

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 pub use marks::carry_marks;
 use node_cluster::backup::fetch::{Fetched, fetch};
+use node_cluster::replacement::exposed_in;
 use node_config::Config;
 use node_crypto::ClusterSecret;
 use raft::View;
@@ -219,6 +220,12 @@ fn carry_named_keys(draft: &mut Draft, later: &View, report: &mut AccessReport) 
 impl Comparison<'_> {
     /// Returns `false` if a part of the states cannot be compared.
     fn carry(&mut self) -> Result<bool, RebuildError> {
+        // First, because the rules seal the settings and disabled keys under the current secret.
+        if let Some(secret) = self.secret {
+            let mut ids = exposed_in(&self.draft.view(), secret)?;
+            ids.extend(exposed_in(&self.later, secret)?);
+            marks::add(self.draft, ids)?;
+        }
         let mut is_complete = true;
         for rule in restore_rules() {
             let OnRestore::Carried(subject) = rule else {
