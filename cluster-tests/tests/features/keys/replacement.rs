@@ -130,6 +130,9 @@ async fn slow_a_node_that_missed_a_rotation_starts_together_with_its_peer() {
     first.until_status("can survive 0 node failures").await;
     let rotate = with_kit("rotate-master --without node-3", &first.path("kit"));
     first.admin(&rotate).expect(0);
+    let again = with_kit("rotate-master --without node-3 --dry-run", &first.path("next"));
+    let refusal = first.admin(&again).expect(1).words;
+    assert!(refusal.contains("missed the last rotation"), "{refusal}");
 
     first.process = None;
     second.process = None;
@@ -137,6 +140,12 @@ async fn slow_a_node_that_missed_a_rotation_starts_together_with_its_peer() {
     first.serve();
     third.until_admin("keys list").await;
     assert!(key_files(&third) == key_files(&first));
+
+    let marks = first.path("etc/keys/held/revoked");
+    wait::until_true("the mark of node-3", PATIENCE, || marks.exists()).await;
+    third.process = None;
+    second.serve();
+    first.until_admin(&again).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

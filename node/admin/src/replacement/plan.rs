@@ -2,7 +2,7 @@
 
 use api_admin::port::Error;
 use api_admin::proto::{KeyReplacement, ReplaceKeysRequest, ReplacementMember};
-use node_cluster::replacement::probe;
+use node_cluster::replacement::{caught_up, probe};
 use node_server::lifecycle::chain;
 use raft_machine::queries;
 use raft_types::NodeName;
@@ -80,7 +80,8 @@ impl AdminService {
             && row.phase == Phase::Done
             && let Some(name) = without
                 .iter()
-                .find(|name| !includes(&row.plan.members, name.as_str()))
+                .filter(|name| !includes(&row.plan.members, name.as_str()))
+                .find(|name| !self.is_marked(caught_up(row.plan.id, name)))
         {
             let why = format!("{name} has missed the last rotation too; start or retire it first");
             return Err(failed(why));

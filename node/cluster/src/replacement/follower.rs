@@ -14,7 +14,7 @@ use raft_machine::secrets;
 use raft_types::secrets::{ChangeSecrets, Credential, Phase, Replacement, ReplacementKind, Step};
 
 use super::exchange::pull;
-use super::held::{Held, dropped};
+use super::held::{Held, caught_up, dropped};
 use crate::attachment::access::BackendAccess;
 use crate::enrollment::bundle::{EXPOSED, OLD_CERTIFICATE, REVOKED};
 use crate::joining::{admit_discovered, restrict_derived_token};
@@ -115,6 +115,7 @@ impl Follower {
             let follower = self.clone();
             let wanted = wanted.clone();
             let node = Arc::clone(&node);
+            let keys = Arc::clone(&keys);
             move |held: &Held| {
                 follower.reload(held, &node)?;
                 update_masters(held, &node, &keys, &wanted)
@@ -135,6 +136,13 @@ impl Follower {
             } else if row.plan.kind == ReplacementKind::ShutOut && !is_fenced {
                 let admits_gateways = node.settings().gateway_prefix.is_some();
                 admit_discovered(&self.metadata, &node, &self.secret, admits_gateways).await?;
+            } else if row.plan.kind == ReplacementKind::MasterKey && row.phase == Phase::Done {
+                let own = &self.access.own;
+                let mark = Credential::Secret(caught_up(row.plan.id, own)).id();
+                let took_part = row.plan.members.iter().any(|member| member.name == *own);
+                if !took_part && !wanted.marks.contains(&mark) {
+                    keys.revoke(&[mark]).await?;
+                }
             }
         }
         if !is_fenced {

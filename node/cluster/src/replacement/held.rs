@@ -12,9 +12,9 @@ use node_crypto::keys::held::{FOLDER, MASTER, SECRET, list};
 use node_crypto::{ClusterSecret, DomainId};
 use node_server::lifecycle::AssembleError as Error;
 use node_server::pki::{Authority, Existing, Subject, write_file};
-use raft_types::Digest;
 use raft_types::records::Identity;
 use raft_types::secrets::{Credential, Participant, ReplacementKind};
+use raft_types::{Digest, NodeName};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,11 @@ pub struct Held {
 /// The mark of a master key that the nodes are to delete. It lapses at a recovery, whose backups may need the key.
 pub fn dropped(cluster: &Identity, master_id: &str) -> Digest {
     digest(format!("dropped master key {master_id} in {}", cluster.incarnation.tag).as_bytes())
+}
+
+/// The mark of a node that has the key of a rotation in which it took no part.
+pub fn caught_up(rotation: Digest, node: &NodeName) -> Digest {
+    digest(format!("{node} has caught up with {rotation}").as_bytes())
 }
 
 /// The revocations that a node's key files record.

@@ -10,4 +10,4 @@ mod tests;
 pub use exchange::{probe, serve};
 pub use exposed::exposed_in;
 pub use follower::Follower;
-pub use held::{Held, dropped, marks};
+pub use held::{Held, caught_up, dropped, marks};
