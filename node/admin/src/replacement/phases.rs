@@ -80,7 +80,8 @@ impl AdminService {
 
     async fn lead_phase(&self, row: &Replacement) -> Result<(), Error> {
         let has_backups = self.config.lock().node.backup.enabled;
-        let backed_up = Position::read(&self.metadata.local()).map_err(fault)?.next;
+        let backup_job = queries::job(&self.metadata.local(), JOB).map_err(fault)?;
+        let served_runs = Position::read(&self.metadata.local()).map_err(fault)?.runs;
         match row.phase {
             Phase::Rewrap => {
                 // Secrets that changed while fenced were sealed under the old cluster secret. The mark of the
@@ -100,16 +101,16 @@ impl AdminService {
             Phase::RotateKeys => {
                 Box::pin(self.keys.replace_exposed()).await.map_err(failed)?;
                 self.run_once(JobId::Rewrap.name()).await?;
+                // Before the phase ends, so that a crash cannot lose the request.
+                if has_backups {
+                    self.run_once(JOB).await?;
+                }
             }
-            Phase::Backup if !has_backups || backed_up > row.phase_index => {}
+            Phase::Backup if !has_backups || served_runs >= backup_job.runs_requested => {}
             _ => return Ok(()),
         }
         let complete = ChangeSecrets::Complete(self.step_of(row));
-        self.change_replacement(complete).await?;
-        if row.phase == Phase::RotateKeys && has_backups {
-            self.run_once(JOB).await?;
-        }
-        Ok(())
+        self.change_replacement(complete).await
     }
 
     async fn run_once(&self, job: &str) -> Result<(), Error> {
@@ -156,5 +157,40 @@ impl AdminService {
             unfinished.push(format!("the removal of {}", record.name));
         }
         Ok(unfinished)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node_storage::testing::World;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_backup_phase_waits_for_its_snapshot() {
+        let world = Box::pin(World::new()).await;
+        let service = crate::tests::admin_service(&world);
+        service.config.lock().node.backup.enabled = true;
+        let row = || secrets::replacement(&world.metadata.local()).unwrap().unwrap();
+        let begin = ChangeSecrets::Begin(Plan {
+            id: Digest([1; 32]),
+            kind: ReplacementKind::Recovered,
+            members: Vec::new(),
+            lost: Vec::new(),
+        });
+        service.change_replacement(begin).await.unwrap();
+        let rewrapped = ChangeSecrets::Complete(service.step_of(&row()));
+        service.change_replacement(rewrapped).await.unwrap();
+        Box::pin(service.lead_phase(&row())).await.unwrap();
+
+        let mut position = Position::read(&world.metadata.local()).unwrap();
+        position.incarnation = world.identity.incarnation.counter.0;
+        position.next = row().phase_index + 1;
+        for (runs, phase) in [(0, Phase::Backup), (1, Phase::Done)] {
+            position.runs = runs;
+            Box::pin(position.save(&world.metadata)).await.unwrap();
+            Box::pin(service.lead_phase(&row())).await.unwrap();
+            assert_eq!(row().phase, phase);
+        }
     }
 }
