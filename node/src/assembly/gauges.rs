@@ -136,7 +136,6 @@ fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId,
         .set(queries::work(&view, WorkKind::Lost, None, LOST_COUNTED)?.len() as f64);
     metrics::gauge!(names::CLEANUP_QUEUE_DEPTH).set(waiting as f64);
     metrics::gauge!(names::CLOCK_AHEAD).set(clock_ahead(&view)?.as_secs_f64());
-    metrics::gauge!(names::CONFIG_DRIFT).set(drifted(&view)? as f64);
     Ok(())
 }
 
@@ -146,16 +145,4 @@ pub(super) fn clock_ahead(tables: &impl ReadTables) -> Result<Duration, Fault> {
     let replicated = queries::clock(tables)?;
     let ahead = replicated.0.saturating_sub(SystemClock.now().0);
     Ok(Duration::from_millis(ahead))
-}
-
-/// The number of nodes whose configuration file differs from the cluster settings.
-pub(super) fn drifted(tables: &impl ReadTables) -> Result<usize, Fault> {
-    let Some(settings) = queries::settings(tables)? else {
-        return Ok(0);
-    };
-    let nodes = queries::nodes(tables)?;
-    let drifted = nodes
-        .iter()
-        .filter(|(_, node)| node.seen.is_some_and(|seen| seen != settings.fingerprint));
-    Ok(drifted.count())
 }

@@ -270,6 +270,8 @@ async fn slow_a_lost_machine_is_shut_out_under_load() {
     successor.join(&first.invite("--replace node-3").await);
     successor.until_status("can survive 1 node failure").await;
     read_all(&first.client(&new_key)).await;
+    // The admin's change has touched no key of the nodes' files.
+    assert_eq!(first.metric("s3o_config_drift").await, 0.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

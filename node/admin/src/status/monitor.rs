@@ -23,6 +23,7 @@ const RENEWAL_GRACE: u64 = 86_400;
 impl Administrator {
     pub async fn monitor(self, tls: Option<Arc<PeerTls>>) {
         let Ok(service) = self.service() else { return };
+        metrics::gauge!(names::CONFIG_DRIFT).set(0.0);
         let local = async {
             loop {
                 if let Some(tls) = &tls {
@@ -98,6 +99,9 @@ impl AdminService {
             return metrics::gauge!(names::STATUS_PROBLEMS).set(1.0);
         };
         metrics::gauge!(names::STATUS_PROBLEMS).set(status.problems.len() as f64);
+        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+        let drifted = reports.filter(|report| !report.drift.is_empty());
+        metrics::gauge!(names::CONFIG_DRIFT).set(drifted.count() as f64);
         metrics::gauge!(names::HISTORY_BYTES).set(health.history_bytes as f64);
         metrics::gauge!(names::HISTORY_SHORTENED).set(health.shortened_histories as f64);
         for (kind, failures) in [

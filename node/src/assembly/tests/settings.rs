@@ -14,8 +14,6 @@ use raft_types::current::{Command, Outcome};
 use raft_types::records::SettingsRecord;
 use raft_types::{DiskId, FeatureLevel, NodeId, NodeName};
 
-use crate::assembly::gauges::drifted;
-
 fn file(users: &str) -> ClusterSettings {
     let yaml = format!("backends: [{{name: disk, path: /srv/holdfast, shared: true}}]\nusers: [{users}]\n");
     Loader::new().text("test", &yaml).load().unwrap().config.cluster
@@ -96,7 +94,6 @@ async fn the_file_of_the_founder_enters_the_settings_and_its_secrets_are_sealed(
             .any(|part| part == word.as_bytes());
         assert!(!shows, "{word} stands in the state");
     }
-    assert_eq!(drifted(&world.metadata.local()).unwrap(), 0);
     world.finish().await;
 }
 
@@ -159,11 +156,9 @@ async fn an_old_file_never_wins() {
     assert_eq!(start(&world, one, &bob()).await, (true, "bob".to_owned()));
     for _ in 0..2 {
         assert_eq!(start(&world, two, &ann()).await, (false, "bob".to_owned()));
-        assert_eq!(drifted(&world.metadata.local()).unwrap(), 1);
     }
     // Its turn comes: nothing is left to do.
     assert_eq!(start(&world, two, &bob()).await, (true, "bob".to_owned()));
-    assert_eq!(drifted(&world.metadata.local()).unwrap(), 0);
     world.finish().await;
 }
 
@@ -173,7 +168,6 @@ async fn a_node_that_joins_with_another_file_goes_by_the_settings() {
     let (one, two) = (first(&world), second(&world).await);
     start(&world, one, &ann()).await;
     assert_eq!(start(&world, two, &bob()).await, (false, "ann".to_owned()));
-    assert_eq!(drifted(&world.metadata.local()).unwrap(), 1);
     // Another change of a file that never was the settings is for an operator to decide.
     assert_eq!(start(&world, two, &eve()).await, (false, "ann".to_owned()));
     assert_eq!(start(&world, one, &ann()).await, (true, "ann".to_owned()));
