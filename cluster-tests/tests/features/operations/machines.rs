@@ -221,10 +221,11 @@ async fn a_whole_file_with_a_silent_node_disk_founds_no_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_joined_machine_inherits_tls_and_the_console() {
+async fn slow_tls_and_the_console_follow_a_join_and_a_shut_out() {
     let mut first = Machine::new("node-1");
     first.init("--tls --console");
-    let previous = first.path("etc/keys/cluster.secret");
+    let previous = first.path("etc/keys/previous.key");
+    fs::copy(first.path("etc/keys/cluster.secret"), &previous).unwrap();
     first.configure(
         "encryption:\n",
         &format!(
@@ -258,6 +259,38 @@ async fn a_joined_machine_inherits_tls_and_the_console() {
         !config.contains("backends:") && config.contains("keys/previous-0.key"),
         "{config}"
     );
+
+    let password = config
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("admin_secret: "));
+    let password = password.unwrap().trim_matches(['"', '\'']);
+    let login = |password: &str| {
+        let form = format!("access_key=admin&secret_key={password}");
+        curl("/ui/login", &["--data", &form, "--write-out", "%{http_code}"])
+    };
+    let old_ca = first.path("old-ca.crt");
+    fs::copy(first.path("etc/keys/ca.crt"), &old_ca).unwrap();
+    let serves_old_certificate = || {
+        let url = format!("https://{}/ui/", second.ports[0].address());
+        let mut curl = Command::new("curl");
+        curl.args(["--noproxy", "*", &url, "--cacert"]).arg(&old_ca);
+        curl.output().unwrap().status.success()
+    };
+    assert!(login(password).ends_with("303"));
+    let shut_out = format!("keys shut-out --yes --kit {}", first.path("kit").display());
+    assert!(first.admin(&shut_out).expect(0).out.contains("--finish"));
+    assert!(login(password).ends_with("403"));
+
+    second.configure(password, "the-second-password");
+    signal(second.process.as_ref().unwrap().0.id(), "HUP").unwrap();
+    wait::until_true("the reload", PATIENCE, || {
+        !second.admin("status").out.contains("ui.admin_secret on node-2")
+    })
+    .await;
+    assert!(serves_old_certificate());
+    first.admin("keys shut-out --finish").expect(0);
+    wait::until_true("the new certificate", PATIENCE, || !serves_old_certificate()).await;
+    assert!(login("the-second-password").ends_with("303"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,13 +53,13 @@ impl IamService for Administrator {
 
 async fn admit(node: &Administrator, caller: &Caller) -> Result<AdminCaller, Status> {
     let service = node.service()?;
+    service.check_unexposed(caller).map_err(roles::denied)?;
     let policy = service.gateway.parts.access.policy();
     if caller.session().is_some() || policy.role(caller.access_key()) != Some(AdminRole::Admin) {
         return Err(Status::permission_denied(
             "the IAM API needs a permanent, unrestricted key of a user with the role admin; create one with `holdfast admin access users create NAME --role admin --with-key`",
         ));
     }
-    service.check_unexposed(caller).map_err(roles::denied)?;
     let level = service.query(|tables| require(tables, Feature::Teams));
     level.await.map_err(roles::denied)?;
     let expires = key_expiry(&*policy, caller.access_key());

@@ -376,6 +376,11 @@ async fn exposed_key_manages_no_keys() {
     service.keys.revoke(&[id]).await.unwrap();
 
     let exposed = node.caller(&key).await;
+    let parameters = std::collections::BTreeMap::new();
+    let call = api_s3::s3::sts::IamService::call(&node.admin, &exposed, "ListUsers", &parameters);
+    let refusal = call.await.unwrap_err();
+    assert_eq!(refusal.code, "AccessDenied");
+    assert!(refusal.message.contains("lost machine"), "{}", refusal.message);
     assert!(service.create_own_key(&exposed, unlimited()).await.is_err());
     assert!(
         service
