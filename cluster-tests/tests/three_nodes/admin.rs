@@ -307,7 +307,7 @@ async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_that_an_admin_applies_hold_on_every_node_at_once_and_files_that_differ_are_shown() {
+async fn slow_applied_settings_hold_at_once_and_drift_is_reported() {
     let cluster = Cluster::start().await;
     cluster.client(0).put("/bucket", "").await.expect(200);
     for node in 0..3 {
@@ -355,6 +355,11 @@ async fn settings_that_an_admin_applies_hold_on_every_node_at_once_and_files_tha
             .collect();
         assert_eq!(keys, [&json!("users[added]")], "{node}");
     }
+    wait::until("the drift gauge", PATIENCE, || async {
+        let found = node.metric("s3o_config_drift").await;
+        (found == Some(3.0)).then_some(()).ok_or(format!("{found:?}"))
+    })
+    .await;
     let table = ask_at(cluster.node(2), &["status"]).expect(1).out;
     assert!(
         table.contains("n1: users[added] is not set in its configuration file"),

@@ -16,6 +16,7 @@ pub struct Administrator {
     pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
     pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
+    /// Updated by the startup steps.
     pub startup_revocations: Arc<parking_lot::Mutex<StartupRevocations>>,
 }
 
