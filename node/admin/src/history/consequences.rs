@@ -12,6 +12,7 @@ use raft_types::current::{DocumentKind, Feature};
 use raft_types::document::KINDS;
 use raft_types::records::{AclGrant, Versioning};
 
+use super::reach;
 use super::shared::gateway_failed;
 use crate::service::fault;
 
@@ -30,6 +31,7 @@ pub(super) fn of_restore(
     }
     if plan.is_deleted {
         add_returning_rules(gateway, tables, bucket, plan)?;
+        plan.warnings.extend(reach::warning(tables, &plan.bucket)?);
         plan.warnings.extend(dropped_rules(tables, bucket)?);
     } else {
         plan.warnings.extend(sending_rules(tables, bucket)?);
@@ -204,6 +206,7 @@ pub(super) fn of_copy(
     let name = target.record.name.as_str();
     let public = public_through(gateway, tables, target, name)?;
     let mut warnings = Vec::from_iter(public.map(|cause| public_warning(cause, name, false)));
+    warnings.extend(reach::warning(tables, name)?);
     warnings.extend(sending_rules(tables, target)?);
     let kept = protections(gateway, tables, target)?;
     let mut lacking = protections(gateway, tables, source)?;

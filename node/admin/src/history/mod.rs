@@ -8,6 +8,7 @@ mod partial;
 mod plan;
 mod preview;
 mod purge;
+mod reach;
 mod restore;
 pub(crate) mod shared;
 mod snapshots;

@@ -369,3 +369,21 @@ fn bucket_only_continues_under_the_name_of_another_deleted_bucket() {
     let report = world.admin(&format!("undelete other --at {at} --bucket-id {id} --dry-run"));
     assert_eq!(report["first_keys"][0]["key"], "key");
 }
+
+#[test]
+fn a_new_name_warns_of_wildcard_grants() {
+    let (mut world, at) = emptied(&[]);
+    world.admin("access groups create interns --read team-*");
+    world.send("PUT /source", &[], b"").ok();
+    world.admin("snapshots create source good");
+    world.send("DELETE /team", &[], b"").ok();
+    for (name, is_reached) in [("team-old", true), ("private", false)] {
+        for line in [
+            format!("snapshots copy source good {name} --dry-run"),
+            format!("undelete team --at {at} --as {name} --dry-run"),
+        ] {
+            let report = world.admin(&line);
+            assert_eq!(warns(&report, "interns"), is_reached, "{line}: {report}");
+        }
+    }
+}
