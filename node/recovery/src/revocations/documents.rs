@@ -1,6 +1,6 @@
 //! Applies each document kind's restore rule.
 
-use api_s3::documents::{BucketDocuments, PublicAccessBlock};
+use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
 use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
@@ -91,6 +91,19 @@ impl Comparison<'_> {
             "a later change to the {what} stays in force; check that it is wanted, also for the objects that return"
         ));
         self.draft.enable(Feature::BucketConfiguration)?;
+        if kind == DocumentKind::Policy
+            && let Some(text) = text(&self.later, bucket, kind)?
+            && let Ok(policy) = Policy::parse(&text, name.as_str())
+        {
+            // Every release that may run at the restored level must be able to parse it.
+            if policy.needs_level_8() {
+                self.draft.enable(Feature::Teams)?;
+            } else if policy.needs_level_7() {
+                self.draft.enable(Feature::History)?;
+            } else if policy.needs_level_6() {
+                self.draft.enable(Feature::Tenants)?;
+            }
+        }
         if kind == DocumentKind::Encryption {
             self.draft.enable(Feature::EncryptionRules)?;
             if let Some(key) = default_key_name(&self.later, bucket)? {

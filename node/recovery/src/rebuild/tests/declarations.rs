@@ -240,3 +240,26 @@ async fn restore_keeps_revocations_and_drops_the_replacement() {
     assert_eq!(secrets::replacement(&draft.view()).unwrap(), None);
     site.old.shutdown().await;
 }
+
+#[tokio::test]
+async fn carried_policy_raises_the_level_that_its_syntax_needs() {
+    for (id, level) in [("Id", 7), ("ID", 8)] {
+        let mut site = Site::new(Options::default()).await;
+        site.put("a", 1).await;
+        site.level = Some(FeatureLevel(7));
+        let mut site = Site::of(site.rebuild().await, Options::default());
+        accept(&site.old).await;
+        site.back_up().await;
+        let statement = r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*"}"#;
+        let policy = BucketDocument {
+            kind: raft_types::records::DocumentKind::Policy,
+            text: format!(r#"{{"{id}": "name", "Statement": {statement}}}"#),
+        };
+        configure(&site, vec![policy], None).await;
+
+        let (draft, _) = site.restore();
+        let identity = queries::identity(&draft.view()).unwrap().unwrap();
+        assert_eq!(identity.feature_level, FeatureLevel(level));
+        site.old.shutdown().await;
+    }
+}
