@@ -138,6 +138,10 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
             return Ok(Done::message("Group deleted.").then("groups".to_owned()));
         }
         "edit-rights" => {
+            let fields = ["grant", "revoke", "join", "leave", "attach", "detach"];
+            if fields.iter().all(|field| form.get(field).is_empty()) {
+                return Err(Problem::invalid("Enter a place, group or policy."));
+            }
             context.call::<calls::ChangeEntity>(rights_change(form)).await?;
             "Rights saved."
         }

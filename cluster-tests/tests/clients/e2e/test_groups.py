@@ -46,3 +46,13 @@ def test_stale_page_grants_nothing(ui: Visitor, cluster: Cluster) -> None:
     target = ui.page.locator("form[action^=edit-rights]").first.get_attribute("action")
     assert ui.post(target, grant="logs", write="on").status == 409
     assert cluster.admin("access", "groups", "show", "auditors")["grants"] == [{"place": "logs", "write": False}]
+
+
+def test_empty_dialog_is_refused(ui: Visitor, cluster: Cluster) -> None:
+    cluster.user("ida")
+    ui.open("user?name=ida")
+    target = ui.page.locator("form[action^=edit-rights]").first.get_attribute("action")
+    for fields in ({"grant": ""}, {"join": ""}, {"attach": ""}, {"write": "on"}):
+        response = ui.post(target, **fields)
+        assert response.status == 400
+        assert "Enter a place" in response.text()

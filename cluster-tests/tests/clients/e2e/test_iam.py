@@ -162,3 +162,14 @@ def test_vault_key_works_until_its_lease_is_revoked(cluster, admin, iam, bucket,
         vault.call("sys/leases/revoke", {"lease_id": lease["lease_id"], "sync": True})
     assert cluster.outcomes(key, bucket) == {"InvalidAccessKeyId"}
     assert inventory(iam) == before
+
+
+def test_long_lists_are_complete(iam):
+    group = unique("group")
+    iam.create_group(GroupName=group)
+    names = [f"many-{number:03}" for number in range(101)]
+    for name in names:
+        iam.create_user(UserName=name, Path="/many/")
+    iam.add_user_to_group(GroupName=group, UserName=names[-1])
+    assert [user["UserName"] for user in iam.list_users(PathPrefix="/many/")["Users"]] == names
+    assert [user["UserName"] for user in iam.get_group(GroupName=group)["Users"]] == names[-1:]

@@ -1,7 +1,6 @@
 //! The IAM actions that get and list users, groups and policies.
 
-use api_admin::proto::teams_server::Teams;
-use api_admin::proto::{Entity, EntityText, ListEntitiesRequest};
+use api_admin::proto::{Entity, EntityText};
 use raft_types::teams::EntityKind;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -109,21 +108,15 @@ async fn list(
         return Ok(found);
     }
     let prefix = call.get("PathPrefix").unwrap_or_default();
-    let mut message = ListEntitiesRequest::default();
-    message.kind = kind.name().to_owned();
-    loop {
-        let request = call.request(AdminCall::ListEntities, message.clone()).await?;
-        let page = call.node.list_entities(request).await?.into_inner();
-        for entity in &page.entities {
-            if entity.path.starts_with(prefix) && keep(entity) {
-                found.push(shapes::entity(kind, entity));
-            }
+    call.request(AdminCall::ListEntities, ()).await?;
+    let state = call.node.service()?.entities().await?;
+    for key in state.keys_of(kind) {
+        let entity = state.describe(key)?;
+        if entity.path.starts_with(prefix) && keep(&entity) {
+            found.push(shapes::entity(kind, &entity));
         }
-        if page.next.is_none() {
-            return Ok(found);
-        }
-        message.after = page.next;
     }
+    Ok(found)
 }
 
 fn document<'a>(entity: &'a Entity, name: &str) -> Result<&'a EntityText, Status> {

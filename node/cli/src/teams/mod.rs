@@ -2,6 +2,7 @@
 
 mod client;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use api_admin::AdminClient;
@@ -175,9 +176,14 @@ impl GroupsCommand {
                 entities.change_and_show(change).await
             }
             Self::Add(Members { group, users }) | Self::Remove(Members { group, users }) => {
+                let users = BTreeSet::from_iter(users);
                 // A mistyped name fails before anything is changed.
                 for user in &users {
-                    entities.get("user", user).await?;
+                    let found = entities.get("user", user).await?;
+                    if !joins && !found.groups.contains(&group) {
+                        let why = format!("user {user:?} is not in group {group:?}; no member was removed");
+                        return Err(tonic::Status::not_found(why).into());
+                    }
                 }
                 for user in &users {
                     let change = EntityChange::new("user", user, |change| match joins {

@@ -160,3 +160,18 @@ fn a_member_cannot_remove_the_default_key() {
     world.admin("access policies attach manage --user bob");
     bob.expect(&world, "DELETE /books?encryption", 204);
 }
+
+#[test]
+fn removing_a_non_member_names_it_and_changes_nothing() {
+    let mut world = World::new(0);
+    world.admin("access groups create staff");
+    world.admin("users create ann --groups staff");
+    world.admin("users create bob");
+    let line = world.admin_line("access groups remove staff ann bob");
+    let refusal = crate::cli::captured::run(&line).unwrap_err();
+    assert!(
+        refusal.contains("bob") && refusal.contains("is not in group"),
+        "{refusal}"
+    );
+    world.admin("access groups remove staff ann ann");
+}
