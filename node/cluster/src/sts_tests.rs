@@ -1,5 +1,7 @@
 //! STS and session tokens, through the S3 service of one node.
 
+mod levels;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +63,15 @@ impl RequestObserver for Unobserved {
     fn finished(&self, _: &RequestRecord) {}
 }
 
+fn agreement(world: &World) -> Agreement {
+    Agreement {
+        metadata: world.metadata.clone(),
+        node: world.handle().identity().node,
+        secret: Arc::new(ClusterSecret::new(bytes(1, 32).as_ref().try_into().unwrap()).unwrap()),
+        rules: SettingsValidator::default(),
+    }
+}
+
 struct Node {
     world: World,
     issuer: TestIssuer,
@@ -69,15 +80,13 @@ struct Node {
 
 impl Node {
     async fn start() -> Self {
-        let mut world = World::new().await;
+        Box::pin(Self::on(World::new().await)).await
+    }
+
+    async fn on(mut world: World) -> Self {
         let issuer = TestIssuer::start().await;
         let settings = issuer.settings();
-        let agreement = Agreement {
-            metadata: world.metadata.clone(),
-            node: world.handle().identity().node,
-            secret: Arc::new(ClusterSecret::new(bytes(1, 32).as_ref().try_into().unwrap()).unwrap()),
-            rules: SettingsValidator::default(),
-        };
+        let agreement = agreement(&world);
         agreement.reach(&settings).await.unwrap();
         let outdated = Granted {
             revision: 0,
