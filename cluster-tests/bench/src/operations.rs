@@ -1,4 +1,6 @@
-//! The cost of tracing, key rotation, pass-through and the console. Each measurement has nodes of its own.
+//! The cost of tracing, policies, key rotation, pass-through and the console. Each measurement has nodes of its own.
+
+mod teams;
 
 use std::io;
 use std::path::PathBuf;
@@ -29,6 +31,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if plan.parts.contains(&Part::Tracing) {
         tracing(plan, report)?;
     }
+    if plan.parts.contains(&Part::Teams) {
+        teams::run(plan, report)?;
+    }
     if plan.parts.contains(&Part::Keys) {
         keys(plan, report, READ_OBJECTS)?;
         keys(plan, report, (plan.objects / 10).max(READ_OBJECTS))?;
@@ -46,6 +51,8 @@ struct Subject<'a> {
     plan: &'a Plan,
     node: Holdfast,
     folder: PathBuf,
+    /// The access key and secret that sign requests.
+    caller: [String; 2],
 }
 
 impl<'a> Subject<'a> {
@@ -57,7 +64,17 @@ impl<'a> Subject<'a> {
             master_key: Some(&folder.join(key)),
             ..HoldfastSetup::new(&plan.holdfast, &folder, &storage)
         })?;
-        Ok(Self { plan, node, folder })
+        Ok(Self::of(plan, node, folder))
+    }
+
+    fn of(plan: &'a Plan, node: Holdfast, folder: PathBuf) -> Self {
+        let caller = [ACCESS_KEY, SECRET_KEY].map(str::to_owned);
+        Self {
+            plan,
+            node,
+            folder,
+            caller,
+        }
     }
 
     fn send(
@@ -68,7 +85,7 @@ impl<'a> Subject<'a> {
         until: Until,
     ) -> Result<Outcome, SuiteError> {
         let address = self.node.address;
-        let signer = Presigner::new(ACCESS_KEY, SECRET_KEY, &address.to_string());
+        let signer = Presigner::new(&self.caller[0], &self.caller[1], &address.to_string());
         let head = |path: String| {
             let target = signer.target(method, &path, &[]);
             format!("{method} {target} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n")
@@ -111,6 +128,14 @@ impl<'a> Subject<'a> {
         )
     }
 
+    /// Runs one round, and returns microseconds.
+    fn cpu_per_get(&self) -> Result<f64, SuiteError> {
+        let duration = Duration::from_secs(self.plan.seconds) / ROUNDS_FACTOR as u32;
+        let clock = CpuClock::of(vec![self.node.pid()]);
+        let outcome = self.read(Until::Elapsed(duration))?;
+        Ok(1e6 * clock.elapsed_seconds() / outcome.ok as f64)
+    }
+
     fn admin(&self, words: &str) -> Result<Value, SuiteError> {
         let mut command = Command::new(&self.plan.holdfast);
         command
@@ -136,11 +161,7 @@ fn tracing(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     for _ in 0..plan.rounds * ROUNDS_FACTOR {
         let mut microseconds = Vec::new();
         for subject in &subjects {
-            let clock = CpuClock::of(vec![subject.node.pid()]);
-            let outcome = subject.read(Until::Elapsed(
-                Duration::from_secs(plan.seconds) / ROUNDS_FACTOR as u32,
-            ))?;
-            microseconds.push(1e6 * clock.elapsed_seconds() / outcome.ok as f64);
+            microseconds.push(subject.cpu_per_get()?);
         }
         rounds.push(microseconds);
     }

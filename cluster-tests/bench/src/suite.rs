@@ -42,6 +42,8 @@ pub(crate) enum Part {
     Million,
     /// CPU cost of tracing per 4 KiB GET.
     Tracing,
+    /// CPU cost of 5,000 users, and of ten policies on the caller, per 4 KiB GET.
+    Teams,
     /// Time to rotate the master key and a bucket key.
     Keys,
     /// Latency, connections and memory of pass-through buckets.
