@@ -211,6 +211,12 @@ impl Generation {
     /// what is written while the copy is made.
     pub(crate) fn checkpoint(&self, path: &Path) -> Result<(), rocksdb::Error> {
         self.begin_wal(&mut self.wal_bytes.lock())?;
+        if raft_time::host::simulator().is_some() {
+            // A replay needs the same files, so the copy must not race with RocksDB's threads.
+            self.db
+                .wait_for_compact(&rocksdb::WaitForCompactOptions::default())?;
+            self.compact()?;
+        }
         // Without a flush of its own, which would begin a WAL without syncing the last one.
         Checkpoint::new(&self.db)?.create_checkpoint_with_log_size(path, u64::MAX)
     }

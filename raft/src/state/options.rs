@@ -56,6 +56,7 @@ pub(crate) fn database() -> Options {
 
 /// Settings of the database, with a shared cache.
 pub(crate) fn database_with(cache: &Cache) -> Options {
+    let is_simulated = raft_time::host::simulator().is_some();
     let mut options = crate::rocksdb_options::base();
     options.create_if_missing(false);
     options.set_paranoid_checks(true);
@@ -79,7 +80,7 @@ pub(crate) fn database_with(cache: &Cache) -> Options {
     table.set_pin_top_level_index_and_filter(true);
     table.set_block_size(BLOCK_BYTES);
     table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
-    table.set_optimize_filters_for_memory(true);
+    table.set_optimize_filters_for_memory(!is_simulated);
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
@@ -93,6 +94,12 @@ pub(crate) fn database_with(cache: &Cache) -> Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_bottommost_compression_type(DBCompressionType::Zstd);
     options.add_compact_on_deletion_collector_factory(DELETION_WINDOW, DELETION_TRIGGER, 0.0);
+    if is_simulated {
+        // In a replay, file sizes must not depend on thread timing or on the random paths in rows.
+        options.set_disable_auto_compactions(true);
+        options.set_compression_type(DBCompressionType::None);
+        options.set_bottommost_compression_type(DBCompressionType::None);
+    }
     options
 }
 
