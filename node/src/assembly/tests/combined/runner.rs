@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -30,6 +31,9 @@ const LOG: &str = "HOLDFAST_SIM_LOG";
 const FOLDER: &str = "HOLDFAST_SIM_FOLDER";
 const POLL: Duration = Duration::from_millis(10);
 
+/// Holds the world of a process that runs one history.
+static PARENT: OnceLock<PathBuf> = OnceLock::new();
+
 fn setting(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -52,7 +56,7 @@ pub(super) fn prints_journal() -> bool {
 
 /// In a child, the parent removes this folder even after an abort.
 pub(super) fn scratch_folder() -> TempDir {
-    setting(FOLDER).map_or_else(data::scratch_folder, |parent| {
+    PARENT.get().map_or_else(data::scratch_folder, |parent| {
         tempfile::tempdir_in(parent).unwrap()
     })
 }
@@ -121,6 +125,12 @@ fn one_history() {
     if let Some(filter) = setting(LOG) {
         sim::print_logs(&filter);
     }
+    // Paths are part of the metadata, so a direct run needs paths as long as a child's.
+    let own = setting(FOLDER).is_none().then(data::scratch_folder);
+    PARENT.get_or_init(|| match &own {
+        Some(folder) => folder.path().to_owned(),
+        None => PathBuf::from(setting(FOLDER).unwrap()),
+    });
     let report = if is_on(REAL) {
         history.run()
     } else {
@@ -132,6 +142,7 @@ fn one_history() {
     }
     println!("digest {:016x}", report.digest);
     if let Some(failure) = report.failure {
+        std::mem::forget(own);
         panic!(
             "{}\nscenario: ({}, {:?})",
             failure.message,
