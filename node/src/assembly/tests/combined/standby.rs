@@ -164,6 +164,14 @@ fn demote(world: &World, bucket: &str) {
     assert_eq!(refused.status / 100, 4, "{refused:?}");
 }
 
+/// Names the other site's user at the primary, as `replication setup` does. The `demote` command needs it.
+pub(super) fn set_peer_user(world: &World, bucket: &str) {
+    let change = ReplicationChange::SetUser(PEER.parse().unwrap());
+    world
+        .node()
+        .commit(Command::replication(world.bucket_id(bucket), change));
+}
+
 fn put_rule(world: &World, bucket: &str) {
     let rules = ReplicationRules::whole_bucket(PEER, bucket).to_xml();
     world

@@ -11,7 +11,9 @@ pub(super) fn pair(world: &mut World) {
         clients::create_bucket(world);
     }
     standby::replicate(world).unwrap();
-    world.timed.mirrored = world.any_bucket();
+    let bucket = world.any_bucket().unwrap();
+    standby::set_peer_user(world, &bucket);
+    world.timed.mirrored = Some(bucket);
 }
 
 /// The link stays cut until the next switch, or the end.
