@@ -81,6 +81,11 @@ pub(super) fn is_timed() -> bool {
     sim::is_active() && !raft_time::inherited().is_shared()
 }
 
+/// The pause between probes that cost a round trip to all peers. A simulation pays for probes, and hardly for waiting.
+fn peer_poll() -> Duration {
+    if sim::is_active() { POLL * 20 } else { POLL }
+}
+
 fn load(file: &Path) -> Config {
     let mut config = Loader::new()
         .file(file)
@@ -205,7 +210,7 @@ impl Node {
             requests: Cell::new(0),
         };
         if files.len() > 1 {
-            sim::wait(PATIENCE, POLL, || {
+            sim::wait(PATIENCE, peer_poll(), || {
                 node.own().sees_voters(files.len()).then_some(())
             })
             .expect("all nodes vote");
@@ -315,7 +320,7 @@ impl Node {
                     }
                     None => true,
                 };
-                sim::wait(PATIENCE, POLL, || is_ready().then_some(())).expect(name);
+                sim::wait(PATIENCE, peer_poll(), || is_ready().then_some(())).expect(name);
             }
         }
     }

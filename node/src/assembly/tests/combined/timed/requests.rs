@@ -38,7 +38,9 @@ impl Pending {
     /// `None` after a timeout or a kill.
     pub(super) fn finish(self, world: &mut World) -> Option<Response> {
         let response = self.task.and_then(|task| {
-            if sim::wait(TIMEOUT, SECOND / 100, || task.is_finished().then_some(())).is_none() {
+            let ends = |limit, poll| sim::wait(limit, poll, || task.is_finished().then_some(())).is_some();
+            // Most requests end within a millisecond, and idle time costs heartbeats.
+            if !ends(SECOND / 100, SECOND / 1000) && !ends(TIMEOUT, SECOND / 100) {
                 task.abort();
                 return None;
             }
