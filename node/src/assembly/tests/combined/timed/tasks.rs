@@ -3,6 +3,7 @@
 use node_storage::objects::alias::{snapshot_alias, time_alias};
 use raft_machine::invariants::World as Rows;
 use raft_types::MillisUtc;
+use raft_types::records::ReplicaState;
 use serde_json::Value;
 
 use super::super::node::elements;
@@ -207,11 +208,12 @@ pub(super) fn drain_backend(world: &mut World) -> Option<()> {
     let is_empty = |world: &mut World| {
         let rows = Rows::read(&world.node().view()).unwrap();
         let (key, _) = rows.backends.iter().find(|(_, row)| row.name.as_str() == name)?;
+        // A moved replica stays listed as garbage for `garbage.min_age`.
         let is_used = rows
             .blobs
             .values()
             .flat_map(|blob| &blob.replicas)
-            .any(|replica| replica.backend == key.backend);
+            .any(|replica| replica.backend == key.backend && replica.state != ReplicaState::Removing);
         (!is_used).then_some(())
     };
     if retry(world, SECOND * 20, is_empty).is_none() {
