@@ -351,8 +351,8 @@ impl Facts<'_> {
         }
         if !report.drift.is_empty() {
             found.push(format!(
-                "its configuration file differs from the cluster settings: {}; `holdfast admin cluster settings \
-                 apply FILE` applies the file",
+                "its configuration file differs from the cluster settings: {}; update the file and reload, or if \
+                 the file is right, run `holdfast admin cluster settings edit`",
                 listed(report.drift.iter().map(|difference| difference.key.as_str()))
             ));
         }

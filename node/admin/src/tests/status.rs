@@ -172,8 +172,8 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
             ": 2 invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin cluster incidents`",
             "n1: its data directory has 5 MiB left",
             "n2: it lacks the master key of 3 buckets",
-            "n2: its configuration file differs from the cluster settings: server.region; `holdfast admin cluster \
-             settings apply FILE` applies the file",
+            "n2: its configuration file differs from the cluster settings: server.region; update the file and reload, \
+             or if the file is right, run `holdfast admin cluster settings edit`",
             "n2: it needs a restart to apply these settings: backends",
             "n2: it cannot use these backends: disk",
             "n3: unreachable from the leader for 12 s",
