@@ -263,7 +263,7 @@ fn describe_loss(
     let remedy = match (locked_keys, lost_versions + lost_uploads) {
         (0, 0) => return None,
         (0, _) => "remove the listed causes, choose a later state",
-        _ => "the backup needs another master key: list it in encryption.previous_keys",
+        _ => "the backup needs another master key: use a kit with it, list it in encryption.previous_keys",
     };
     Some(format!(
         "{lost_versions} versions and {lost_uploads} open uploads would be lost, so nothing was changed; {remedy}, or pass --accept-loss"

@@ -171,6 +171,9 @@ async fn slow_a_master_key_stays_while_a_backup_needs_it() {
     machine.admin(&back_up("after")).expect(0);
     machine.until_admin("keys drop 1 --yes").await;
     wait::until_true("the deletion", PATIENCE, || !file.exists()).await;
+    let mut drill = machine.command("restore --config etc/config.yaml --dry-run before");
+    let refusal = cluster_tests::machine::refusal(drill.output());
+    assert!(refusal.contains("use a kit with it"), "{refusal}");
 
     // The mark of the drop survives in the key files.
     let marks = fs::read(machine.path("etc/keys/held/revoked")).unwrap();
