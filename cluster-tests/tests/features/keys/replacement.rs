@@ -133,6 +133,9 @@ async fn slow_a_node_that_missed_a_rotation_starts_together_with_its_peer() {
     let again = with_kit("rotate-master --without node-3 --dry-run", &first.path("next"));
     let refusal = first.admin(&again).expect(1).words;
     assert!(refusal.contains("missed the last rotation"), "{refusal}");
+    let misspelled = with_kit("rotate-master --without node-9", &first.path("next"));
+    let refusal = first.admin(&misspelled).expect(1).words;
+    assert!(refusal.contains("there is no node node-9"), "{refusal}");
 
     first.process = None;
     second.process = None;

@@ -76,6 +76,9 @@ impl AdminService {
         if last.is_some_and(|row| row.phase < Phase::Done) || self.keys.awaits_marks().map_err(failed)? {
             return Err(failed("another key replacement is unfinished; see `status`"));
         }
+        for name in without {
+            self.machine(name)?;
+        }
         if let Some(row) = last.filter(|row| row.plan.kind == ReplacementKind::MasterKey)
             && row.phase == Phase::Done
             && let Some(name) = without
