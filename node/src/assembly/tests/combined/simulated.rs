@@ -37,7 +37,7 @@ fn a_killed_node_starts_again() {
 }
 
 #[test]
-fn a_stepped_history_replays_exactly() {
+fn slow_a_stepped_history_replays_exactly() {
     let steps = "toggle_versioning put upload_in_parts restart delete rebalance restore put";
     check_replay(History::parse(THREE_NODES + 3, steps));
 }
