@@ -57,8 +57,8 @@ impl InviteArgs {
         );
         if self.replace.is_some() {
             eprintln!(
-                "holdfast: the old machine has the CA key and all other keys. Unless it is in your hands, also run \
-                 `holdfast admin keys shut-out`"
+                "holdfast: the old machine has the CA key and all other keys. Unless it is in your hands or was \
+                 shut out already, also run `holdfast admin keys shut-out`"
             );
         }
         form.write(invitation.get_ref(), |invitation| invitation.command.clone())

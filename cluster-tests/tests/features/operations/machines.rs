@@ -277,6 +277,7 @@ async fn slow_tls_and_the_console_follow_a_join_and_a_shut_out() {
         curl.output().unwrap().status.success()
     };
     assert!(login(password).ends_with("303"));
+    first.admin("keys shut-out --finish").expect(1);
     let shut_out = format!("keys shut-out --yes --kit {}", first.path("kit").display());
     assert!(first.admin(&shut_out).expect(0).out.contains("--finish"));
     assert!(login(password).ends_with("403"));
@@ -288,7 +289,8 @@ async fn slow_tls_and_the_console_follow_a_join_and_a_shut_out() {
     })
     .await;
     assert!(serves_old_certificate());
-    first.admin("keys shut-out --finish").expect(0);
+    let steps = first.admin("keys shut-out --finish").expect(0).out;
+    assert!(steps.contains("give them the file again"), "{steps}");
     wait::until_true("the new certificate", PATIENCE, || !serves_old_certificate()).await;
     assert!(login("the-second-password").ends_with("303"));
 }

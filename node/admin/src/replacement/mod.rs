@@ -58,12 +58,20 @@ impl Replacements for Administrator {
         let admin = authenticated_admin(&request)?;
         service.last_replacement().await?;
         service.check_unfenced()?;
-        if let Some(old) = service.held_keys()?.old_authority() {
+        let held = service.held_keys()?;
+        if !held.was_shut_out() {
+            return Err(failed("there is no shut-out to finish; start one with --kit FILE").into());
+        }
+        if let Some(old) = held.old_authority() {
             let ids = [Credential::Secret(old).id()];
             service.keys.revoke(&ids).await.map_err(failed)?;
             audit!(WARN, "admin.keys.finish", %admin, "admin confirmed that clients trust the new CA");
         }
-        self.get_key_replacement(request).await
+        let mut progress = Box::pin(service.key_progress()).await?;
+        let step = "S3 clients trust the lost machine while their ca.crt has the old CA; give them the file again \
+                    in a few seconds, when it has only the new one";
+        progress.next_steps.push(step.to_owned());
+        Ok(Response::new(progress))
     }
 
     async fn drop_master_key(&self, request: Request<DroppedMasterKey>) -> Reply<DroppedMasterKey> {
