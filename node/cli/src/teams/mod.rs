@@ -22,9 +22,9 @@ pub(crate) enum TeamsCommand {
         #[command(flatten)]
         holder: Holder,
         /// List and read objects.
-        #[arg(long, required_unless_present = "write")]
+        #[arg(long, required_unless_present = "write", conflicts_with = "write")]
         read: bool,
-        /// Also write and delete them.
+        /// List, read, write and delete objects.
         #[arg(long)]
         write: bool,
         /// `BUCKET`, `BUCKET/PREFIX`, or the start of bucket names as in `team-*`.

@@ -90,6 +90,13 @@ fn former_spellings_parse_alike() {
 }
 
 #[test]
+fn grant_refuses_read_with_write() {
+    let line = "admin access grant --user a --read b --write c";
+    let error = admin().try_get_matches_from(line.split(' ')).unwrap_err();
+    assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);
+}
+
+#[test]
 fn help_fits_one_screen() {
     let mut admin = admin();
     assert!(
