@@ -218,7 +218,8 @@ fn is_in_use(document: Document, text: &str) -> bool {
         Document::Website => text.contains("<IndexDocument>") || text.contains("<RedirectAll"),
         Document::PublicAccessBlock => text.contains(">true<"),
         Document::OwnershipControls => text.contains("BucketOwnerEnforced"),
-        Document::Logging => text.contains("<TargetBucket>"),
+        // MinIO always responds with an example in a comment.
+        Document::Logging => text.contains("<TargetBucket>") && !text.contains("<!--<LoggingEnabled>"),
         Document::Acl => text.matches("<Grant>").count() > 1 || text.contains("<URI>"),
         _ => false,
     }
@@ -260,6 +261,11 @@ mod tests {
             (Document::Acl, "<Grant><Grant>", "<Grant>"),
             (Document::Acl, "<Grant><URI>", ""),
             (Document::Logging, "<TargetBucket>", "<BucketLoggingStatus/>"),
+            (
+                Document::Logging,
+                "<LoggingEnabled><TargetBucket>",
+                "<!--<LoggingEnabled><TargetBucket>",
+            ),
         ] {
             assert!(is_in_use(document, used), "{used}");
             assert!(!is_in_use(document, unused), "{unused}");
