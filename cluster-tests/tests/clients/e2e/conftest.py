@@ -23,7 +23,7 @@ def pytest_addoption(parser):
 def pytest_configure():
     """Keeps the machine's AWS configuration and proxies away from the clients."""
     for name in list(os.environ):
-        if name.startswith("AWS_") or name.lower().endswith("_proxy"):
+        if (name.startswith("AWS_") and name != "AWS_PROVIDER_PLUGINS") or name.lower().endswith("_proxy"):
             del os.environ[name]
     os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_DEFAULT_REGION="us-east-1", AWS_CONFIG_FILE=os.devnull,
                       AWS_SHARED_CREDENTIALS_FILE=os.devnull)
