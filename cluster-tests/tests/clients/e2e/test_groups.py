@@ -18,6 +18,7 @@ def test_group_opens_a_folder(ui: Visitor, visit: Callable[..., Visitor], cluste
     ui.act("Grant access", "Rights saved", fields={"grant": f"{bucket}/drafts/"})
     ui.open("user?name=eve")
     ui.act("Join group", "Rights saved", fields={"join": "editors"})
+    ui.sees("See Rights")
     ui.check()
     ui.follow("editors")
     ui.check()

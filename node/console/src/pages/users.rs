@@ -87,11 +87,16 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let user = find(context).await?;
     let names = user.buckets.iter().cloned().collect();
     let public = PublicBuckets::named(context, names).await;
+    let mut no_buckets = "Own only";
     let rights = if user.file_managed {
         html! {}
     } else {
         let request = EntityName::new("user", &user.name);
-        groups::rights(context, &context.call::<calls::GetEntity>(request).await?)
+        let entity = context.call::<calls::GetEntity>(request).await?;
+        if !entity.summary().is_empty() {
+            no_buckets = "See Rights";
+        }
+        groups::rights(context, &entity)
     };
     let (link, may_edit) = (
         |action, on| url(action, &[("name", &user.name), ("on", on)]),
@@ -110,7 +115,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         (heading(name(&user.name), html! { (status(&user)) @if user.file_managed { " Change it in the cluster settings, or in the configuration file if that has it." } }, controls))
         div.tiles {
             (tile("Admin role", &user.role, "For the console and the HTTP API"))
-            (tile("Buckets", public.list_or(&user.buckets, "Own only"), if user.create_buckets { "May create buckets" } else { "May not create buckets" }))
+            (tile("Buckets", public.list_or(&user.buckets, no_buckets), if user.create_buckets { "May create buckets" } else { "May not create buckets" }))
             (tile("Owns", bytes(user.used_bytes), if user.quota_bytes > 0 { format!("Quota {}", bytes(user.quota_bytes)) } else { "No quota".to_owned() }))
             (tile("Request rate", if user.request_rate > 0 { format!("{}/s", user.request_rate) } else { "No limit".to_owned() }, "On each node"))
         }
