@@ -48,9 +48,9 @@ def program(name):
     return shutil.which(name) or missing(name)
 
 
-def succeed(command, **options):
+def succeed(command, timeout=LIMIT_SECONDS, **options):
     """Runs a command to its end and returns its standard output."""
-    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False, **options)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False, **options)
     assert done.returncode == 0, f"{command} exited with {done.returncode}\n{done.stdout}{done.stderr}"
     return done.stdout
 

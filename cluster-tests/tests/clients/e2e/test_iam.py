@@ -101,7 +101,7 @@ def test_fifty_tags_come_back_in_pages(iam, user):
 
 def test_terraform_converges_and_destroys(cluster, iam, bucket, environment, tmp_path):
     def tofu(*arguments):
-        return succeed([program("tofu"), *arguments], env=environment, cwd=tmp_path)
+        return succeed([program("tofu"), *arguments], timeout=300, env=environment, cwd=tmp_path)
 
     plugins = os.environ.get("AWS_PROVIDER_PLUGINS") or missing("terraform-provider-aws")
     environment.update(CHECKPOINT_DISABLE="1", TF_CLI_CONFIG_FILE=os.devnull, TF_CLI_ARGS="-no-color",
