@@ -60,7 +60,7 @@ pub(crate) struct Holder {
 
 #[derive(Args)]
 pub(crate) struct Name {
-    /// Its name.
+    /// Name of the group or policy.
     name: String,
 }
 
