@@ -25,7 +25,14 @@ async fn set_group_policy(server: &Server, bucket: &Bucket<'_>, statement: Value
 
 async fn check(server: &Server, table: &Table, case: &Case) -> Result<(), String> {
     let bucket = Bucket::create(server, case).await?;
-    bucket.set_policy(Vec::new()).await?;
+    // Without a second statement, removing one in the console would be a DeleteBucketPolicy.
+    let unrelated = json!({
+        "Effect": "Deny",
+        "Principal": "*",
+        "Action": "s3:GetObject",
+        "Resource": "arn:aws:s3:::$BUCKET/unrelated",
+    });
+    bucket.set_policy(vec![unrelated]).await?;
     let cells = cells::of(table, case);
     for group in cells.chunk_by(|one, next| one.permission == next.permission) {
         let mut deny = cells::deny_matching(group);
