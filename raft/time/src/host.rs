@@ -174,7 +174,8 @@ impl Drop for Runtime {
     }
 }
 
-#[cfg(all(test, debug_assertions))]
+#[cfg(test)]
+#[cfg(debug_assertions)]
 mod tests {
     use std::cell::RefCell;
     use std::thread;

@@ -74,7 +74,7 @@ fn replace_secret_keys(settings: &mut Value, new: &str) {
     match settings {
         Value::Array(items) => items.iter_mut().for_each(|item| replace_secret_keys(item, new)),
         Value::Object(keys) if keys.contains_key("secret_access_key") => {
-            keys["secret_access_key"] = json!(new)
+            keys["secret_access_key"] = json!(new);
         }
         Value::Object(keys) => keys.values_mut().for_each(|item| replace_secret_keys(item, new)),
         _ => {}

@@ -204,7 +204,7 @@ pub(super) async fn read(
         let body = retried(|| store.document(document)).await;
         match body.map(Option::unwrap_or_default) {
             Ok(bytes) if is_in_use(document, &String::from_utf8_lossy(&bytes)) => {
-                source.warn(document, "the source uses it")
+                source.warn(document, "the source uses it");
             }
             Ok(_) => {}
             Err(error) => source.warn(document, &format!("cannot read it: {}", chain(&error))),

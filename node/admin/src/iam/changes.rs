@@ -51,7 +51,7 @@ pub(super) async fn run(call: &Call<'_>) -> Result<Value, Status> {
             change.put_documents.push(policy);
         }
         "DeleteUserPolicy" | "DeleteGroupPolicy" => {
-            change.remove_documents.push(call.required("PolicyName")?)
+            change.remove_documents.push(call.required("PolicyName")?);
         }
         "CreatePolicyVersion" => {
             change.new_version = Some(call.required("PolicyDocument")?);

@@ -94,7 +94,7 @@ async fn concurrent_grants_add_up_but_a_stale_form_is_refused() {
     assert_eq!(get(&admin, "user", "bob").await.grants.len(), 10);
 
     let mut stale = request(EntityChange::new("user", "bob", |user| {
-        user.revoke.push("bucket-0".to_owned())
+        user.revoke.push("bucket-0".to_owned());
     }));
     stale
         .extensions_mut()
@@ -121,12 +121,12 @@ async fn policy_keeps_five_versions_and_its_default() {
     }
     let remove = || {
         change(&admin, "policy", "read", |change| {
-            change.remove_documents.push("v1".to_owned())
+            change.remove_documents.push("v1".to_owned());
         })
     };
     assert_eq!(remove().await, Err(Code::FailedPrecondition));
     change(&admin, "policy", "read", |change| {
-        change.default_version = Some("v2".to_owned())
+        change.default_version = Some("v2".to_owned());
     })
     .await
     .unwrap();

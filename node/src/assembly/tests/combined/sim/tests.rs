@@ -207,7 +207,7 @@ fn a_panic_in_a_task_fails_the_test() {
 #[should_panic(expected = "a real thread")]
 fn a_real_thread_fails_the_test() {
     run(1, || {
-        Host::new("host").block_on(async { tokio::task::spawn_blocking(|| {}).await.unwrap() })
+        Host::new("host").block_on(async { tokio::task::spawn_blocking(|| {}).await.unwrap() });
     });
 }
 
