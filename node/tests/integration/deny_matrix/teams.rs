@@ -27,8 +27,8 @@ async fn check(server: &Server, table: &Table, case: &Case) -> Result<(), String
     let bucket = Bucket::create(server, case).await?;
     // Without a second statement, removing one in the console would be a DeleteBucketPolicy.
     let unrelated = json!({
-        "Effect": "Deny",
-        "Principal": "*",
+        "Effect": "Allow",
+        "Principal": {"AWS": "guest"},
         "Action": "s3:GetObject",
         "Resource": "arn:aws:s3:::$BUCKET/unrelated",
     });
