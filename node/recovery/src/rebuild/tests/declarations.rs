@@ -1,6 +1,7 @@
 //! Restores and rebuilds do what each table and document kind declares.
 
 use raft::View;
+use raft_machine::secrets;
 use raft_machine::{Cursor, ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket, ControlJob, JobChange};
@@ -11,6 +12,7 @@ use raft_types::keys::KeyRange;
 use raft_types::named_key::KeyName;
 use raft_types::records::{BucketDocument, BucketLock};
 use raft_types::rules::recovery::{DocumentOnRestore, OnRebuild, OnRestore};
+use raft_types::secrets::{ChangeSecrets, Credential, Plan, ReplacementKind, ReportFile, Revoke};
 
 use super::*;
 use crate::revocations::{documents, lost_without_backup};
@@ -35,6 +37,26 @@ pub(super) fn assert_backup_only_tables_are_empty(view: &View) {
 async fn execute(site: &Site, command: Command) {
     let outcome = site.old.metadata.execute(command).await.unwrap();
     assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+}
+
+async fn begin_replacement(site: &Site) {
+    let plan = Plan {
+        id: raft_types::Digest([1; 32]),
+        kind: ReplacementKind::Recovered,
+        members: Vec::new(),
+        lost: Vec::new(),
+    };
+    execute(site, ChangeSecrets::Begin(plan).command()).await;
+}
+
+async fn accept_settings_file(site: &Site) {
+    let report = ReportFile {
+        node: raft_types::NodeId(1),
+        fingerprint: raft_types::Digest([2; 32]),
+        content: Some("file".into()),
+        settings: None,
+    };
+    execute(site, ChangeSecrets::ReportFile(Box::new(report)).command()).await;
 }
 
 async fn configure(site: &Site, documents: Vec<BucketDocument>, lock: Option<BucketLock>) {
@@ -194,6 +216,8 @@ async fn restore_names_the_protection_that_it_takes_back() {
 async fn restore_of_the_last_state_only_resets_and_warns_by_kind() {
     let mut site = versioned_site().await;
     put_documents(&site, "text").await;
+    begin_replacement(&site).await;
+    accept_settings_file(&site).await;
     site.back_up().await;
 
     let (draft, mut report) = site.restore();
@@ -209,10 +233,7 @@ async fn restore_of_the_last_state_only_resets_and_warns_by_kind() {
     for &table in Table::ALL {
         if table.on_restore() == OnRestore::Reset {
             let earlier = first_row(&site.old.metadata.local(), table);
-            assert!(
-                earlier.is_none() || first_row(&draft.view(), table) != earlier,
-                "{table:?}"
-            );
+            assert_ne!(first_row(&draft.view(), table), earlier, "{table:?}");
         }
     }
     site.old.shutdown().await;
@@ -220,17 +241,8 @@ async fn restore_of_the_last_state_only_resets_and_warns_by_kind() {
 
 #[tokio::test]
 async fn restore_keeps_revocations_and_drops_the_replacement() {
-    use raft_machine::secrets;
-    use raft_types::secrets::{ChangeSecrets, Credential, Plan, ReplacementKind, Revoke};
-
     let mut site = versioned_site().await;
-    let plan = Plan {
-        id: raft_types::Digest([1; 32]),
-        kind: ReplacementKind::Recovered,
-        members: Vec::new(),
-        lost: Vec::new(),
-    };
-    execute(&site, ChangeSecrets::Begin(plan).command()).await;
+    begin_replacement(&site).await;
     site.back_up().await;
     let ids = vec![Credential::Admin("ann").id()];
     execute(&site, ChangeSecrets::Revoke(Revoke { ids }).command()).await;
