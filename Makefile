@@ -153,13 +153,13 @@ check-api: build-deps ## Compare the public Rust API with the releases, or with 
 # NODES=1 or NODES=3 selects the stepped worlds with that many nodes, and WORLDS=stepped or WORLDS=timed one kind of world.
 NEW_SEEDS = HOLDFAST_NODES="$(NODES)" HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) \
 	$(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") $(if $(WORLDS),HOLDFAST_SIM_WORLDS=$(WORLDS)) \
-	$(PREBUILT) $(CARGO) test --locked --workspace --lib -- --ignored --nocapture combined::new_seeds
+	$(PREBUILT) $(CARGO) test --locked $(1) --lib -- --ignored --nocapture combined::new_seeds
 .PHONY: simulate test-combined
 simulate: build-deps ## Simulate random histories in virtual time (MINUTES, SEED, HISTORY, NODES, WORLDS)
-	$(NEW_SEEDS)
+	$(call NEW_SEEDS,--profile simulation --package node)
 
 test-combined: build-deps ## Run random histories of all features on real threads (MINUTES, SEED, HISTORY, NODES)
-	HOLDFAST_SIM_REAL=1 $(NEW_SEEDS)
+	HOLDFAST_SIM_REAL=1 $(call NEW_SEEDS,--workspace)
 
 # Tests every crash point in every mode, or only those in POINTS, for example POINTS=p5,r1:partition.
 crash-points: test-deps ## Inject a failure at every crash point (POINTS)
@@ -171,7 +171,7 @@ mutants: test-deps ## Inject known bugs, which their tests must catch
 
 .PHONY: mutants-simulated
 mutants-simulated: test-deps ## Inject known bugs, which random simulations must find (BUGS)
-	binary=$$($(PREBUILT) $(MUTANTS) build) && $(MUTANTS) hunt "$$binary" $(BUGS)
+	binary=$$($(PREBUILT) $(MUTANTS) build-simulator) && $(MUTANTS) hunt "$$binary" $(BUGS)
 
 # Runs each of FUZZ_TARGETS for FUZZ_SECONDS. The flags are those of `cargo fuzz --sanitizer none`, which stable Rust
 # accepts. --target keeps them away from build scripts.

@@ -3,6 +3,7 @@
 run.py check          every bug still fits the source
 run.py build          prints the paths of the test binaries that have all of them
 run.py judge BINARY   each test passes without its bug and fails with it
+run.py build-simulator        prints the path of an optimized simulator that has all of them
 run.py hunt BINARY [BUG...]   random simulations find the bugs of simulated.toml
 """
 
@@ -44,22 +45,21 @@ def planted():
     return files
 
 
-def build():
+def build(profile: str, selection: str, names: list[str]) -> None:
     tree = Path(os.environ["CARGO_TARGET_DIR"]) / "mutants"
     shutil.rmtree(tree, ignore_errors=True)
     shutil.copytree(ROOT, tree, symlinks=True, ignore=shutil.ignore_patterns(".git", "target", "demo-data"))
     for path, text in planted().items():
         (tree / path).write_text(text)
-    # Without the rest of the workspace, dependencies have other features and are compiled once more.
-    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", "--workspace", "--lib", "--no-run"]
+    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", f"--profile={profile}", selection, "--lib", "--no-run"]
     # A profile of its own gives the artifacts of all our packages other names than those of ordinary builds and of
     # deploy/test-upgrade. Under the same name even one without a bug does harm: cargo would watch the copy for changes.
-    command += ['--config=profile.dev.debug="line-directives-only"']
+    command += [f'--config=profile.{profile}.debug="line-directives-only"']
     command += ["--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
     messages = map(json.loads, built.stdout.splitlines())
     tests = {message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}
-    print(os.pathsep.join(tests[name] for name in ("node_storage", "node", "node_cluster", "node_recovery", "raft_machine")))
+    print(os.pathsep.join(tests[name] for name in names))
 
 
 def outcome(binaries, test, bug):
@@ -125,7 +125,10 @@ match sys.argv[1:]:
     case ["check"]:
         planted()
     case ["build"]:
-        build()
+        # Without the rest of the workspace, dependencies have other features and are compiled once more.
+        build("dev", "--workspace", ["node_storage", "node", "node_cluster", "node_recovery", "raft_machine"])
+    case ["build-simulator"]:
+        build("simulation", "--package=node", ["node"])
     case ["judge", binary]:
         judge(binary)
     case ["hunt", binary, *bugs] if set(bugs) <= set(SIMULATED):
