@@ -1,5 +1,7 @@
 //! The `Inventory` service of `api/proto/secrets.proto`.
 
+use std::sync::Arc;
+
 use api_admin::port::Error;
 use api_admin::proto::inventory_server::Inventory;
 use api_admin::proto::{ListSecretsRequest, MasterKey, RevokedAdmin, SecretEntry, SecretList};
@@ -7,7 +9,9 @@ use node_common::audit;
 use node_common::human::{counted, moment};
 use node_config::ClusterConfig;
 use node_config::tls::expiry::end_of_file;
+use node_server::lifecycle::chain;
 use node_server::peers::AdminName;
+use node_storage::keys::KeyInventory;
 use raft_machine::{named_keys, secrets};
 use raft_types::current::{Feature, Outcome};
 use raft_types::named_key::NamedKeyState;
@@ -45,6 +49,12 @@ impl Inventory for Administrator {
 }
 
 impl AdminService {
+    async fn key_inventory(&self) -> Result<KeyInventory, Error> {
+        let keys = Arc::clone(&self.keys);
+        let read = self.query(move |_| Ok(keys.masters.inventory())).await?;
+        read.map_err(|error| Error::Internal(chain(&error)))
+    }
+
     /// Every key, what depends on it, and whether it is usable.
     pub(crate) async fn inventory(&self) -> Result<Vec<SecretEntry>, Error> {
         let masters = self.key_list(None).await?.master_keys;
@@ -58,10 +68,11 @@ impl AdminService {
         let certificates = self
             .query(move |_| Ok(cluster.as_ref().map(certificates)))
             .await?;
+        let keys = self.key_inventory().await?;
         if !masters.is_empty() {
             let mut buckets = entry("bucket", "*", "active", Some("encrypted objects"));
-            buckets.problem =
-                (self.keys.locked() > 0).then(|| "this node lacks their master key; configure it".to_owned());
+            buckets.problem = (!keys.locked.is_empty())
+                .then(|| "this node lacks their master key; configure it".to_owned());
             entries.push(buckets);
         }
         let view = self.metadata.local();
@@ -69,7 +80,7 @@ impl AdminService {
             let objects = (key.state != NamedKeyState::Destroyed).then_some("its SSE-KMS objects");
             entries.push(entry("named", name.as_str(), key.state.name(), objects));
         }
-        for (name, key) in self.keys.transit_keys().map_err(fault)? {
+        for (name, key) in keys.transit {
             let mut transit = entry(
                 "transit",
                 &key.transit_key,
@@ -97,11 +108,11 @@ impl AdminService {
     }
 
     /// The earlier keys that a kit holds, and the keys that it lacks.
-    pub(crate) fn kit_notes(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn kit_notes(&self) -> Result<Vec<String>, Error> {
         let earlier = "the kit also holds earlier master keys, which open older backups and the named keys destroyed \
                        since; write a new kit after dropping them (see `holdfast admin keys inventory`)";
         let mut notes = Vec::from_iter(self.keys.masters.has_previous().then(|| earlier.to_owned()));
-        for (name, key) in self.keys.transit_keys().map_err(fault)? {
+        for (name, key) in self.key_inventory().await?.transit {
             notes.push(format!(
                 "named key {name} also needs Transit key {} in Vault",
                 key.transit_key

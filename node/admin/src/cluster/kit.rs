@@ -1,6 +1,7 @@
 //! The recovery kit, and whether the last one is out of date.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api_admin::port::{Admin, Error};
 use api_admin::proto::{RecoveryKit, RecoveryKitReceipt};
@@ -52,7 +53,7 @@ impl AdminService {
         let mut kit = RecoveryKit::default();
         kit.content = bundle.to_kit().map_err(failed)?;
         kit.receipt = Some(receipt);
-        kit.notes = self.kit_notes()?;
+        kit.notes = self.kit_notes().await?;
         audit!(WARN, "admin.recovery_kit", %admin, "admin fetched the recovery kit");
         Ok(kit)
     }
@@ -85,7 +86,9 @@ impl AdminService {
         });
         let (bundle, masters, secret) = read.await.map_err(failed)?.map_err(failed)?;
         if self.keys.masters.primary().is_some() || self.keys.locked() > 0 {
-            self.keys.masters.check(&masters).map_err(failed)?;
+            let keys = Arc::clone(&self.keys);
+            let checked = raft_time::spawn_blocking(move || keys.masters.check(&masters));
+            checked.await.map_err(failed)?.map_err(failed)?;
         }
         if secret.mac(Purpose::Backups, b"") != self.agreement.secret.mac(Purpose::Backups, b"") {
             return Err(failed(

@@ -79,6 +79,7 @@ async fn the_inventory_and_the_kit_name_what_needs_a_transit_key() {
     assert!(
         service
             .kit_notes()
+            .await
             .unwrap()
             .concat()
             .contains("Transit key tenant")

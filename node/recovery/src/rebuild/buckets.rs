@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use node_config::OPERATOR;
 use node_crypto::keys::{BucketEntry, KeyState, Keyring, KeyringContents, Versioning as StoredVersioning};
 use node_server::lifecycle::chain;
-use node_storage::keys::{WrappedBucketKey, deleted_bucket_name, read_contents};
+use node_storage::keys::{KeyInventory, WrappedBucketKey, deleted_bucket_name, read_contents};
 use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::commands::{Adopt, AdoptBucket};
 use raft_types::history::HistoryChange;
@@ -77,7 +77,7 @@ pub(super) fn unlock(
     if let Some((key, _)) = locked {
         return Err(RebuildError::Locked(key));
     }
-    for name in named_keys::unavailable(&contents, &keyring) {
+    for name in KeyInventory::of(&contents, &keyring).unusable_named {
         if !choices.without_keys.iter().any(|lost| lost.as_str() == name) {
             return Err(RebuildError::NamedKey(name));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_crypto::keys::{KeyState, Keyring, KeyringContents};
+use node_crypto::keys::KeyringContents;
 use node_storage::keys::{WrappedBucketKey, named_keys_of};
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::{history, named_keys, queries};
@@ -205,20 +205,6 @@ fn note_default_keys(draft: &mut Draft, keyring: &KeyringContents) -> Result<(),
         }
     }
     Ok(())
-}
-
-/// The name of each named key whose bucket keys are locked.
-pub(crate) fn unavailable(contents: &KeyringContents, keyring: &Keyring) -> Vec<String> {
-    let locked = keyring.states().filter_map(|(_, state)| match state {
-        KeyState::Locked(parent) if parent.is_named() => Some(parent),
-        _ => None,
-    });
-    let locked: BTreeSet<_> = locked.collect();
-    let entries = contents
-        .masters
-        .iter()
-        .filter(|entry| locked.contains(&entry.version));
-    entries.map(|entry| entry.provider.clone()).collect()
 }
 
 pub(super) fn note(draft: &mut Draft, kind: FindingKind, detail: String) -> Result<(), RebuildError> {

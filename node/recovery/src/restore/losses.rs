@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use node_config::Config;
-use node_crypto::keys::{KeyState, Keyring};
+use node_crypto::keys::Keyring;
 use node_planner::repair::may_salvage;
 use node_server::lifecycle::chain;
+use node_storage::keys::KeyInventory;
 use node_storage::lock_text::lock_of;
 use node_storage::rows;
 use raft::View;
@@ -21,7 +22,7 @@ use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
 use super::Report;
 use crate::rebuild::backup::blobs_of;
 use crate::rebuild::catalog::Catalog;
-use crate::rebuild::{RebuildError, keys_of, named_keys};
+use crate::rebuild::{RebuildError, keys_of};
 
 type Cause = &'static str;
 
@@ -289,21 +290,11 @@ fn locked_keys(
     });
     let keyring =
         Keyring::unlock(&contents, masters.as_slice()).map_err(|error| RebuildError::Keys(chain(&error)))?;
-    for name in named_keys::unavailable(&contents, &keyring) {
+    let inventory = KeyInventory::of(&contents, &keyring);
+    for name in &inventory.unusable_named {
         (report.warn)(format!(
             "named key {name} cannot be unwrapped; check the master key, encryption.vault and its Transit key"
         ));
     }
-    let ready: BTreeSet<_> = keyring
-        .states()
-        .filter(|(_, state)| *state == KeyState::Ready)
-        .map(|(key, _)| key)
-        .collect();
-    let locked = contents
-        .keys
-        .iter()
-        .filter(|entry| !entry.master.is_named() && !ready.contains(&entry.key));
-    Ok(locked
-        .map(|entry| (entry.bucket.0, entry.key.version.0))
-        .collect())
+    Ok(&inventory.locked | &inventory.damaged)
 }

@@ -10,6 +10,7 @@ use raft_types::BucketId;
 use raft_types::records::BlobContent;
 
 use super::contents::{self, ContentsError};
+use super::inventory::KeyInventory;
 use super::make::KeysError;
 use super::masters::MasterKeys;
 use crate::replicas::KeyTable;
@@ -17,7 +18,8 @@ use crate::replicas::KeyTable;
 const BUCKETS_PER_TABLE: u64 = 16;
 const TABLES_PER_PAGE: u64 = 64;
 
-type Page = BTreeMap<u64, Arc<KeyTable>>;
+/// Each table, and how many of its keys the inventory lists as locked.
+type Page = BTreeMap<u64, (Arc<KeyTable>, usize)>;
 
 /// A snapshot of this node's bucket keys.
 #[derive(Debug, Clone)]
@@ -67,7 +69,7 @@ impl KeySet {
                 }
             }
             let page = Arc::make_mut(set.pages.entry(number / TABLES_PER_PAGE).or_default());
-            set.locked -= page.remove(&number).map_or(0, |old| old.locked());
+            set.locked -= page.remove(&number).map_or(0, |(_, locked)| locked);
             if !contents.keys.is_empty() {
                 let shares = contents
                     .masters
@@ -75,8 +77,9 @@ impl KeySet {
                     .filter_map(|entry| self.shares.get(&entry.version.0));
                 let parents: Vec<_> = held.iter().chain(shares).cloned().collect();
                 let table = KeyTable::unlock(&contents, &parents)?;
-                set.locked += table.locked();
-                page.insert(number, Arc::new(table));
+                let locked = KeyInventory::of(&contents, table.keyring()).locked.len();
+                set.locked += locked;
+                page.insert(number, (Arc::new(table), locked));
             }
         }
         set.pages.retain(|_, page| !page.is_empty());
@@ -87,7 +90,8 @@ impl KeySet {
     pub(crate) fn of(&self, bucket: BucketId) -> &Arc<KeyTable> {
         let number = bucket.0 / BUCKETS_PER_TABLE;
         let page = self.pages.get(&(number / TABLES_PER_PAGE));
-        page.and_then(|page| page.get(&number)).unwrap_or(&self.empty)
+        page.and_then(|page| page.get(&number))
+            .map_or(&self.empty, |(table, _)| table)
     }
 
     /// See [`KeyTable::knows`].
@@ -98,7 +102,7 @@ impl KeySet {
     /// The number of key versions. The secret of a named key counts once in each table that needs it.
     pub(super) fn count(&self) -> u64 {
         let tables = self.pages.values().flat_map(|page| page.values());
-        tables.map(|table| table.count() as u64).sum()
+        tables.map(|(table, _)| table.count() as u64).sum()
     }
 
     pub(super) fn locked(&self) -> usize {

@@ -190,11 +190,12 @@ impl BucketKeys {
         backends: Arc<Backends>,
         disabled: Option<EncryptionDisabled>,
     ) -> Result<Self, KeysError> {
-        if masters.primary().is_some() {
-            masters.check(&masters.sources.load())?;
-        }
         let view = masters.metadata.local();
         let set = KeySet::load(&view, &masters)?;
+        // A node without any key may run, unready.
+        if set.locked() > 0 && masters.primary().is_some() {
+            masters.check(&masters.sources.load())?;
+        }
         Ok(Self {
             metadata: masters.metadata.clone(),
             backends,

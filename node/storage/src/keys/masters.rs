@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use node_crypto::keys::{KeyCheck, MasterEntry, MasterKey, WrappedKey};
+use node_crypto::keys::{KeyCheck, Keyring, MasterEntry, MasterKey, WrappedKey};
 use node_crypto::{DomainId, MasterVersion};
 use parking_lot::{Mutex, MutexGuard};
 use raft::View;
@@ -16,8 +16,9 @@ use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::KeyVersionKey;
 use raft_types::records::{Identity, KeyRecord, MasterKeyRecord};
 
-use super::contents::ContentsError;
+use super::contents::{self, ContentsError};
 use super::index::KeyIndex;
+use super::inventory::KeyInventory;
 use super::make::{KeysError, Master};
 use super::shares::Shares;
 use crate::metadata::Metadata;
@@ -241,22 +242,25 @@ impl MasterKeys {
         Ok((primary.as_version(self.domain, 1)?, primary.key))
     }
 
-    /// Fails if `sources` have some keys, but not every key in use. A node without any key may run, unready.
+    /// The inventory under this node's keys. Reads every key, and blocks on the disk.
+    pub fn inventory(&self) -> Result<KeyInventory, KeysError> {
+        self.inventory_with(&self.sources.load())
+    }
+
+    fn inventory_with(&self, sources: &MasterSources) -> Result<KeyInventory, KeysError> {
+        let contents = contents::read(&self.metadata.local(), &self.identity)?;
+        let mut parents = self.held_with(sources);
+        parents.extend(self.shares.held().into_values());
+        let keyring = Keyring::unlock(&contents, parents.as_slice())?;
+        Ok(KeyInventory::of(&contents, &keyring))
+    }
+
+    /// Fails if `sources` lack a master key in use. Blocks like [`inventory`](Self::inventory).
     pub fn check(&self, sources: &MasterSources) -> Result<(), KeysError> {
-        let held = self.held_with(sources);
-        let versions = self.versions()?;
-        let is_missing = |KnownMaster {
-                              entry, bucket_keys, ..
-                          }: &&KnownMaster| {
-            *bucket_keys > 0
-                && !held
-                    .iter()
-                    .any(|key| key.is(self.domain, entry.version, &entry.check))
-        };
-        versions
-            .iter()
-            .find(is_missing)
-            .map_or(Ok(()), |known| Err(missing(&known.entry, &versions)))
+        match self.inventory_with(sources)?.missing_masters.first() {
+            Some(entry) => Err(missing(entry, &self.versions()?)),
+            None => Ok(()),
+        }
     }
 
     /// Has the service decrypt the versions that are in use or about to be. Returns whether there were new ones.

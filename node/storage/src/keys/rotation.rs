@@ -82,7 +82,7 @@ impl BucketKeys {
     /// They lack a key that is in use. The earlier ones stay.
     pub fn reconfigure(&self, sources: MasterSources) -> Result<(), KeysError> {
         let leaves_vault = sources.service.is_none() && self.masters.sources.load().service.is_some();
-        if leaves_vault && let Some((name, _)) = self.transit_keys().map_err(ContentsError::from)?.first() {
+        if leaves_vault && let Some((name, _)) = self.masters.inventory()?.transit.first() {
             return Err(KeysError::Service(format!(
                 "named key {name} needs its Transit key; keep encryption.vault until that named key is destroyed"
             )));

@@ -21,7 +21,6 @@ pub trait KeySource: Send + Sync {
 pub struct KeyTable {
     keyring: Arc<Keyring>,
     ids: HashMap<(BucketId, KeyVersion), KeyId>,
-    locked: usize,
 }
 
 impl KeyTable {
@@ -38,16 +37,7 @@ impl KeyTable {
             })
             .collect();
         let keyring = Arc::new(Keyring::unlock(contents, masters)?);
-        let locked = keyring
-            .states()
-            .filter(|(_, state)| matches!(state, KeyState::Locked(master) if !master.is_named()))
-            .count();
-        Ok(Self { keyring, ids, locked })
-    }
-
-    /// Keys whose master key is not configured here. Unavailable named keys do not count.
-    pub(crate) fn locked(&self) -> usize {
-        self.locked
+        Ok(Self { keyring, ids })
     }
 
     /// The keys.

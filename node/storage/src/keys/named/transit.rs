@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use node_crypto::MasterVersion;
 use node_crypto::keys::MasterKey;
-use raft_machine::{Fault, named_keys};
+use raft_machine::named_keys;
 use raft_time::Age as _;
-use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
+use raft_types::named_key::{NamedKeyRecord, NamedKeyState};
 
 use super::error::NamedKeyError;
 use crate::keys::named_entries::check_of;
@@ -24,13 +24,6 @@ const START_LIMIT: Duration = Duration::from_secs(10);
 const DELETED: &str = "encryption key not found";
 
 impl BucketKeys {
-    /// The named keys that need Vault.
-    pub fn transit_keys(&self) -> Result<Vec<(KeyName, NamedKeyRecord)>, Fault> {
-        let mut keys = named_keys::all(&self.metadata.local())?;
-        keys.retain(|(_, key)| key.state != NamedKeyState::Destroyed && !key.transit_key.is_empty());
-        Ok(keys)
-    }
-
     /// Whether Vault has unwrapped this key for this node, and still has its Transit key.
     pub fn has_share(&self, record: &NamedKeyRecord) -> bool {
         self.masters.shares.get(record.base).is_some() && !self.masters.shares.is_lost(record.base)
