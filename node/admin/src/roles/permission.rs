@@ -1,5 +1,7 @@
 //! Decides whether a caller has a permission. Calls and the console's controls follow the same decision.
 
+use std::time::Duration;
+
 use api_admin::port::{AdminCaller, AdminRole, CredentialKind, Error};
 use node_common::audit;
 use node_storage::rows;
@@ -12,6 +14,10 @@ use crate::administrator::Administrator;
 use crate::service::fault;
 
 const REVOKED: &str = "your certificate's name is revoked; ask for a certificate with another name";
+const UNCONFIRMED: &str = "the cluster currently has no leader that this node can reach, so it cannot check whether your \
+    certificate is revoked; retry, or run the command on the node";
+/// How long a diagnostic call waits for this node to catch up with revocations.
+const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 
 /// When access keys and sign-on sessions have a permission of their role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +108,7 @@ impl Permission {
         self.enforce(caller, self.refusal(caller, tables))
     }
 
-    /// Fails unless the caller has the permission now. Needs a leader only if that depends on history.
+    /// Fails unless the caller has the permission now. May need a leader, to read history or revocations.
     pub(crate) async fn require(self, caller: &AdminCaller, node: &Administrator) -> Result<(), Error> {
         if let Ok(service) = node.service() {
             self.check_credential(caller, &service.metadata.local())?;
@@ -114,7 +120,28 @@ impl Permission {
         if depends_on_history {
             is_protected = Box::pin(node.service()?.query(has_protected_history)).await?;
         }
-        self.enforce(caller, self.decide(caller, || is_protected))
+        self.enforce(caller, self.decide(caller, || is_protected))?;
+        if caller.certificate_name().is_some() {
+            Box::pin(self.check_after_barrier(caller, node)).await?;
+        }
+        Ok(())
+    }
+
+    /// This node may have missed a revocation. Without a quorum, it admits only calls that change nothing and return
+    /// no secret.
+    async fn check_after_barrier(self, admin: &AdminCaller, node: &Administrator) -> Result<(), Error> {
+        let is_diagnostic = self.role == AdminRole::Viewer || self.name == "ListLogLines";
+        if is_diagnostic && node.service().is_err() {
+            return Ok(());
+        }
+        let metadata = &node.service()?.metadata;
+        let caught_up = metadata.view(metadata.barrier());
+        if is_diagnostic {
+            let _ = tokio::time::timeout(CATCH_UP_WAIT, caught_up).await;
+        } else if caught_up.await.is_err() {
+            return Err(Error::Unavailable(UNCONFIRMED.to_owned()));
+        }
+        self.check_credential(admin, &metadata.local())
     }
 
     fn check_while_starting(

@@ -94,7 +94,7 @@ async fn a_starting_node_refuses_revoked_names() {
     let known = &node.startup_revocations;
     let refusal = async |name: &str| {
         let caller = AdminCaller::new(name, AdminRole::Admin, CredentialKind::Certificate, None);
-        let decision = authorize(&node, &caller, AdminCall::SetLogLevel).await;
+        let decision = authorize(&node, &caller, AdminCall::ListLogLines).await;
         decision.err().map(|status| status.code())
     };
     known.lock().marks.insert("admin/eve".to_owned());
@@ -111,4 +111,24 @@ async fn a_starting_node_refuses_revoked_names() {
     known.lock().awaits_replay = false;
     assert_eq!(refusal("ann").await, Some(tonic::Code::PermissionDenied));
     assert_eq!(refusal("bob").await, None);
+}
+
+#[tokio::test]
+async fn without_a_quorum_certificates_can_only_diagnose() {
+    let (world, cut_off) = cluster().await;
+    let ann = AdminCaller::new("ann", AdminRole::Admin, CredentialKind::Certificate, None);
+    authorize(&cut_off, &ann, AdminCall::SetLogLevel).await.unwrap();
+    world.shutdown().await;
+    for node in [cut_off, Administrator::default()] {
+        for (call, expected) in [
+            (AdminCall::GetStatus, None),
+            (AdminCall::ListLogLines, None),
+            (AdminCall::SetLogLevel, Some(tonic::Code::Unavailable)),
+            (AdminCall::GetRecoveryKit, Some(tonic::Code::Unavailable)),
+        ] {
+            let refusal = authorize(&node, &ann, call).await.err();
+            assert_eq!(refusal.map(|status| status.code()), expected, "{call:?}");
+            authorize(&node, &AdminCaller::local(None), call).await.unwrap();
+        }
+    }
 }
