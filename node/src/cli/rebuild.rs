@@ -93,7 +93,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     };
     let local = &config.node;
     let runtime = runtime()?;
-    let check = |file: &Path| Restore::check(local, file).map_err(IncarnationError::from);
+    let check = |file: &Path| Restore::check_and_warn(local, file, &warn).map_err(IncarnationError::from);
     let named = arguments.backup.as_deref().map(check).transpose()?;
     let (mut destination, store) = runtime.block_on(Destination::open(local, &warn))?;
     if let Some(begun) = store.completed_life().map_err(RebuildError::from)? {

@@ -177,7 +177,8 @@ fn compare_with_later(
 }
 
 fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, CommandError> {
-    let check = |file: &Path| Restore::check(&config.node, file).map_err(IncarnationError::from);
+    let check =
+        |file: &Path| Restore::check_and_warn(&config.node, file, &warn).map_err(IncarnationError::from);
     let refusal = |why: &str| CommandError::Other(why.into());
     let fetched = match &arguments.backup {
         None => automatic_backup(config, arguments.until)?.ok_or_else(|| {

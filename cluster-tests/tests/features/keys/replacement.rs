@@ -200,6 +200,10 @@ async fn slow_a_lost_machine_is_shut_out_under_load() {
     let ([first, second, mut lost], key) = grown_with(|first| first.configure("encryption:\n", &api)).await;
     fill(&first.client(&key)).await;
     assert!(admits(&first, &lost) && accepts_token(&first, TOKEN));
+    let earlier = first.path("earlier");
+    first
+        .admin(&format!("backups create {}", earlier.display()))
+        .expect(0);
     let invitation = first.invite("").await;
     lost.process = None;
     first.until_status("can survive 0 node failures").await;
@@ -249,6 +253,12 @@ async fn slow_a_lost_machine_is_shut_out_under_load() {
         .output()
         .unwrap();
     assert!(!drill.status.success() && !String::from_utf8_lossy(&drill.stdout).contains("last entry"));
+    for (file, is_suspect) in [(&earlier, true), (&backup, false)] {
+        let mut drill = first.command("restore --dry-run --config etc/config.yaml");
+        let warnings = String::from_utf8(drill.arg(file).output().unwrap().stderr).unwrap();
+        let warning = format!("{} is sealed with a replaced", file.display());
+        assert_eq!(warnings.contains(&warning), is_suspect, "{warnings}");
+    }
 
     // The steps that the command has listed.
     let new_token = "the-second-token-of-the-test";

@@ -211,6 +211,23 @@ impl Restore {
         Ok(Self { file, secret, about })
     }
 
+    /// Like [`check`](Self::check), and warns of a file that a machine could have forged after it was shut out.
+    #[doc(hidden)]
+    pub fn check_and_warn(
+        local: &NodeConfig,
+        file: &Path,
+        warn: &dyn Fn(String),
+    ) -> Result<Self, NewLifeError> {
+        let backup = Self::check(local, file)?;
+        if unseal(file, &backup.secret)?.has_replaced_secret() {
+            warn(format!(
+                "{} is sealed with a replaced cluster secret; use it only if the lost machine could not write to it",
+                file.display()
+            ));
+        }
+        Ok(backup)
+    }
+
     /// Its incarnation and last log index.
     #[doc(hidden)]
     pub fn position(&self) -> (raft_types::IncarnationCounter, u64) {
@@ -267,7 +284,10 @@ fn read<T>(
     })
 }
 
-fn unseal(path: &Path, secret: &ClusterSecret) -> Result<impl Read, NewLifeError> {
+fn unseal<'a>(
+    path: &Path,
+    secret: &'a ClusterSecret,
+) -> Result<SealedReader<'a, BufReader<File>>, NewLifeError> {
     let file = File::open(path).map_err(|source| NewLifeError::File {
         path: path.to_owned(),
         source,
