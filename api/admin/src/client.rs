@@ -361,7 +361,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> tower::Service<Uri> for
         let lost = || {
             io::Error::new(
                 io::ErrorKind::NotConnected,
-                "the node closed the connection; check that the address is its admin port (`cluster.admin_addr`)",
+                "the node closed the connection; its log says why. It refuses a certificate that has expired, is not an \
+                 admin's, or is from a CA that it does not trust, as after `keys shut-out`; `holdfast pki issue` makes a \
+                 new one. If the certificate is valid, compare the address with `cluster.admin_addr`",
             )
         };
         ready(stream.map(TokioIo::new).ok_or_else(lost))

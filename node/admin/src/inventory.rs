@@ -133,6 +133,7 @@ fn entry(kind: &str, name: &str, state: &str, needed_by: Option<&str>) -> Secret
 
 fn master(key: &MasterKey, retained_since: Option<u64>) -> SecretEntry {
     let needed_by = match key.state.as_str() {
+        "dropped" => None,
         "retired" if retained_since.is_some() && key.replaced_ms > retained_since => {
             Some("automatic backups, until backup.retention has passed")
         }

@@ -10,15 +10,17 @@ use api_admin::proto::{
     ListKeysRequest, MasterKey, RotateBucketKeyRequest,
 };
 use node_cluster::backup::position::Position;
+use node_cluster::replacement::dropped;
 use node_common::audit;
 use node_config::BackupConfig;
 use node_server::lifecycle::chain;
 use node_storage::jobs::{JobId, Progress};
 use node_storage::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use node_storage::node_report::{About, LIVE_WITHIN};
-use raft_machine::{ReadTables, history, queries};
+use raft_machine::{ReadTables, history, queries, secrets};
 use raft_types::current::Feature;
 use raft_types::records::BucketRecord;
+use raft_types::secrets::Credential;
 use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
@@ -261,11 +263,14 @@ fn master_keys(
                 && record
                     .and_then(|record| record.replaced)
                     .is_some_and(|at| at.0 > window_start);
-            MasterKey {
+            let is_unused = (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired");
+            let mark = Credential::Secret(dropped(&keys.masters.identity, id));
+            let is_dropped = is_unused && secrets::is_revoked(tables, mark).map_err(fault)?;
+            Ok(MasterKey {
                 version: known.entry.version.0,
                 id: id.clone(),
                 source: known.entry.provider.clone(),
-                state: state_of(position).to_owned(),
+                state: if is_dropped { "dropped" } else { state_of(position) }.to_owned(),
                 bucket_keys: known.bucket_keys,
                 held_by: holders.map(|(name, _)| name.clone()).collect(),
                 replaced_ms: record.and_then(|record| Some(record.replaced?.0)),
@@ -273,10 +278,8 @@ fn master_keys(
                     || backup
                         .zip(record)
                         .is_some_and(|(backup, record)| backup.index < record.replaced_index),
-                safe_to_drop: !awaits_backup
-                    && !is_in_window
-                    && (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired"),
-            }
+                safe_to_drop: !awaits_backup && !is_in_window && is_unused,
+            })
         });
-    Ok(listed.collect())
+    listed.collect()
 }

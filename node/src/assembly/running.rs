@@ -266,8 +266,8 @@ if agreed.is_ok() { self.config.lock().cluster = settings.clone(); }
 match agreed {
                 Ok(Agreed::Own) => Ok(()),
                 Ok(Agreed::Others(_)) => {
-                    let why = "the cluster settings differ from this file and stay in effect until an admin runs \
-                     `holdfast admin cluster settings apply`";
+                    let why = "the cluster settings differ from this file and stay in effect; bring the file up to date \
+                     (`holdfast admin status` lists the differences), reload, and then repeat your edit";
                     Err(ReconfigureError(why.to_owned()))
                 }
                 Err(error) => Err(ReconfigureError::because(&error)),

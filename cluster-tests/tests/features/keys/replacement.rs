@@ -173,6 +173,10 @@ async fn slow_a_master_key_stays_while_a_backup_needs_it() {
     .await;
     machine.admin(&back_up("after")).expect(0);
     machine.until_admin("keys drop 1 --yes").await;
+    assert_eq!(
+        machine.admin("keys list --json").json()["master_keys"][0]["state"],
+        "dropped"
+    );
     wait::until_true("the deletion", PATIENCE, || !file.exists()).await;
     let mut drill = machine.command("restore --config etc/config.yaml --dry-run before");
     let refusal = cluster_tests::machine::refusal(drill.output());

@@ -28,8 +28,8 @@ use crate::renewal::DAYS;
 
 const CERTIFICATE: &str = "node.crt";
 const SET: &str = "set-";
-const SUPPLIED: &str = "this node's keys are not laid out as by `holdfast init`; replace them through their files or \
-    Vault, as the manual's key management reference describes";
+const SUPPLIED: &str = "this node's keys are not laid out as by `holdfast init`; replace the master key and \
+    certificates through their files or Vault, as the manual describes. A supplied cluster secret cannot be replaced";
 
 /// The new keys of one replacement, whose id is the digest of this in JSON. Secret.
 #[derive(Serialize, Deserialize)]

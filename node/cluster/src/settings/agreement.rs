@@ -57,7 +57,7 @@ pub enum SettingsError {
     Problems(#[from] Problems),
     /// The changes of a file and those of an admin are invalid together.
     #[error(
-        "this file's changes conflict with an admin's; undo them, and use `holdfast admin cluster settings apply`"
+        "this file's changes conflict with an admin's; correct the file, using `holdfast admin cluster settings show`"
     )]
     Conflict(#[source] Box<Self>),
     /// The settings omit a backend that holds data.
