@@ -47,6 +47,8 @@ impl Model {
         let begun = std::mem::take(&mut self.backups.begun);
         let known = self.backups.completed.into_iter().chain(begun.last().copied());
         self.backups.completed = known.max_by_key(|mark| mark.index);
+        self.replacement = None;
+        self.settings_file = None;
         self.enter_node(name, disk, "").map(Outcome::NodeRegistered)
     }
 

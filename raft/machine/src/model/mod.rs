@@ -53,6 +53,7 @@ mod reservation;
 mod rewrite;
 mod role;
 mod rotation;
+mod secrets;
 mod session;
 mod shard;
 mod take_over;
@@ -77,6 +78,7 @@ use raft_types::records::{
     Original, PartRecord, PersonRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord,
     SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry,
 };
+use raft_types::secrets::{Replacement, SettingsFile};
 use raft_types::{
     AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion,
     MillisUtc, NodeId, ObjectKey, PartNumber, PrincipalName, Refusal, RowId, SessionId, TokenId, TransferId,
@@ -105,6 +107,9 @@ pub struct Model {
     nodes: BTreeMap<NodeId, NodeRecord>,
     tokens: BTreeMap<TokenId, TokenRecord>,
     settings: Option<SettingsRecord>,
+    settings_file: Option<SettingsFile>,
+    replacement: Option<Replacement>,
+    revoked: BTreeMap<String, MillisUtc>,
     backups: BackupsRecord,
     rebuild: Option<RebuildRecord>,
     findings: BTreeMap<(FindingKind, u64), FindingRecord>,
@@ -219,6 +224,9 @@ impl Model {
             nodes: BTreeMap::new(),
             tokens: BTreeMap::new(),
             settings: None,
+            settings_file: None,
+            replacement: None,
+            revoked: BTreeMap::new(),
             backups: BackupsRecord::default(),
             rebuild: None,
             findings: BTreeMap::new(),
@@ -547,6 +555,7 @@ impl Model {
             Command::ClearBucketKey(command) => self.clear_bucket_key(command.bucket),
             Command::SetBucketOwner(command) => self.set_bucket_owner(command),
             Command::PutDocument(command) => self.put_document(command),
+            Command::ChangeSecrets(change) => self.change_secrets(change),
             Command::PutPerson(command) => self.put_person(command),
             Command::ChangeHistory(command) => self.change_history(command.bucket, &command.change),
             Command::ChangeReplication(command) => self.change_replication(command.bucket, &command.change),
@@ -555,7 +564,6 @@ impl Model {
             Command::AddUsage(_)
             | Command::AssignHost(_)
             | Command::ChangeFeed(_)
-            | Command::ChangeSecrets(_)
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutFormerName(_)

@@ -21,6 +21,7 @@ use crate::model::generator::operating::JOBS;
 use crate::queries::{
     self, ListQuery, ListStart, UploadStart, UploadsQuery, VersionListEntry, VersionStart, VersionsQuery,
 };
+use crate::secrets;
 
 const ALL: usize = usize::MAX;
 
@@ -57,6 +58,15 @@ fn cluster(tables: &MemoryTables, model: &Model, dice: &mut Dice) {
     }
     same!(queries::nodes(tables), model.nodes(), "nodes");
     same!(queries::tokens(tables), model.tokens(), "tokens");
+    same!(secrets::replacement(tables), model.replacement, "replacement");
+    same!(
+        secrets::settings_file(tables),
+        model.accepted_file(),
+        "settings file"
+    );
+    let revoked = secrets::revoked(tables).unwrap().into_iter();
+    let revoked: BTreeMap<_, _> = revoked.map(|(key, row)| (key.id, row.at)).collect();
+    assert_eq!(revoked, model.revoked);
     same!(queries::keyring(tables), model.keyring(), "keyring");
     same!(queries::master_keys(tables), model.master_keys, "master keys");
     let people: Vec<_> = model.people.clone().into_iter().collect();

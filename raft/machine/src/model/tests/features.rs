@@ -13,7 +13,7 @@ use raft_types::replication::ReplicationChange;
 use super::coverage::variant;
 use super::{check, config};
 use crate::model::generator::dice::{Dice, WORDS};
-use crate::model::generator::features::{FeatureStep, feature_steps, named_key_steps};
+use crate::model::generator::features::{FeatureStep, feature_steps, named_key_steps, secret_steps};
 use crate::model::generator::history::History;
 
 /// Longer than any generated retention.
@@ -164,6 +164,7 @@ fn command_names(command: &Command) -> Vec<String> {
             ReplicationChange::Write(write) => variant(&write.content),
             other => variant(other),
         },
+        Command::ChangeSecrets(change) => variant(change),
         Command::ChangeTransfer(command) => variant(&command.change),
         Command::IfUnchanged(command) => variant(&command.edit),
         Command::ReplaceBlobs(command) if command.part.is_some() => "Part".to_owned(),
@@ -248,6 +249,13 @@ proptest! {
     #![proptest_config(config(6))]
 
     #[test]
+    fn secrets_match_the_model(steps in secret_steps(100), cut in any::<[u64; WORDS]>()) {
+        let mut history = History::at_the_newest_level();
+        history.run_features(steps);
+        history.replay(&mut Dice::new(cut));
+    }
+
+    #[test]
     fn named_keys_match_the_model(steps in named_key_steps(100), cut in any::<[u64; WORDS]>()) {
         let mut history = History::at_the_newest_level();
         history.run_features(steps);
@@ -270,4 +278,26 @@ fn named_key_histories_reach_every_case() {
     assert_reached(History::at_the_newest_level, &named_key_steps(100), cases.into());
     let gated = [("ChangeNamedKey Create", "Malformed")];
     assert_reached(|| History::new(check), &named_key_steps(10), gated.into());
+}
+
+#[test]
+fn slow_secret_histories_reach_every_case() {
+    let cases = [
+        ("ChangeSecrets Begin", "Changed"),
+        ("ChangeSecrets Begin", "Malformed"),
+        ("ChangeSecrets Cancel", "Changed"),
+        ("ChangeSecrets Cancel", "Done"),
+        ("ChangeSecrets Complete", "Changed"),
+        ("ChangeSecrets Complete", "Done"),
+        ("ChangeSecrets Exclude", "Done"),
+        ("ChangeSecrets Exclude", "Malformed"),
+        ("ChangeSecrets ReportFile", "Changed"),
+        ("ChangeSecrets ReportFile", "Done"),
+        ("ChangeSecrets ReportFile", "NoSuchNode"),
+        ("ChangeSecrets Revoke", "Done"),
+        ("ChangeSecrets Revoke", "TooLarge"),
+    ];
+    assert_reached(History::at_the_newest_level, &secret_steps(100), cases.into());
+    let gated = [("ChangeSecrets Revoke", "Malformed")];
+    assert_reached(|| History::new(check), &secret_steps(10), gated.into());
 }

@@ -9,6 +9,7 @@ mod history;
 mod keys;
 mod named_keys;
 mod replication;
+mod secrets;
 mod shards;
 mod transfers;
 mod versions;
@@ -23,6 +24,7 @@ use super::history::History;
 pub(crate) use history::history_steps;
 pub(crate) use named_keys::named_key_steps;
 pub(crate) use replication::replication_steps;
+pub(crate) use secrets::secret_steps;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FeatureAction {
@@ -55,6 +57,7 @@ pub(crate) enum FeatureAction {
     SwitchRole,
     ReceiveVersion,
     ReceiveAttributes,
+    ChangeSecrets,
 }
 
 /// The actions and their weights.
@@ -161,6 +164,7 @@ impl History {
             FeatureAction::ClearKey => Some(self.some_key_clearing(dice)),
             FeatureAction::Declare => Some(self.some_declarations(dice)),
             FeatureAction::RevokeRole => Some(declarations::some_revocation(dice)),
+            FeatureAction::ChangeSecrets => Some(self.some_secrets_change(dice).command()),
             FeatureAction::CheckedEdit => self.some_checked_edit(dice),
             FeatureAction::PutPerson => Some(edits::some_person(dice)),
             FeatureAction::SwitchRole => Some(replication::some_role_switch(dice)),
