@@ -22,6 +22,8 @@ pub mod listed;
 pub mod model;
 #[doc(hidden)]
 pub mod named_keys;
+#[doc(hidden)]
+pub mod pair;
 pub mod queries;
 #[doc(hidden)]
 pub mod replication;

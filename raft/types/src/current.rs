@@ -6,6 +6,8 @@
 //! Released records cannot grow either: store new data in a new row, and send it in a new command.
 
 pub use crate::commands::command::Command;
+#[doc(hidden)]
+pub use crate::commands::command::Mirror;
 pub use crate::commands::envelope::{Envelope, Numbered, Proposal};
 pub use crate::feature_level::feature::Feature;
 pub use crate::keys::row::{OutcomeKey, PersonKey, RevisionKey, Row};

@@ -27,6 +27,8 @@ pub mod ids;
 pub mod keys;
 pub mod limits;
 pub mod names;
+#[doc(hidden)]
+pub mod pair;
 pub mod records;
 #[doc(hidden)]
 pub mod replication;

@@ -3,7 +3,7 @@
 use node_storage::rows;
 use raft_machine::apply::Revocation;
 use raft_machine::queries::{self, VersionStart};
-use raft_machine::{Fault, history, replication};
+use raft_machine::{Fault, history, pair, replication};
 use raft_types::commands::{Acl, ChangeObject, ObjectChange};
 use raft_types::current::Feature;
 use raft_types::records::{AclGrant, BucketRecord, ObjectRecord, VersionEntry, Versioning};
@@ -59,6 +59,13 @@ impl Comparison<'_> {
     }
 
     pub(super) fn replication_roles(&mut self) -> Result<(), RebuildError> {
+        let later_pair = pair::get(&self.later)?;
+        if pair::get(&self.draft.view())? != later_pair {
+            self.draft.enable(Feature::SitePairs)?;
+            self.revoke(Revocation::Pair(later_pair.map(Box::new)))?;
+            let what = "the earlier role and link key of this site";
+            self.report.revoked.insert(what.to_owned());
+        }
         let view = self.draft.view();
         for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
             let name = &record.name;

@@ -1,7 +1,7 @@
 //! The node's `ObjectGateway`. Each method delegates to the module of its operation.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use api_s3::documents::BucketDocuments;
@@ -76,6 +76,9 @@ pub struct GatewayParts {
 pub struct Gateway {
     pub parts: Arc<GatewayParts>,
     pub targets: Arc<Targets>,
+    /// Set once the admin service runs.
+    #[doc(hidden)]
+    pub site_handler: Arc<OnceLock<Weak<dyn super::site_handler::SiteHandler>>>,
     pub(super) owners: Arc<Owners>,
     pub(super) documents: Arc<DocumentCache>,
     pub(crate) rules: Arc<RuleCache>,
@@ -87,6 +90,7 @@ impl Gateway {
         Self {
             targets: Arc::new(Targets::new(Arc::clone(&parts.backends))),
             parts: Arc::new(parts),
+            site_handler: Arc::default(),
             owners: Arc::default(),
             documents: Arc::default(),
             rules: Arc::default(),

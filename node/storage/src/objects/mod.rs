@@ -66,6 +66,7 @@ pub(crate) mod rule_cache;
 mod rules;
 mod sealed;
 mod sessions;
+pub mod site_handler;
 mod source_metadata;
 mod standby;
 mod storage_class;

@@ -1,6 +1,8 @@
 //! The receiving side of replication. The bucket's replication user counts as a member in replication requests, and
 //! only in those. The limits of its key and every Deny still hold.
 
+use std::sync::Weak;
+
 use api_s3::documents::{self, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
@@ -8,6 +10,7 @@ use raft_machine::queries::{self, Lookup};
 use raft_machine::{Fault, ReadTables, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
 use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::pair::SITE_USER;
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
     PeerMarker, PeerRequest, PeerResponse, PeerSite, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
@@ -125,6 +128,17 @@ impl Gateway {
         bucket: BucketName,
         request: PeerRequest,
     ) -> Result<PeerResponse, Error> {
+        if let PeerRequest::Sealed(sealed) = &request
+            && &**caller.user() == SITE_USER
+        {
+            drop(view);
+            let handler = self.site_handler.get().and_then(Weak::upgrade);
+            let handler = handler.ok_or_else(|| invalid("This node is starting or stopping; try again."))?;
+            return handler
+                .handle(caller, sealed.clone())
+                .await
+                .map(PeerResponse::Sealed);
+        }
         let context = (self.clone(), caller, bucket, request);
         let accepted = view.decide_on_disk(context, |view, (gateway, caller, bucket, request)| {
             gateway.accept_peer(view.tables(), caller, bucket, request)
@@ -182,6 +196,7 @@ impl Gateway {
                         .map_err(state_fault)?,
                 }))
             }
+            PeerRequest::Sealed(_) => return Err(Error::AccessDenied),
             _ if !guarded.is_replication => return Err(Error::AccessDenied),
             PeerRequest::List(list) => {
                 require(Permission::ListBucketVersions, "")?;

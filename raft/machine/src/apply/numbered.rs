@@ -199,6 +199,14 @@ fn dispatch<T: ReadTables>(
             }
             dispatch(context, seq, floor, command.edit.into())
         }
+        Command::ChangePair(command) => super::pair::change(context, *command),
+        Command::Mirror(mirror) => {
+            super::mirror::record(context, &mirror)?;
+            match mirror.command {
+                Some(command) => dispatch(context, seq, floor, command),
+                None => Ok(Outcome::Done),
+            }
+        }
         Command::LogOut(command) => user::log_out(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),
         Command::DeleteBucket(command) => bucket::delete(context, &command),

@@ -6,6 +6,7 @@ use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{
     BucketDocumentsKey, BucketKey, FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey,
 };
+use raft_types::pair::PairRecord;
 use raft_types::records::{
     BucketDocument, BucketDocumentsRecord, BucketRecord, FormerNameRecord, LogoutRecord, SettingsRecord,
     UserRecord, VersionEntry,
@@ -53,6 +54,9 @@ pub enum Revocation {
     /// Replaces or deletes a group, a named policy, or what a user has of them.
     #[doc(hidden)]
     Entity(EntityKey, Option<EntityRecord>),
+    /// Replaces or ends the site pair.
+    #[doc(hidden)]
+    Pair(Option<Box<PairRecord>>),
 }
 
 pub(super) fn apply<T: ReadTables>(
@@ -113,6 +117,7 @@ pub(super) fn apply<T: ReadTables>(
         Revocation::Host(host) => context.delete(&WebsiteHostKey { host }),
         Revocation::Credential(key, record) => context.put(&key, &record),
         Revocation::Entity(key, entity) => super::entity::store(context, &key, entity.as_ref()),
+        Revocation::Pair(pair) => super::pair::store(context, pair.as_deref()),
         Revocation::Logout(key) => context.put(&key, &LogoutRecord {}),
         Revocation::Token(token) => context.delete(&TokenKey { token }),
     }

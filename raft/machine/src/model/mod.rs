@@ -569,6 +569,8 @@ impl Model {
             | Command::PutFormerName(_)
             | Command::PutUser(_)
             | Command::PutEntity(_)
+            | Command::ChangePair(_)
+            | Command::Mirror(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),
             _ => unreachable!("clippy checks that every command has an arm"),
         }

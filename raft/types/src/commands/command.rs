@@ -6,11 +6,13 @@ use super::secrets::ChangeSecrets;
 use super::*;
 use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
-use crate::codec::extensible;
+use crate::codec::{extensible, record};
 use crate::document::PutDocument;
 use crate::feed::{ChangeFeed, FeedChange};
 use crate::history::{ChangeHistory, HistoryChange};
 use crate::ids::BucketId;
+use crate::pair::PairChange;
+use crate::pair::catalog::MirroredRecord;
 use crate::teams::PutEntity;
 use crate::website::AssignHost;
 
@@ -220,6 +222,24 @@ extensible! {
         262 => ChangeSecrets(Box<ChangeSecrets>),
         /// Stores or deletes a group, a named policy, or what a user has of them.
         272 => PutEntity(Box<PutEntity>),
+        /// Changes this cluster's side of a site pair.
+        290 => ChangePair(Box<PairChange>),
+        /// Records or applies a catalog entry of a site pair.
+        291 => Mirror(Box<Mirror>),
+    }
+}
+
+record! {
+    /// Changes the row of a catalog entry and runs a command, or does neither.
+    pub struct Mirror {
+        /// Rejected if the pair has another revision, as after a promotion; a missing row has 0.
+        1 => pair_revision: u64,
+        /// The entry.
+        2 => name: String,
+        /// `None` deletes the row.
+        3 => record: Option<MirroredRecord>,
+        /// Built by this cluster, never taken from the other one. It must own no attempts.
+        4 => command: Option<Command>,
     }
 }
 
@@ -313,6 +333,8 @@ impl Command {
             | Command::ClearBucketKey(_)
             | Command::PutUser(_)
             | Command::PutEntity(_)
+            | Command::ChangePair(_)
+            | Command::Mirror(_)
             | Command::LogOut(_)
             | Command::ConfigureBucket(_)
             | Command::ChangeObject(_)
@@ -338,6 +360,13 @@ impl Command {
             | Command::AssignHost(_)
             | Command::ChangeNamedKey(_) => Vec::new(),
         }
+    }
+}
+
+impl PairChange {
+    /// The command that makes this change.
+    pub fn command(self) -> Command {
+        Command::ChangePair(Box::new(self))
     }
 }
 

@@ -120,6 +120,8 @@ features! {
     DiskRechecks since 8: "status does not count on a disk while it is checked for lost replicas",
     /// Keys can be replaced by command, credentials can be revoked, and the last accepted file is stored.
     Secrets since 8: "`holdfast admin keys rotate-master` and `shut-out`, revoked admins, and file changes after admin changes",
+    /// Two clusters can share their users and buckets.
+    SitePairs since 8: "site pairs",
     /// The state has entities, sign-on roles may name groups, and policies may use `ID` and the `Arn` operators.
     Teams since 8: "groups, grants, policies on users and the IAM API",
 }

@@ -66,6 +66,9 @@
 //! | `replacement` | none | `Replacement` |
 //! | `revoked` | id | `RevokedRecord` |
 //! | `settings_file` | none | `SettingsFile` |
+//! | `pair` | none | `PairRecord` |
+//! | `mirrored` | name | `MirroredRecord` |
+//! | `unsent_removals` | bucket u64, position, version | `Removal` |
 //!
 //! A layout never changes once released; a new meaning gets a new table.
 

@@ -143,6 +143,12 @@ extensible! {
         0x8b => SettingsFile,
         /// Groups, named policies, and what managed users have of them.
         0x98 => Entities,
+        /// This cluster's side of a site pair.
+        0xc8 => Pair,
+        /// The catalog entries that a site pair has exchanged.
+        0xc9 => Mirrored,
+        /// Removals that have yet to reach the other site.
+        0xca => UnsentRemovals,
     }
 }
 
@@ -198,6 +204,9 @@ impl Table {
             Table::Relabels => "relabels",
             Table::People => "people",
             Table::Entities => "entities",
+            Table::Pair => "pair",
+            Table::Mirrored => "mirrored",
+            Table::UnsentRemovals => "unsent_removals",
             Table::History => "history",
             Table::RemovedVersions => "removed_versions",
             Table::Removals => "removals",

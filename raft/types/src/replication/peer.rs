@@ -1,6 +1,8 @@
 //! The messages between two clusters. Decoding rejects unknown fields, so a later release must add new requests
 //! instead of extending these.
 
+use bytes::Bytes;
+
 use super::{Origin, Replica, ReplicaAttributes, Report, Role};
 use crate::codec::{choice, record};
 use crate::digest::Digest;
@@ -21,6 +23,8 @@ choice! {
         4 => Attributes(ReplicaAttributes),
         /// Returns [`PeerResponse::Gaps`].
         5 => Report(Report),
+        /// A sealed `SiteRequest`, which concerns no bucket. Returns [`PeerResponse::Sealed`].
+        30 => Sealed(Bytes),
     }
 }
 
@@ -35,6 +39,8 @@ choice! {
         3 => Stored(VersionName),
         /// What the receiver lacks.
         4 => Gaps(Gaps),
+        /// A sealed `SiteResponse`.
+        30 => Sealed(Bytes),
     }
 }
 

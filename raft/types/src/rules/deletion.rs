@@ -85,6 +85,9 @@ impl TableDeletion {
             | Table::NodeNames
             | Table::Principals
             | Table::Entities
+            | Table::Pair
+            | Table::Mirrored
+            | Table::UnsentRemovals
             | Table::Settings
             | Table::Tokens
             | Table::Logouts

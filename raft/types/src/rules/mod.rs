@@ -4,8 +4,10 @@
 //! variant must fail to compile until it has its rules.
 
 mod deletion;
+mod pairing;
 mod pending_rebuild;
 pub mod recovery;
 
 pub use deletion::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
+pub use pairing::InPair;
 pub use pending_rebuild::PendingRebuild;

@@ -128,7 +128,7 @@ impl Table {
         match self {
             Self::NamedKeys => OnRestore::Carried(Carried::NamedKeys),
             Self::WebsiteHosts => OnRestore::Carried(Carried::WebsiteHosts),
-            Self::Sites => OnRestore::Carried(Carried::ReplicationRoles),
+            Self::Sites | Self::Pair => OnRestore::Carried(Carried::ReplicationRoles),
             Self::Principals | Self::Entities => OnRestore::Carried(Carried::Users),
             Self::Settings => OnRestore::Carried(Carried::Settings),
             Self::Logouts => OnRestore::Carried(Carried::Logouts),
@@ -179,6 +179,8 @@ impl Table {
             | Self::Origins
             | Self::Relabels
             | Self::People
+            | Self::Mirrored
+            | Self::UnsentRemovals
             | Self::Removals
             | Self::TimeMarks
             | Self::Feeds
@@ -237,6 +239,9 @@ impl Table {
             | Self::Reservations
             | Self::Principals
             | Self::Entities
+            | Self::Pair
+            | Self::Mirrored
+            | Self::UnsentRemovals
             | Self::Settings
             | Self::Tokens
             | Self::Logouts

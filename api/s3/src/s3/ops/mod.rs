@@ -92,7 +92,11 @@ where
         Op::CompleteMultipartUpload => return Box::pin(complete::complete_upload(call, payload)).await,
         Op::PutBucketVersioning => return Box::pin(versions::put_versioning(call, payload)).await,
         Op::Replicate => {
-            let limit = raft_types::replication::MAX_REQUEST as u64;
+            let limit = if &**call.caller.user() == raft_types::pair::SITE_USER {
+                raft_types::pair::peer::MAX_SEALED_REQUEST as u64
+            } else {
+                raft_types::replication::MAX_REQUEST as u64
+            };
             let body = document::read(call.service, call.parts, payload, BodyKind::Document, limit).await?;
             return Box::pin(replicate::replicate(call, body.bytes.into())).await;
         }

@@ -23,6 +23,7 @@ mod lives;
 mod members;
 mod numbers;
 mod objects;
+mod pair;
 mod rebuilds;
 mod replication;
 mod reservations;

@@ -248,6 +248,7 @@ impl VersionedStore for Destination {
                 versions: state.listed.clone(),
                 next: None,
             }),
+            PeerRequest::Sealed(_) => unreachable!("a bucket pair seals nothing"),
             PeerRequest::Report(_) => PeerResponse::Gaps(Gaps {
                 users: Vec::new(),
                 documents: Vec::new(),

@@ -1,0 +1,35 @@
+//! Changes this cluster's side of a site pair.
+
+use raft_types::current::{Feature, Outcome, Rejection, Table};
+use raft_types::pair::{PairChange, PairKey, PairRecord};
+
+use super::context::Context;
+use super::stop::Stop;
+use crate::port::ReadTables;
+
+pub(super) fn change<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    change: PairChange,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::SitePairs)?;
+    match change {
+        PairChange::Set(set) => {
+            if context.get(&PairKey {})?.map_or(0, |pair| pair.revision) != set.revision {
+                return Err(Rejection::Changed.into());
+            }
+            let revision = context.index;
+            let pair = set.pair.map(|pair| PairRecord { revision, ..*pair });
+            store(context, pair.as_ref());
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn store<T: ReadTables>(context: &mut Context<'_, '_, T>, pair: Option<&PairRecord>) {
+    match pair {
+        Some(pair) => context.put(&PairKey {}, pair),
+        None => context.delete(&PairKey {}),
+    }
+    // Nodes reload all access keys, including the link's, when this revision changes.
+    context.changed(Table::Principals);
+}

@@ -1,0 +1,49 @@
+//! Queries over the site pair. See [`raft_types::pair`].
+
+use raft_types::BucketId;
+use raft_types::current::Table;
+use raft_types::keys::KeyRange;
+use raft_types::pair::catalog::{MirroredKey, MirroredRecord};
+use raft_types::pair::removals::{Removal, UnsentRemovalKey};
+use raft_types::pair::{PairKey, PairRecord, SITE_USER};
+use raft_types::replication::SiteKey;
+
+use crate::fault::Fault;
+use crate::port::ReadTables;
+use crate::{queries, rows};
+
+/// This cluster's side of its pair.
+pub fn get(tables: &impl ReadTables) -> Result<Option<PairRecord>, Fault> {
+    rows::get(tables, &PairKey {})
+}
+
+/// The pair, if it covers the bucket.
+pub fn covering(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<PairRecord>, Fault> {
+    match rows::get(tables, &SiteKey { bucket })?.and_then(|site| site.user) {
+        Some(user) if user.as_str() == SITE_USER => get(tables),
+        _ => Ok(None),
+    }
+}
+
+/// Every catalog entry that was sent or received.
+pub fn mirrored(tables: &impl ReadTables) -> Result<Vec<(MirroredKey, MirroredRecord)>, Fault> {
+    rows::page(tables, &KeyRange::of_table(Table::Mirrored), None, usize::MAX)
+}
+
+/// Whether the other site has this bucket with its present policy. Until then, a version could arrive under a wider one.
+pub fn is_announced(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
+    let Some(record) = queries::bucket(tables, bucket)? else {
+        return Ok(false);
+    };
+    let row = rows::get(tables, &MirroredKey::of_bucket(&record.name))?.unwrap_or_default();
+    Ok(row.bucket == Some(bucket) && row.documents_revision == record.documents_revision)
+}
+
+/// At most `limit` unsent removals, by bucket and then oldest first.
+pub fn removals(
+    tables: &impl ReadTables,
+    after: Option<&UnsentRemovalKey>,
+    limit: usize,
+) -> Result<Vec<(UnsentRemovalKey, Removal)>, Fault> {
+    rows::page(tables, &KeyRange::of_table(Table::UnsentRemovals), after, limit)
+}

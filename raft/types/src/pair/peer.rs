@@ -1,0 +1,33 @@
+//! The messages between paired sites. They travel sealed under the link key, because a proxy may end TLS.
+
+use bytes::Bytes;
+
+use crate::codec::choice;
+
+/// The bucket in the URL of a sealed request. It need not exist.
+pub const SITE_BUCKET: &str = "holdfast-site";
+
+/// Bytes of a sealed request, which can hold all documents of a bucket.
+pub const MAX_SEALED_REQUEST: usize = 4 << 20;
+
+choice! {
+    /// An encoded request, by the part of the other site that handles it.
+    pub enum SiteRequest {
+        /// Pairing and roles.
+        1 => Control(Bytes),
+        /// Users and bucket settings.
+        2 => Catalog(Bytes),
+        /// Removed versions.
+        3 => Removals(Bytes),
+    }
+}
+
+choice! {
+    /// The response to a [`SiteRequest`].
+    pub enum SiteResponse {
+        /// The encoded result.
+        1 => Done(Bytes),
+        /// The cause and the remedy.
+        2 => Refused(String),
+    }
+}
