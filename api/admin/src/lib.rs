@@ -53,6 +53,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("safety.proto", include_str!("../../proto/safety.proto")),
     ("secrets.proto", include_str!("../../proto/secrets.proto")),
     ("sign_on.proto", include_str!("../../proto/sign_on.proto")),
+    ("sites.proto", include_str!("../../proto/sites.proto")),
     ("targets.proto", include_str!("../../proto/targets.proto")),
     ("tenants.proto", include_str!("../../proto/tenants.proto")),
     ("transfers.proto", include_str!("../../proto/transfers.proto")),

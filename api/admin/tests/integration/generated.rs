@@ -15,7 +15,9 @@ const TOPICS_CODE: &str = "admin/src/wire/holdfast.admin.v1.topics.rs";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 9] = [
+const SECRET: [&str; 11] = [
+    "holdfast.admin.v1.SiteInvitation",
+    "holdfast.admin.v1.SitePairing",
     "holdfast.admin.v1.AddTargetRequest",
     "holdfast.admin.v1.RedundancyChange",
     "holdfast.admin.v1.SignOnChange",
