@@ -31,11 +31,11 @@ impl AdminService {
                 let key = EntityKind::User.key(name.as_str());
                 all.entry(key).or_default().created = user.created;
             }
-            let settings = agreement.settings_in(tables);
+            let settings = agreement.shared_in(tables);
             let (_, settings) = settings.map_err(|error| Error::Internal(error.to_string()))?;
             Ok(EntityState {
                 all,
-                oidc: settings.oidc,
+                oidc: settings.oidc.clone(),
                 revision: teams::revision(tables).map_err(fault)?,
             })
         });

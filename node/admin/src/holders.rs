@@ -42,7 +42,7 @@ impl Holders {
     ) -> Self {
         let configured = service
             .current_settings()
-            .map(|settings| settings.backends)
+            .map(|settings| settings.backends.clone())
             .unwrap_or_default();
         let can_use = |node: NodeId, backend| {
             if node == service.agreement.node {

@@ -1,5 +1,6 @@
 //! `settings show` and `settings apply`. Applying is a compare-and-swap, so concurrent changes are never overwritten.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
@@ -19,8 +20,9 @@ use crate::tenants::name_refused;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 impl AdminService {
-    pub(crate) fn current_settings(&self) -> Result<ClusterSettings, Error> {
-        Ok(self.agreement.present().map_err(refused)?.1)
+    pub(crate) fn current_settings(&self) -> Result<Arc<ClusterSettings>, Error> {
+        let present = self.agreement.shared_in(&self.metadata.local());
+        Ok(present.map_err(refused)?.1)
     }
 
     pub(crate) async fn settings(&self) -> Result<Settings, Error> {

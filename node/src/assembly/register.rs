@@ -53,6 +53,7 @@ pub(super) async fn register(
         metadata,
         node: node_id,
         secret,
+        cache: Default::default(),
         rules: SettingsValidator {
             reserved_buckets: local.reserved_bucket_names(),
             has_master_key: local.has_master_key(),

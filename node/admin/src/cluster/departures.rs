@@ -51,7 +51,7 @@ impl AdminService {
     /// A machine's node and disks. After a restore, and before its first start, it has only disks.
     pub(crate) fn machine(&self, name: &NodeName) -> Result<(Option<NodeId>, Vec<BackendSettings>), Error> {
         let node = queries::node_by_name(&self.metadata.local(), name).map_err(fault)?;
-        let mut disks = self.current_settings()?.backends;
+        let mut disks = self.current_settings()?.backends.clone();
         disks.retain(|backend| backend.node() == Some(name));
         if node.is_none() && disks.is_empty() {
             return Err(Error::NotFound(format!(

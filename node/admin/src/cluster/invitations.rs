@@ -134,7 +134,7 @@ impl AdminService {
                 name_of(&self.metadata.local(), *node)?
             )));
         }
-        match unshared(&self.current_settings()?) {
+        match unshared(self.current_settings()?.as_ref()) {
             Some(backend) => Err(failed(format!(
                 "other nodes cannot reach backend {}; move its data to a backend of type node first",
                 backend.name

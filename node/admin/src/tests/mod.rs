@@ -56,6 +56,7 @@ pub(crate) fn admin_service(world: &World) -> AdminService {
             metadata: world.metadata.clone(),
             node: world.handle().identity().node,
             secret: Arc::clone(&secret),
+            cache: Default::default(),
             rules: SettingsValidator {
                 reserved_buckets: vec!["metrics".to_owned()],
                 has_master_key: false,

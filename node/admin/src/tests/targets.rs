@@ -49,8 +49,8 @@ async fn narrowing_names_the_stopped_notifications() {
         .into_inner();
     assert!(rules.contains(&list.targets[0].arn));
     assert!(!format!("{list:?} {hook:?}").contains("canary"));
-    let stored = admin.service().unwrap().current_settings().unwrap().targets;
-    let TargetKind::Webhook(webhook) = &stored[0].kind else {
+    let stored = admin.service().unwrap().current_settings().unwrap();
+    let TargetKind::Webhook(webhook) = &stored.targets[0].kind else {
         panic!("{stored:?}");
     };
     assert_eq!(webhook.secret.as_ref().unwrap().as_str(), "${canary}");

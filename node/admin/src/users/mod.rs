@@ -250,7 +250,7 @@ impl AdminService {
         let agreement = self.agreement.clone();
         let settings = self.query(move |tables| {
             agreement
-                .settings_in(tables)
+                .shared_in(tables)
                 .map_err(|error| Error::Internal(error.to_string()))
         });
         Ok(list::configured(&settings.await?.1))

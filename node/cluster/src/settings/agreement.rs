@@ -15,6 +15,7 @@ use node_identity::grants::{Grants, names};
 use node_server::lifecycle::chain;
 use node_storage::metadata::Metadata;
 use node_storage::objects::{Granted, ReadGranted};
+use parking_lot::Mutex;
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
@@ -112,7 +113,12 @@ pub struct Agreement {
     pub node: NodeId,
     pub secret: Arc<ClusterSecret>,
     pub rules: SettingsValidator,
+    pub cache: SettingsCache,
 }
+
+/// The row that was parsed last, and its settings. Parsing thousands of users is too slow for periodic checks.
+#[derive(Debug, Default)]
+pub struct SettingsCache(Mutex<Option<(SettingsRecord, Arc<ClusterSettings>)>>);
 
 impl Agreement {
     /// Proposes this node's file if it has changed since it was last reported. Returns the settings in effect.
@@ -355,6 +361,12 @@ impl Agreement {
         Ok((present.revision, self.open(&present)?))
     }
 
+    /// Like [`settings_in`](Self::settings_in), without copying the settings.
+    pub fn shared_in(&self, tables: &View) -> Result<(u64, Arc<ClusterSettings>), SettingsError> {
+        let present = queries::settings(tables)?.ok_or(SettingsError::Missing)?;
+        Ok((present.revision, self.cached(&present)?))
+    }
+
     /// What the settings of a revision and the users in `tables` grant together.
     pub fn granted(
         &self,
@@ -385,7 +397,17 @@ impl Agreement {
     }
 
     pub fn open(&self, present: &SettingsRecord) -> Result<ClusterSettings, SettingsError> {
-        open(present, &self.secret)
+        self.cached(present).map(Arc::unwrap_or_clone)
+    }
+
+    fn cached(&self, row: &SettingsRecord) -> Result<Arc<ClusterSettings>, SettingsError> {
+        let mut cache = self.cache.0.lock();
+        if let Some((_, settings)) = cache.as_ref().filter(|(parsed, _)| parsed == row) {
+            return Ok(Arc::clone(settings));
+        }
+        let settings = Arc::new(open(row, &self.secret)?);
+        *cache = Some((row.clone(), Arc::clone(&settings)));
+        Ok(settings)
     }
 }
 
@@ -405,7 +427,7 @@ pub fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<ClusterSetti
 
 impl ReadGranted for Agreement {
     fn read(&self, tables: &View) -> Result<Granted, Box<dyn std::error::Error + Send + Sync>> {
-        let (revision, settings) = self.settings_in(tables)?;
+        let (revision, settings) = self.shared_in(tables)?;
         Ok(self.granted(tables, revision, &settings)?)
     }
 }

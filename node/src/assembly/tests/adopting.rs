@@ -32,6 +32,7 @@ fn agreement(world: &World) -> Arc<Agreement> {
         metadata: world.metadata.clone(),
         node: world.handle().identity().node,
         secret: Arc::new(ClusterSecret::new(bytes(1, 32).as_ref().try_into().unwrap()).unwrap()),
+        cache: Default::default(),
         rules: SettingsValidator::default(),
     })
 }

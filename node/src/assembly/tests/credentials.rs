@@ -33,6 +33,7 @@ fn agreement(world: &World, secret: u64) -> Agreement {
         metadata: world.metadata.clone(),
         node: world.handle().identity().node,
         secret: Arc::new(ClusterSecret::new(bytes(secret, 32).as_ref().try_into().unwrap()).unwrap()),
+        cache: Default::default(),
         rules: SettingsValidator::default(),
     }
 }

@@ -41,6 +41,7 @@ fn agreement(world: &World, node: NodeId) -> Agreement {
         metadata: world.metadata.clone(),
         node,
         secret: Arc::new(secret(1)),
+        cache: Default::default(),
         rules: SettingsValidator::default(),
     }
 }
@@ -462,4 +463,19 @@ async fn a_managed_file_rotates_a_secret_and_keeps_an_admins_user() {
         assert_eq!(secret, format!("secret-number-{expected}"));
         assert_eq!(present.users.len(), 2);
     }
+}
+
+#[tokio::test]
+async fn settings_are_parsed_once_per_change() {
+    let world = World::new().await;
+    let node = agreement(&world, first(&world));
+    node.reach(&ann()).await.unwrap();
+    let read = || node.shared_in(&world.metadata.local()).unwrap().1;
+    assert!(Arc::ptr_eq(&read(), &read()));
+
+    let earlier = world.metadata.local();
+    node.reach(&bob()).await.unwrap();
+    assert_eq!(read().users[0].credential.access_key_id, "bob");
+    let (_, old) = node.shared_in(&earlier).unwrap();
+    assert_eq!(old.users[0].credential.access_key_id, "ann");
 }

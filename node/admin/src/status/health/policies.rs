@@ -1,5 +1,7 @@
 //! Stored bucket policies with a Deny that protects nothing, or a cost above the limits.
 
+use std::cell::LazyCell;
+
 use node_identity::grants::names::access_documents;
 use node_storage::objects::ReadGranted;
 use raft_machine::{Fault, queries};
@@ -13,19 +15,14 @@ impl Findings<'_> {
     pub(super) fn policies(&mut self) -> Result<(), Fault> {
         let mut buckets = queries::buckets_after(self.view, None, usize::MAX)?;
         buckets.retain(|(_, bucket)| bucket.documents_revision > 0);
-        if buckets.is_empty() {
-            return Ok(());
-        }
+        // Loading every user is costly, and only a Deny that names one needs it.
+        let granted = LazyCell::new(|| self.service.agreement.read(self.view).ok());
         // A node reports it if it cannot read the settings.
-        let Ok(granted) = self.service.agreement.read(self.view) else {
-            return Ok(());
-        };
+        let has_user = |name: &str| granted.iter().all(|found| found.policy.has_user(name));
         let mut problems = Vec::new();
         for (id, bucket) in buckets {
             let policy = access_documents(self.view, id, &bucket)?.policy;
-            if let Some(defect) =
-                policy.and_then(|policy| policy.defect(|name| granted.policy.has_user(name)))
-            {
+            if let Some(defect) = policy.and_then(|policy| policy.defect(has_user)) {
                 problems.push(format!("correct the policy of bucket {}: {defect}", bucket.name));
             }
         }

@@ -1,5 +1,7 @@
 //! Links, zones and the off-site copy in `status`.
 
+use std::sync::Arc;
+
 use api_admin::proto::NodeLink;
 use node_config::BackendKind;
 use node_planner::Availability;
@@ -25,16 +27,16 @@ impl Findings<'_> {
         let Ok(settings) = self.service.current_settings() else {
             return;
         };
-        for backend in settings.backends {
+        for backend in &settings.backends {
             let disk = self
                 .health
                 .disks
                 .iter_mut()
                 .find(|disk| disk.backend == backend.name.as_str());
-            if let (Some(disk), BackendKind::Node { node, path }) = (disk, backend.kind) {
+            if let (Some(disk), BackendKind::Node { node, path }) = (disk, &backend.kind) {
                 disk.node = node.to_string();
                 disk.path = path.display().to_string();
-                disk.zone = backend.domain.unwrap_or_default();
+                disk.zone = backend.domain.clone().unwrap_or_default();
             }
         }
     }
@@ -43,7 +45,10 @@ impl Findings<'_> {
         let Ok(mut settings) = self.service.current_settings() else {
             return;
         };
-        let offsite = settings.offsite.take();
+        let offsite = settings.offsite.clone();
+        if offsite.is_some() {
+            Arc::make_mut(&mut settings).offsite = None;
+        }
         let is_open = |name: &raft_types::BackendName| {
             let mut rows = self.facts.backends.iter();
             offsite.as_ref() != Some(name)
@@ -61,7 +66,7 @@ impl Findings<'_> {
         let backends = self
             .service
             .current_settings()
-            .map(|settings| settings.backends)
+            .map(|settings| settings.backends.clone())
             .unwrap_or_default();
         if backends.iter().all(|backend| backend.domain.is_none()) {
             return;
