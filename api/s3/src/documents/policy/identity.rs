@@ -156,6 +156,28 @@ mod tests {
     }
 
     #[test]
+    fn aws_managed_policies_are_accepted() {
+        let text = |effect: &str, actions: &str| {
+            let actions = Vec::from_iter(actions.split(' '));
+            json!({"Statement": [{"Effect": effect, "Action": actions, "Resource": "*"}]}).to_string()
+        };
+        let read_only = "s3:Get* s3:List* s3:Describe* s3-object-lambda:Get* s3-object-lambda:List*";
+        for (actions, reads, writes, is_new) in [
+            (read_only, true, false, true),
+            ("s3:* s3-object-lambda:*", true, true, false),
+            ("s3:DescribeJob", false, false, true),
+        ] {
+            SessionPolicy::check_identity(&text("Deny", actions)).unwrap();
+            SessionPolicy::check_identity(&text("Allow", actions)).unwrap();
+            let parsed = SessionPolicy::parse_identity(&text("Allow", actions)).unwrap();
+            assert_eq!(parsed.policy.may_allow_everyone(Permission::GetObject), reads);
+            assert_eq!(parsed.policy.may_allow_everyone(Permission::PutObject), writes);
+            assert_eq!(parsed.policy.needs_level_8(), is_new);
+        }
+        SessionPolicy::check_identity(&text("Deny", "s3:Delte*")).unwrap_err();
+    }
+
+    #[test]
     fn cost_adds_up_across_policies() {
         let policy =
             json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::*a*"}});

@@ -67,6 +67,7 @@ struct Statement {
     /// Empty in a bucket policy.
     service_actions: Vec<ServiceAction>,
     has_unimplemented_action: bool,
+    has_describe_action: bool,
     needs_level_7: bool,
     /// Without the `arn:aws:s3:::`.
     resources: Selector,

@@ -19,6 +19,8 @@ const UNIMPLEMENTED_ACTIONS: &[&str] = &[
     "s3:PutBucketLogging",
     "s3:PutBucketRequestPayment",
 ];
+/// Unimplemented actions that AWS's managed policies select, in lower case. They need feature level 8.
+const DESCRIBE_ACTIONS: &[&str] = &["s3:describejob", "s3:describemultiregionaccesspointoperation"];
 /// Actions that policies often name, although no bucket's policy decides them.
 const SERVICE_ACTIONS: &[(&str, ServiceAction)] = &[
     ("s3:CreateBucket", ServiceAction::CreateBucket),
@@ -37,6 +39,7 @@ struct Actions {
     permissions: Vec<Permission>,
     service: Vec<ServiceAction>,
     has_unimplemented: bool,
+    has_describe: bool,
 }
 
 #[derive(Deserialize)]
@@ -205,6 +208,7 @@ static ACTION_NAMES: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
 
 fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
     let mut named: BTreeSet<&str> = BTreeSet::new();
+    let mut has_describe = false;
     for action in &actions.items {
         let pattern = Pattern::new(&action.to_ascii_lowercase());
         let mut matching = ACTION_NAMES
@@ -212,7 +216,10 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
             .filter(|(_, lowercase)| pattern.matches(lowercase, None))
             .peekable();
         if matching.peek().is_none() && !is_foreign(action, kind) && !is_read_history(action) {
-            return Err(format!("the action {action} is not supported"));
+            if !DESCRIBE_ACTIONS.iter().any(|name| pattern.matches(name, None)) {
+                return Err(format!("the action {action} is not supported"));
+            }
+            has_describe = true;
         }
         named.extend(matching.map(|(name, _)| *name));
     }
@@ -227,6 +234,7 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
     Ok(Actions {
         permissions: permissions.collect(),
         service: service.map(|(_, action)| *action).collect(),
+        has_describe,
         has_unimplemented: UNIMPLEMENTED_ACTIONS.iter().copied().any(selects)
             || actions.items.iter().any(|action| is_foreign(action, kind)),
     })
@@ -316,7 +324,8 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         implied,
         is_attached: false,
         service_actions: actions.service,
-        has_unimplemented_action: actions.has_unimplemented,
+        has_unimplemented_action: actions.has_unimplemented || actions.has_describe,
+        has_describe_action: actions.has_describe,
         needs_level_7,
         patterns: resources
             .items

@@ -10,8 +10,7 @@ const MAX_SEARCHES: usize = 10;
 
 impl Policy {
     #[doc(hidden)]
-    pub const NEEDS_LEVEL_8: &'static str =
-        "`ID` and the Arn operators require feature level 8; see `holdfast admin cluster upgrade`";
+    pub const NEEDS_LEVEL_8: &'static str = "`ID`, `s3:Describe*` and the Arn operators require feature level 8; see `holdfast admin cluster upgrade`";
 
     /// Checks a new policy.
     ///
@@ -50,7 +49,10 @@ impl Policy {
     /// Whether a node at feature level 7 could not parse it.
     #[doc(hidden)]
     pub fn needs_level_8(&self) -> bool {
-        self.has_minio_id || self.conditions().any(|condition| condition.has_arn_operator)
+        let mut statements = self.statements.iter();
+        self.has_minio_id
+            || statements.any(|statement| statement.has_describe_action)
+            || self.conditions().any(|condition| condition.has_arn_operator)
     }
 
     /// Whether it names this user in an Allow, or as an exception from a Deny.
