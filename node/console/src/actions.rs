@@ -6,7 +6,7 @@ mod objects;
 use api_admin::port::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
 use api_admin::proto::{
     BucketNames, CordonRequest, DeleteAccessKeyRequest, DeleteUserRequest, EntityChange, EntityGrant,
-    EntityName, LogLevel, NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest,
+    EntityName, GetLogLevelRequest, LogLevel, NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest,
     UpdateAccessKeyRequest, UserChange,
 };
 use maud::{Markup, html};
@@ -96,6 +96,8 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 .await?
         }
         "log-level" => {
+            let current = context.call::<calls::GetLogLevel>(GetLogLevelRequest {}).await?;
+            form.seen().check(current.level)?;
             context
                 .call::<calls::SetLogLevel>(LogLevel {
                     level: form.text("level"),

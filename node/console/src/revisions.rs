@@ -8,12 +8,13 @@ const EXEMPT: &[&str] = &[
     // They store nothing.
     "exists plan-restore preview-lifecycle probe share-link temporary-credentials",
     // They add or remove one item, and keep the others.
-    "add-backend invite-node revoke-invitation create-bucket delete-bucket create-snapshot unpublish-website",
-    "create-group create-user delete-user create-key delete-key create-own-key delete-own-key",
+    "add-backend invite-node revoke-invitation create-bucket delete-bucket create-snapshot",
+    "create-group create-user create-key delete-key create-own-key delete-own-key",
     "create-named-key grant-named-key destroy-named-key cancel-key-destruction",
-    // They set one switch to the state that the user chose.
-    "cordon drain pause-job resume-job log-level versioning legal-hold bucket-private",
-    "enable-user enable-key enable-named-key disable-named-key",
+    // They name one of two states. If the other is no longer current, the form changes nothing.
+    "cordon drain pause-job resume-job versioning legal-hold enable-named-key disable-named-key",
+    // It removes whatever is public now.
+    "bucket-private",
     // They start work, or act on objects.
     "run-job rotate-key rotate-bucket-key rotate-named-key restore-step empty-bucket",
     "copy copy-selected move move-selected delete delete-folder delete-selected undelete restore",
@@ -37,6 +38,11 @@ mod tests {
     fn a_form_needs_a_revision_unless_exempt() {
         for (action, fields, is_accepted) in [
             ("publish-website", "", false),
+            ("unpublish-website", "", false),
+            ("delete-user", "", false),
+            ("enable-user", "", false),
+            ("enable-key", "", false),
+            ("log-level", "", false),
             ("a-new-form", "seen=", false),
             ("publish-website", "seen=00", true),
             ("create-user", "", true),

@@ -103,6 +103,8 @@ def test_stale_publish_form_opens_nothing(ui, s3, bucket):
     target = html.unescape(re.search(r'"(publish-website[^"]*)', ui.page.content())[1])
     s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "home.html"}})
     assert ui.post(target, public="on").status == 409
+    assert ui.post(target.replace("publish-website", "unpublish-website")).status == 409
+    assert s3.get_bucket_website(Bucket=bucket)["IndexDocument"] == {"Suffix": "home.html"}
     form = ui.page.locator("form[action^=publish-website]")
     form.evaluate("(form, target) => form.setAttribute('action', target)", f"publish-website?bucket={bucket}")
     with ui.refused(400):

@@ -3,8 +3,8 @@
 use api_admin::proto::teams_server::Teams;
 use api_admin::proto::users_server::Users;
 use api_admin::proto::{
-    CreateAccessKeyRequest, Entity, EntityChange, EntityGrant, EntityName, ImportUserRequest, ImportedGroup,
-    ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserChange,
+    CreateAccessKeyRequest, DeleteUserRequest, Entity, EntityChange, EntityGrant, EntityName,
+    ImportUserRequest, ImportedGroup, ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserChange,
 };
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -197,4 +197,17 @@ async fn import_reports_uploads_with_tags() {
     let (_world, admin) = cluster().await;
     let user = import(&admin, "ann", &policy("s3:PutObject", "photos/*")).await;
     assert!(user.left_out[0].contains("s3:PutObjectTagging"), "{user:?}");
+}
+
+#[tokio::test]
+async fn stale_form_deletes_no_user() {
+    let (_world, admin) = cluster().await;
+    create_user(&admin, "bob").await;
+    let mut stale = request(DeleteUserRequest {
+        name: "bob".to_owned(),
+    });
+    let seen = Seen(Some(raft_machine::queries::revision_of("an earlier bob")));
+    stale.extensions_mut().insert(seen);
+    assert_eq!(admin.delete_user(stale).await.unwrap_err().code(), Code::Aborted);
+    assert_eq!(get(&admin, "user", "bob").await.name, "bob");
 }

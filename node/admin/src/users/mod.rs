@@ -138,9 +138,12 @@ impl Users for Administrator {
             warnings::add(["this removes the person only from the list; to end their access, remove them at the issuer and run `holdfast admin access roles revoke`".to_owned()]);
             UserRecord::default()
         } else {
-            service
-                .put_user(&name, |row| row.take().ok_or_else(|| no_user(name.as_str())))
-                .await?
+            let seen = Seen::of(&request);
+            let delete = |row: &mut Option<UserRecord>| {
+                let user = row.take().ok_or_else(|| no_user(name.as_str()))?;
+                seen.check(editable_state(&describe(&name, &user))).map(|()| user)
+            };
+            service.put_user(&name, delete).await?
         };
         audit!(INFO, "admin.user_delete", %admin, user = %name, "admin deleted a user");
         Ok(Response::new(describe(&name, &user)))
@@ -170,8 +173,10 @@ impl Users for Administrator {
         request: Request<UpdateAccessKeyRequest>,
     ) -> Result<Response<UserAccessKey>, Status> {
         let admin = authenticated_caller(&request)?;
+        let seen = Seen::of(&request);
         let UpdateAccessKeyRequest { id, disabled } = request.into_inner();
         let key = self.service()?.edit_key(&id, |name, user, index| {
+            seen.check(editable_state(&describe(name, user)))?;
             if user.keys[index].disabled && !disabled {
                 validate::within_login(&admin, user, &user.keys[index])?;
             }

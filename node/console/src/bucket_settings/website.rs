@@ -71,7 +71,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
             (dialog("Publish", &view.url("publish-website", &[("seen", &seen)]), fields))
         }
         @if site.is_configured && view.can(Permission::DeleteBucketWebsite) {
-            (destructive("Unpublish", &view.url("unpublish-website", &[]), UNPUBLISH))
+            (destructive("Unpublish", &view.url("unpublish-website", &[("seen", &seen)]), UNPUBLISH))
         }
     };
     let content = html! {
@@ -89,13 +89,14 @@ pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -
         index: context.params.get("index"),
         error: context.params.get("error"),
         make_public: context.params.has("public"),
-        seen: context.params.seen().0,
     };
-    context.store.publish(bucket, Some(form)).await?;
+    let seen = context.params.seen().0;
+    context.store.publish(bucket, Some(form), seen).await?;
     Ok(Done::message("Website published."))
 }
 
 pub(super) async fn unpublish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    context.store.publish(bucket, None).await?;
+    let seen = context.params.seen().0;
+    context.store.publish(bucket, None, seen).await?;
     Ok(Done::message("Website unpublished."))
 }

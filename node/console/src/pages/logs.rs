@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 use crate::calls;
 use crate::context::ConsoleContext;
-use crate::html::{Page, badge, dialog, empty, heading, name, select, table};
+use crate::html::{Page, badge, dialog, empty, heading, name, select, table, url};
+use crate::params::digest;
 use crate::problem::Problem;
 
 const KINDS: [(&str, &str); 3] = [
@@ -39,7 +40,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let node = &context.console.stores.parts().metadata.handle().identity().name;
     let change = dialog(
         "Change log level",
-        "log-level",
+        &url("log-level", &[("seen", &digest(&level))]),
         select(
             "Until this node's next reload or restart",
             "level",

@@ -98,14 +98,13 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         }
         groups::rights(context, &entity)
     };
-    let (link, may_edit) = (
-        |action, on| url(action, &[("name", &user.name), ("on", on)]),
-        context.may::<calls::UpdateUser>() && !user.file_managed,
-    );
+    let seen = digest(editable_state(&user));
+    let link = |action, on| url(action, &[("name", &user.name), ("on", on), ("seen", &seen)]);
+    let may_edit = context.may::<calls::UpdateUser>() && !user.file_managed;
     let controls = html! {
         @if may_edit {
             (dialog("Create access key", &link("create-key", ""), key_form()))
-            (dialog("Edit user", &url("edit-user", &[("name", &user.name), ("seen", &digest(editable_state(&user)))]), settings(&user)))
+            (dialog("Edit user", &link("edit-user", ""), settings(&user)))
             @if user.disabled { (action("Enable user", &link("enable-user", "1"))) }
             @else { (destructive("Disable user", &link("enable-user", ""), "All its access keys, sessions and share links stop working until you enable it again.")) }
             (destructive("Delete user", &link("delete-user", ""), &format!("The user {} and all its access keys are deleted permanently.", user.name)))
@@ -121,7 +120,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         }
         (rights)
         (card("Access keys", if user.keys.is_empty() { empty("No access keys", "This user cannot connect until it has one.") } else {
-            table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(key, may_edit)) } })
+            table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(key, &seen, may_edit)) } })
         }))
     };
     Ok(Page::new(&user.name, content))
@@ -202,8 +201,8 @@ pub(super) fn key_cells(key: &UserAccessKey) -> Markup {
     }
 }
 
-fn key_row(key: &UserAccessKey, may_edit: bool) -> Markup {
-    let link = |action, on| url(action, &[("name", &key.id), ("on", on)]);
+fn key_row(key: &UserAccessKey, seen: &str, may_edit: bool) -> Markup {
+    let link = |action, on| url(action, &[("name", &key.id), ("on", on), ("seen", seen)]);
     let graces = [
         ("0", "Delete it now"),
         ("1h", "Keep it for 1 hour"),

@@ -15,7 +15,6 @@ pub(crate) struct WebsiteForm<'a> {
     pub(crate) index: &'a str,
     pub(crate) error: &'a str,
     pub(crate) make_public: bool,
-    pub(crate) seen: Option<raft_types::Digest>,
 }
 
 impl Store {
@@ -38,22 +37,23 @@ impl Store {
         &self,
         bucket: &BucketName,
         website: Option<WebsiteForm<'_>>,
+        seen: Option<raft_types::Digest>,
     ) -> Result<(), Error> {
         let mut call = self.observe(Operation::PutBucketPolicy, Method::PUT, bucket, None);
         let view = self.view_for(&mut call).await?;
         let gateway = self.gateway();
+        let mut context = self.caller.context().clone();
+        context.seen = seen;
+        let caller = self.caller.clone().with_context(context);
         call.finish(match website {
             Some(form) => {
                 let error = Some(form.error);
                 let make_public = Some(form.make_public);
-                let mut context = self.caller.context().clone();
-                context.seen = form.seen;
-                let caller = self.caller.clone().with_context(context);
                 Box::pin(gateway.publish(view, &caller, bucket, form.index, error, make_public))
                     .await
                     .map(drop)
             }
-            None => Box::pin(gateway.unpublish(view, &self.caller, bucket)).await,
+            None => Box::pin(gateway.unpublish(view, &caller, bucket)).await,
         })
     }
 

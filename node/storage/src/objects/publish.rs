@@ -71,6 +71,13 @@ pub fn website_revision(website: &str, documents: &BucketDocuments) -> Digest {
     queries::revision_of([website, policy].concat())
 }
 
+fn check_revision(caller: &Caller, website: &str, documents: &BucketDocuments) -> Result<(), Error> {
+    match caller.context().seen {
+        Some(seen) if seen != website_revision(website, documents) => Err(Error::OperationAborted),
+        _ => Ok(()),
+    }
+}
+
 /// Whether a deletion or recovery may have dropped the bucket's website, so that publishing must keep its access.
 ///
 /// Below feature level 8 nothing records that, and the only sign is a policy that allows anonymous reads.
@@ -126,10 +133,7 @@ impl Gateway {
             ))
         });
         let (guarded, (old, declaration, was_site)) = stored.await?;
-        let revision = website_revision(&old, &guarded.documents);
-        if caller.context().seen.is_some_and(|seen| seen != revision) {
-            return Err(Error::OperationAborted);
-        }
+        check_revision(caller, &old, &guarded.documents)?;
         let website = Website::parse(&old).unwrap_or_default();
         let index = match index {
             "" => website.index().unwrap_or("index.html"),
@@ -175,12 +179,19 @@ impl Gateway {
     ) -> Result<(), Error> {
         let permission = Permission::DeleteBucketWebsite;
         let guarded = self.authorized(&view, caller, bucket, permission, "").await?;
+        let stored = view.decide(guarded, |view, guarded| {
+            queries::document(view.tables(), guarded.bucket.id, WEBSITE).map_err(state_fault)
+        });
+        let (guarded, document) = stored.await?;
+        let website = document.map(|old| old.text).unwrap_or_default();
+        check_revision(caller, &website, &guarded.documents)?;
         let old = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
         let policy = edited_policy(old, bucket, Edit::Remove);
         self.replace_policy(view.clone(), having_seen(caller, old), bucket, policy)
             .await?;
         let resource = Resource::bucket(bucket.clone(), permission);
-        Box::pin(self.put_bucket_rules(view, caller.clone(), resource, WEBSITE, String::new())).await
+        let author = having_seen(caller, &website);
+        Box::pin(self.put_bucket_rules(view, author, resource, WEBSITE, String::new())).await
     }
 
     async fn replace_policy(
