@@ -9,7 +9,7 @@ use api_admin::proto::teams_client::TeamsClient;
 use api_admin::proto::tenants_client::TenantsClient;
 use api_admin::proto::users_client::UsersClient;
 use api_admin::proto::{
-    BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, EntityChange,
+    BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, Entity, EntityChange,
     ImportedKey, ListPeopleRequest, ListUsersRequest, NewAccessKey, Person, RegisterAccessKeyRequest,
     ReleasedName, RotateAccessKeyRequest, UpdateAccessKeyRequest, User, UserAccessKey, UserChange,
 };
@@ -18,8 +18,8 @@ use node_cluster::warnings;
 use node_common::human::list_or;
 use node_config::{parse_duration, parse_size};
 use node_identity::expiry::parse_expiry;
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::import_users::ImportUsersArgs;
 use crate::table::{bytes, moment, table, text};
@@ -219,7 +219,15 @@ impl UsersCommand {
             ..UserChange::default()
         };
         let (user, done) = match self {
-            Self::List => return form.write(&list(&mut client).await?, |users| show_users(users)),
+            Self::List => {
+                let users = list(&mut client).await?;
+                let entities = match Entities::new(node, form).all("user").await {
+                    // A node of an earlier release has no grants.
+                    Err(status) if status.code() == Code::Unimplemented => Vec::new(),
+                    result => result?,
+                };
+                return form.write(&users, |users| show_users(users, &entities));
+            }
             Self::People => {
                 let listed = DirectoryClient::new(node.channel())
                     .list_people(ListPeopleRequest::default())
@@ -356,7 +364,17 @@ fn show_people(people: &[Person]) -> String {
     rows.to_string()
 }
 
-fn show_users(users: &[User]) -> String {
+/// The buckets that a user is a member of, then its groups, grants and policies.
+fn show_rights(user: &User, entities: &[Entity]) -> String {
+    let mut rights = user.buckets.clone();
+    let own = entities.iter().find(|entity| entity.name == user.name);
+    for (title, items) in own.map(Entity::summary).unwrap_or_default() {
+        rights.push(format!("{title} ({})", items.escape_debug()));
+    }
+    list_or(&rights, "-")
+}
+
+fn show_users(users: &[User], entities: &[Entity]) -> String {
     let mut table = table(&[
         "USER", "STATUS", "ROLE", "BUCKETS", "CREATES", ">KEYS", ">RATE", ">OWNS", ">QUOTA",
     ]);
@@ -370,7 +388,7 @@ fn show_users(users: &[User]) -> String {
             user.name.clone(),
             status.to_owned(),
             user.role.clone(),
-            list_or(&user.buckets, "-"),
+            show_rights(user, entities),
             if user.create_buckets { "yes" } else { "no" }.to_owned(),
             user.keys.len().to_string(),
             if user.request_rate == 0 {
@@ -424,4 +442,25 @@ fn show_secret(key: &NewAccessKey) -> String {
         "AWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}",
         key.access_key_id, key.secret_access_key
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use api_admin::proto::EntityGrant;
+
+    use super::*;
+
+    #[test]
+    fn list_shows_grants_and_groups() {
+        let user = User {
+            name: "ann".to_owned(),
+            ..User::default()
+        };
+        let mut entity = Entity::default();
+        entity.name = "ann".to_owned();
+        entity.groups.push("staff".to_owned());
+        entity.grants.push(EntityGrant::new("logs/a\n".to_owned(), false));
+        assert_eq!(show_rights(&user, &[]), "-");
+        assert!(show_users(&[user], &[entity]).contains("groups (staff), reads (logs/a\\n)"));
+    }
 }

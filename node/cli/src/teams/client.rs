@@ -48,6 +48,11 @@ impl Entities {
     }
 
     pub(super) async fn list(&mut self, kind: &str) -> Result<(), AdminError> {
+        let all = self.all(kind).await?;
+        self.form.write(&all, |all| all.iter().map(describe).collect())
+    }
+
+    pub(crate) async fn all(&mut self, kind: &str) -> Result<Vec<Entity>, Status> {
         let mut request = ListEntitiesRequest::default();
         request.kind = kind.to_owned();
         let mut all = Vec::new();
@@ -56,7 +61,7 @@ impl Entities {
             all.extend(page.entities);
             request.after = page.next;
             if request.after.is_none() {
-                return self.form.write(&all, |all| all.iter().map(describe).collect());
+                return Ok(all);
             }
         }
     }
