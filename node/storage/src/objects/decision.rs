@@ -348,21 +348,27 @@ impl Decision<'_> {
 
     /// The first statement with an effect, in the policies of one grant id or of all.
     fn find_attached(&self, effect: Effect, step: Step, only: Option<&str>) -> Option<Verdict> {
-        let mut policies = attached::all(self.users, self.caller)
-            .enumerate()
-            .filter(|(_, (grant, _))| only.is_none_or(|only| only == *grant))
-            .peekable();
-        // Most callers have none, and are spared the allocation.
-        policies.peek()?;
-        let resource = resource(self.permission, self.bucket(), self.key);
-        let facts = facts(self.caller, self.permission, self.key, self.object);
-        policies.find_map(|(position, (_, found))| {
-            Some(Verdict {
-                step,
-                statement: Some(found.policy.find(effect, self.permission, &resource, &facts)?),
-                attached: Some(position),
-            })
-        })
+        let mut start = 0;
+        for grant in self.caller.grant_ids() {
+            let policies = self.users.attached(grant);
+            // Most callers have none, and are spared the allocation.
+            if !policies.is_empty() && only.is_none_or(|only| only == grant) {
+                let resource = resource(self.permission, self.bucket(), self.key);
+                let facts = facts(self.caller, self.permission, self.key, self.object);
+                for (index, found) in policies.iter().enumerate() {
+                    let statement = found.policy.find(effect, self.permission, &resource, &facts);
+                    if statement.is_some() {
+                        return Some(Verdict {
+                            step,
+                            statement,
+                            attached: Some(start + index),
+                        });
+                    }
+                }
+            }
+            start += policies.len();
+        }
+        None
     }
 
     pub(super) fn deciding_policy(&self, verdict: Verdict) -> Option<&attached::AttachedPolicy> {
