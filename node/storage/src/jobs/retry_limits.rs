@@ -15,8 +15,8 @@ use crate::replicas::Backends;
 
 pub(super) const LONGEST_DELAY: Duration = Duration::from_secs(3600);
 
-/// The objects that a responding destination may refuse in a row before each backoff. More than one, so that a few bad
-/// keys do not hold up the others.
+/// The objects that a responding destination may refuse in a row before a transfer backs off, or replication checks it.
+/// More than one, so that a few bad keys do not hold up the others.
 pub(super) const REFUSALS_PER_BACKOFF: u32 = 32;
 
 pub(super) const LAST_QUARTER: &str = "automatic retries leave the last quarter of a monthly budget; raise it, or retry with `holdfast admin jobs run`";

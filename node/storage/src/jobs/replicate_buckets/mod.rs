@@ -24,6 +24,7 @@ use worker::{State, TargetSlots, Worker};
 const JOB: JobId = JobId::ReplicateBuckets;
 /// The subject of this job's problem in `admin status`.
 const SUBJECT: &str = "bucket replication";
+const NAMED_BUCKETS: usize = 20;
 const REMEDY: &str = "to retry now, run `holdfast admin jobs run replicate-buckets`";
 
 #[derive(Default)]
@@ -72,6 +73,7 @@ impl Job for ReplicateBuckets {
         let pass = shared.begin_pass(JOB, None);
         pass.set_remaining(self.shown.values().map(|(_, status)| status.site.pending).sum());
         let mut first_problem = None;
+        let mut failing = Vec::new();
         for (bucket, (name, status)) in &self.shown {
             let running = self.running.entry(*bucket).or_insert_with(|| {
                 let state = watch::Sender::new(State::default());
@@ -93,10 +95,16 @@ impl Job for ReplicateBuckets {
                     format_args!("bucket {name}: {reason}; {REMEDY}"),
                     status.site.pending,
                 );
+                failing.push(name.as_str());
                 first_problem.get_or_insert_with(|| {
                     format!("bucket {name} is not fully replicated: {reason}; {REMEDY}")
                 });
             }
+        }
+        if failing.len() > 1 {
+            let count = failing.len();
+            let names = failing[..count.min(NAMED_BUCKETS)].join(", ");
+            first_problem = first_problem.map(|first| format!("{count} buckets fail ({names}); {first}"));
         }
         shared.local_status.set_lasting_problem(SUBJECT, first_problem);
         Ok(())

@@ -1,9 +1,12 @@
 //! The head of a bucket's pending rows, in memory. Each key offers one version at a time, oldest first.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::{Duration, Instant};
 
+use node_backend::plain::Part;
 use raft::View;
-use raft_machine::replication;
+use raft_machine::{Fault, replication};
+use raft_types::records::VersionEntry;
 use raft_types::replication::{PendingRecord, Progress, SiteRecord};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
@@ -23,6 +26,9 @@ pub(super) struct Task {
     /// The failure in its row.
     pub(super) failure: Option<String>,
     pub(super) tries: u32,
+    /// The end of its backoff.
+    due: Option<Instant>,
+    pub(super) is_large: bool,
     /// Whether it is an automatic retry, which leaves the last quarter of a budget.
     pub(super) is_retry: bool,
     /// Whether an earlier try may have stored it.
@@ -66,10 +72,10 @@ impl Queue {
         if has_fresh {
             let rows = read(view, bucket, self.cursor).await?;
             // Starts over if the rows are behind the cursor, where a change to an old version puts them.
-            self.cursor = rows.last().map(|(version, _)| *version);
-            for (version, row) in rows {
+            self.cursor = rows.last().map(|(version, ..)| *version);
+            for (version, row, is_large) in rows {
                 if row.failure.is_none() {
-                    self.add(version, row);
+                    self.add(version, row, is_large);
                 }
             }
         }
@@ -88,7 +94,8 @@ impl Queue {
         let is_single = self.retries.breadth == Breadth::One;
         if is_single && let Some(version) = self.retries.latest.take() {
             if let Some(row) = replication::pending_version(view, bucket, version)?.filter(is_retryable) {
-                self.add(version, row);
+                let is_large = is_large_upload(view, bucket, &row.key, version)?;
+                self.add(version, row, is_large);
             }
             return Ok(());
         }
@@ -97,10 +104,10 @@ impl Queue {
             self.retries.end_pass(raft_time::monotonic());
         }
         let limit = if is_single { 1 } else { RETRY_PAGE };
-        for (version, row) in rows {
+        for (version, row, is_large) in rows {
             self.retries.cursor = Some(version);
             if is_retryable(&row) {
-                self.add(version, row);
+                self.add(version, row, is_large);
             }
             if self.failed == limit {
                 break;
@@ -117,7 +124,8 @@ impl Queue {
         }
     }
 
-    fn add(&mut self, version: VersionId, PendingRecord { key, failure, .. }: PendingRecord) {
+    fn add(&mut self, version: VersionId, row: PendingRecord, is_large: bool) {
+        let PendingRecord { key, failure, .. } = row;
         let tasks = self.keys.entry(key.clone()).or_default();
         if tasks.contains_key(&version) {
             return;
@@ -140,6 +148,8 @@ impl Queue {
                 version,
                 failure,
                 tries: 0,
+                due: None,
+                is_large,
                 is_retry,
                 is_in_doubt,
                 follows: None,
@@ -148,16 +158,23 @@ impl Queue {
     }
 
     /// The task's key offers no other until it is passed to `repeat` or `finish`.
-    pub(super) fn take(&mut self) -> Option<Task> {
-        let key = self.ready.pop_front()?;
-        self.keys.get(&key)?.values().next().cloned()
+    pub(super) fn take(&mut self, allows_large: bool) -> Option<Task> {
+        let now = raft_time::monotonic();
+        let (index, task) = self.ready.iter().enumerate().find_map(|(index, key)| {
+            let task = self.keys.get(key)?.values().next()?;
+            let may_start = task.due.is_none_or(|due| due <= now) && (allows_large || !task.is_large);
+            may_start.then(|| (index, task.clone()))
+        })?;
+        self.ready.remove(index);
+        Some(task)
     }
 
     pub(super) fn has_successor(&self, task: &Task) -> bool {
         self.keys.get(&task.key).is_some_and(|tasks| tasks.len() > 1)
     }
 
-    pub(super) fn repeat(&mut self, mut task: Task) {
+    pub(super) fn repeat(&mut self, mut task: Task, delay: Duration) {
+        task.due = Some(raft_time::monotonic() + delay);
         task.is_in_doubt = true;
         task.is_retry = true;
         self.ready.push_back(task.key.clone());
@@ -198,11 +215,28 @@ fn is_retryable(row: &PendingRecord) -> bool {
     row.failure.as_deref().is_some_and(is_retried)
 }
 
+fn is_large_upload(view: &View, bucket: BucketId, key: &ObjectKey, id: VersionId) -> Result<bool, Fault> {
+    let Some(VersionEntry::Object(object)) = replication::entry(view, bucket, key, id)? else {
+        return Ok(false);
+    };
+    let tracked = replication::tracked(view, bucket, id, object.modified)?;
+    Ok(object.size > Part::LARGEST_BUFFERED && tracked.remote.is_none())
+}
+
+/// A page of rows, each with whether it needs a large upload.
 async fn read(
     view: &View,
     bucket: BucketId,
     after: Option<VersionId>,
-) -> Result<Vec<(VersionId, PendingRecord)>, Error> {
+) -> Result<Vec<(VersionId, PendingRecord, bool)>, Error> {
     let view = view.clone();
-    Ok(raft_time::spawn_blocking(move || replication::pending(&view, bucket, after, PAGE)).await??)
+    let read = move || -> Result<_, Fault> {
+        let mut rows = Vec::new();
+        for (version, row) in replication::pending(&view, bucket, after, PAGE)? {
+            let is_large = is_large_upload(&view, bucket, &row.key, version)?;
+            rows.push((version, row, is_large));
+        }
+        Ok(rows)
+    };
+    Ok(raft_time::spawn_blocking(read).await??)
 }

@@ -69,12 +69,12 @@ pub(super) struct Worker {
     bucket: BucketId,
     name: String,
     tick: Duration,
-    slots: Arc<Slots>,
     targets: Arc<TargetSlots>,
     state: watch::Sender<State>,
     link: Option<Arc<Link>>,
     queue: Queue,
     running: JoinSet<Finished>,
+    running_large: usize,
     unrecorded: Vec<(Task, Done)>,
     /// The last backoff. Until a success resets it, versions are sent one at a time.
     delay: Duration,
@@ -107,12 +107,12 @@ impl Worker {
             bucket,
             name: name.to_owned(),
             tick: TICK.min(shared.times.repair_tick),
-            slots: Arc::new(Slots::new(LANES, LARGE_LANES)),
             targets: Arc::clone(targets),
             state,
             link: None,
             queue: Queue::default(),
             running: JoinSet::new(),
+            running_large: 0,
             unrecorded: Vec::new(),
             delay: Duration::ZERO,
             refusals: 0,
@@ -175,7 +175,7 @@ impl Worker {
         while was_checked
             && self.running.len() < LANES
             && (self.delay.is_zero() || self.running.is_empty() || raft_time::monotonic() >= self.widen_at)
-            && let Some(task) = self.queue.take()
+            && let Some(task) = self.queue.take(self.running_large < LARGE_LANES)
         {
             self.start(&link, task);
         }
@@ -245,6 +245,7 @@ impl Worker {
     fn reset(&mut self) {
         self.link = None;
         self.running = JoinSet::new();
+        self.running_large = 0;
         self.queue = Queue::default();
         self.unrecorded.clear();
         self.reported = None;
@@ -256,7 +257,8 @@ impl Worker {
         let mut targets = self.targets.lock();
         let target = targets.entry(link.destination.target.clone());
         let target = target.or_insert_with(|| Arc::new(Slots::new(4 * LANES, 4 * LARGE_LANES)));
-        let slots = [Arc::clone(&self.slots), Arc::clone(target)];
+        let slots = Arc::clone(target);
+        self.running_large += usize::from(task.is_large);
         let link = Arc::clone(link);
         let backends = Arc::clone(&self.shared.backends);
         self.running.spawn(housekeeping(async move {
@@ -266,6 +268,9 @@ impl Worker {
     }
 
     fn collect(&mut self, finished: Result<Finished, JoinError>) {
+        if let Ok((task, _)) = &finished {
+            self.running_large -= usize::from(task.is_large);
+        }
         match finished {
             Ok((task, Ok(done))) => {
                 if let Progress::Sent(_) = done.progress {
@@ -287,20 +292,19 @@ impl Worker {
     }
 
     fn fail(&mut self, mut task: Task, error: &Error) {
-        task.tries += u32::from(error.scope != Scope::Bucket);
-        if matches!(error.scope, Scope::Unknown | Scope::Gone) && task.failure.is_none() {
-            self.count_refusal(error);
-        }
-        let gives_up = match error.scope {
-            Scope::Bucket => false,
-            Scope::Version => true,
-            Scope::Unknown | Scope::Gone => {
-                task.tries >= TRIES || task.failure.is_some() || self.is_refusing()
-            }
-        };
-        if !gives_up {
-            self.queue.repeat(task);
+        if error.scope == Scope::Bucket {
+            self.queue.repeat(task, Duration::ZERO);
             return self.back_off(error);
+        }
+        task.tries += 1;
+        if error.scope != Scope::Version && task.failure.is_none() {
+            self.count_refusal(&task);
+            if task.tries < TRIES && !self.is_refusing() {
+                // Only this key waits, unless the check finds an outage.
+                self.check_at = raft_time::monotonic();
+                let delay = self.tick * 2 * task.tries;
+                return self.queue.repeat(task, delay);
+            }
         }
         let mut reason = error.to_string();
         reason.truncate(reason.floor_char_boundary(MAX_TEXT));
@@ -320,18 +324,17 @@ impl Worker {
         self.back_off(error);
     }
 
-    fn count_refusal(&mut self, error: &Error) {
-        // Tries that were in flight when a backoff began have the same cause.
-        if raft_time::monotonic() < self.resume_at {
+    fn count_refusal(&mut self, task: &Task) {
+        let now = raft_time::monotonic();
+        // Tries that were in flight at an earlier failure may have the same cause.
+        if now < self.resume_at || (task.tries == 1 && now >= self.check_at) {
             return;
         }
-        if self.refusals == 0 {
-            // An outage is over, and one bad key must not inherit its delay.
-            self.delay = Duration::ZERO;
-        }
+        // An outage is over, and one bad key must not prolong its backoff.
+        self.delay = Duration::ZERO;
         self.refusals += 1;
         if self.refusals.is_multiple_of(REFUSALS_PER_BACKOFF) {
-            self.back_off(error);
+            self.check_at = now;
         }
     }
 
@@ -408,13 +411,10 @@ impl Worker {
     }
 
     fn recover(&mut self) {
-        // An empty queue does not show that the destination accepts versions again.
-        if !self.is_refusing() {
-            self.delay = Duration::ZERO;
-            self.resume_at = self
-                .resume_at
-                .min(raft_time::monotonic() + self.tick * CHECK_TICKS);
-        }
+        self.delay = Duration::ZERO;
+        self.resume_at = self
+            .resume_at
+            .min(raft_time::monotonic() + self.tick * CHECK_TICKS);
         self.state.send_modify(|state| state.problem = None);
     }
 
@@ -438,12 +438,7 @@ impl Done {
     }
 }
 
-async fn send(
-    link: &Link,
-    backends: &Backends,
-    task: &Task,
-    [bucket, target]: &[Arc<Slots>; 2],
-) -> Result<Done, Error> {
+async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> Result<Done, Error> {
     let Some(mut item) = link.read(task.key.clone(), task.version).await? else {
         return Ok(Done::without_sending(Progress::Skipped));
     };
@@ -456,8 +451,7 @@ async fn send(
     }
     item.is_in_doubt = task.is_in_doubt;
     item.follows.clone_from(&task.follows);
-    let _of_bucket = bucket.take(item.size()).await;
-    let _of_target = target.take(item.size()).await;
+    let _slot = target.take(item.size()).await;
     Ok(Done {
         progress: link.send(&item).await?,
         seen: item.tracked.revisions,
@@ -478,18 +472,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusals_back_off_until_the_bucket_is_woken() {
+    async fn an_outage_backs_off_until_the_bucket_is_woken() {
         let world = Box::pin(World::new()).await;
         let mut worker = worker(&world);
         worker.tick = Duration::from_secs(60);
-        let error = Error::new(Scope::Unknown, "denied");
+        let error = Error::new(Scope::Bucket, "unreachable");
         for ticks in [2, 4, 8] {
             worker.resume_at = raft_time::monotonic();
-            for _ in 0..REFUSALS_PER_BACKOFF {
-                assert!(worker.resume_at <= raft_time::monotonic());
-                worker.count_refusal(&error);
-            }
-            worker.recover();
+            worker.back_off(&error);
             assert_eq!(worker.delay, worker.tick * ticks);
         }
         for bucket in [BucketId(2), worker.bucket] {

@@ -3,6 +3,7 @@
 mod clocks;
 mod destination;
 mod guards;
+mod isolation;
 mod named_keys;
 mod retries;
 mod verification;

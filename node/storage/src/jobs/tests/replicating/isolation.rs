@@ -1,0 +1,33 @@
+//! A bad or large version holds up no other.
+
+use node_backend::plain::Part;
+
+use super::Source;
+
+#[tokio::test]
+async fn slow_large_uploads_leave_lanes_to_small_ones() {
+    let source = Source::new().await;
+    let size = Part::LARGEST_BUFFERED + 1;
+    source.there.state.lock().hanging_size = Some(size);
+    for key in 0..32 {
+        source.write(&key.to_string(), &[size as usize]).await;
+    }
+    source.write("small", &[1]).await;
+    let job = source.start();
+    source.until_backlog((32, 0)).await;
+    job.stop().await;
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn refusals_do_not_pause_the_bucket() {
+    let source = Source::new().await;
+    source.there.state.lock().refused_size = Some(1);
+    for key in 0..40 {
+        source.write(&key.to_string(), &[1]).await;
+    }
+    source.write("accepted", &[2]).await;
+    source.step().await;
+    assert_eq!(source.there.sizes("accepted"), [2]);
+    source.world.shutdown().await;
+}
