@@ -23,7 +23,7 @@ pub use location::Location;
 pub use scan::{History, MAX_VERSIONS, ScanPage, ScanQuery, Skipped, Version};
 pub(crate) use scan::{NOT_UTF8, RESERVED, own_data};
 #[doc(hidden)]
-pub use versions::{Attribute, NewVersion, Part, VersionedStore};
+pub use versions::{Attribute, NewVersion, Part, Reread, VersionedStore};
 
 use crate::download::{ByteRange, ReadBody};
 use crate::port::Reply;

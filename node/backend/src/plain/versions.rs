@@ -3,23 +3,28 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use raft_types::BackendName;
 
 use super::{Details, Retention};
 use crate::download::ReadBody;
 use crate::port::Reply;
 
+/// Opens a body again, from an offset to its end; `None` if that fails.
+pub type Reread = Box<dyn Fn(u64) -> BoxFuture<'static, Option<ReadBody>> + Send + Sync>;
+
 /// The writes of a [`PlainStore`](super::PlainStore) that can keep versions. Each call makes one try.
 pub trait VersionedStore: Send + Sync {
     /// The name in its errors.
     fn store_name(&self) -> &Arc<BackendName>;
 
-    /// Adds a version, and returns its id if the store reports one.
+    /// Adds a version, and returns its id if the store reports one. With `reread`, it retries the parts of an upload.
     fn put_version<'a>(
         &'a self,
         key: &'a str,
         version: &'a NewVersion,
         body: ReadBody,
+        reread: Option<Reread>,
     ) -> Reply<'a, Option<String>>;
 
     /// Adds a delete marker, and returns its id. **Deletes the object unless versioning is enabled.**

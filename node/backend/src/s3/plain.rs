@@ -155,7 +155,7 @@ impl PlainStore for S3Backend {
                 details: head.clone().into(),
                 ..NewVersion::default()
             };
-            self.put_version(key, &version, body).await.map(drop)
+            self.put_version(key, &version, body, None).await.map(drop)
         })
     }
 

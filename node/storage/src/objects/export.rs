@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use api_s3::port::{ByteRange, ChecksumType, Error};
+use api_s3::port::{ByteRange, ChecksumType, Encryption, Error};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use futures_util::StreamExt;
-use node_backend::plain::{self, Details, Head, NewVersion, Part, VersionedStore};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt};
+use node_backend::plain::{self, Details, Head, NewVersion, Part, Reread, VersionedStore};
 use node_backend::{BackendKey, Class, ReadBody};
 use raft_machine::queries;
 use raft_types::records::{ObjectRecord, Retention, RetentionMode};
@@ -16,7 +17,7 @@ use super::errors::state_fault;
 use super::external::Source;
 use super::gateway::Gateway;
 use super::rewrite::{RewriteError, StoredBody, USER};
-use super::translate;
+use super::{sealed, translate};
 use crate::metadata::RequestView;
 use crate::pace::Throttle;
 
@@ -114,6 +115,15 @@ pub(crate) async fn parts_of(view: &RequestView, object: &ObjectRecord) -> Resul
     Ok(parts.collect::<Option<Vec<_>>>().unwrap_or_default())
 }
 
+/// Whether clients see the object as encrypted with this cluster's keys.
+pub(crate) fn is_encrypted(view: &RequestView, id: BucketId, object: &ObjectRecord) -> Result<bool, Error> {
+    let Some(bucket) = queries::bucket(view.tables(), id).map_err(state_fault)? else {
+        return Ok(false);
+    };
+    let shown = sealed::of_version(view.tables(), &bucket, object)?;
+    Ok(matches!(shown.encryption, Encryption::ServerManaged))
+}
+
 /// Lets another Holdfast keep the object's checksum. It computes those of parts by itself.
 pub(crate) fn add_checksum(version: &mut NewVersion, object: &ObjectRecord) {
     let stored = translate::object_checksum(&object.checksums, None);
@@ -147,6 +157,10 @@ fn cause(error: node_backend::Error, failure: &ReadFailure<Error>) -> RewriteErr
         .map_or(RewriteError::Store(error), RewriteError::Failed)
 }
 
+/// Reads an object from an offset to its end.
+type BodyOpener = Box<dyn Fn(u64) -> BoxFuture<'static, Result<OpenedBody, Error>> + Send + Sync>;
+type OpenedBody = (ReadBody, ReadFailure<Error>);
+
 impl Gateway {
     /// Returns the version's id at the store. `guard` wraps the body, and can abort the upload by failing it.
     pub(crate) async fn export_version(
@@ -156,29 +170,47 @@ impl Gateway {
         store: &dyn VersionedStore,
         version: &NewVersion,
         throttle: Throttle,
-        guard: impl FnOnce(ReadBody) -> ReadBody,
+        guard: impl Fn(ReadBody) -> ReadBody + Clone + Send + Sync + 'static,
     ) -> Result<Option<String>, RewriteError> {
         let key = source.1.as_str();
-        let (body, failure) = self
-            .export_body(view, source, store.store_name(), throttle)
-            .await?;
-        let written = store.put_version(key, version, guard(body)).await;
+        let open = self.body_opener(view, source, store.store_name(), throttle);
+        let (body, failure) = open(0).await?;
+        let body = guard(body);
+        let reread: Reread = Box::new(move |offset| {
+            let guard = guard.clone();
+            open(offset)
+                .map(move |opened| Some(guard(opened.ok()?.0)))
+                .boxed()
+        });
+        let written = store.put_version(key, version, body, Some(reread)).await;
         written.map_err(|error| cause(error, &failure))
     }
 
-    async fn export_body(
+    fn body_opener(
         &self,
         view: RequestView,
-        source: (BucketId, &ObjectKey, ObjectRecord),
+        (bucket, key, object): (BucketId, &ObjectKey, ObjectRecord),
         store: &Arc<BackendName>,
         throttle: Throttle,
-    ) -> Result<(ReadBody, ReadFailure<Error>), Error> {
-        let length = source.2.size;
-        let handle = self.handle_of(view, &USER.into(), source)?;
-        let whole = Box::pin(handle.open(ByteRange { offset: 0, length })).await?;
-        let (pieces, failure) = copy_source(whole, Some(throttle));
-        let body = ReadBody::from_stream(length, Box::pin(pieces.map(Ok)), store, &BackendKey::anonymous());
-        Ok((body, failure))
+    ) -> BodyOpener {
+        let gateway = self.clone();
+        let key = key.clone();
+        let store = Arc::clone(store);
+        let throttle = Arc::new(throttle);
+        Box::new(move |offset| {
+            let length = object.size - offset;
+            let handle = gateway.handle_of(view.clone(), &USER.into(), (bucket, &key, object.clone()));
+            let store = Arc::clone(&store);
+            let shared = Arc::clone(&throttle);
+            let throttle: Throttle = Box::new(move |bytes| shared(bytes));
+            Box::pin(async move {
+                let rest = Box::pin(handle?.open(ByteRange { offset, length })).await?;
+                let (pieces, failure) = copy_source(rest, Some(throttle));
+                let pieces = Box::pin(pieces.map(Ok));
+                let body = ReadBody::from_stream(length, pieces, &store, &BackendKey::anonymous());
+                Ok((body, failure))
+            })
+        })
     }
 }
 
@@ -211,7 +243,9 @@ impl Source {
         }
         let name = Arc::new(self.spec.store.clone());
         let source = (self.bucket, key, object);
-        let (body, failure) = self.gateway.export_body(view, source, &name, throttle).await?;
+        // The opener is dropped at once, so that the upload does not keep its view.
+        let opening = self.gateway.body_opener(view, source, &name, throttle)(0);
+        let (body, failure) = opening.await?;
         let written = store.put(&target, &head, body).await;
         written.map_err(|error| cause(error, &failure))?;
         Ok(Some(head.size))

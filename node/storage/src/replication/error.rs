@@ -6,6 +6,9 @@ use node_common::chain;
 
 use crate::objects::RewriteError;
 
+/// Begins the text of a failure that the same request would meet again. Pending rows store only the text.
+pub(super) const INVALID: &str = "not accepted";
+
 /// A failure with its cause, for operators. It can quote the destination.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
@@ -49,7 +52,12 @@ impl From<node_backend::Error> for Error {
             (ErrorKind::Throttled { .. } | ErrorKind::Full, _)
             | (_, "InvalidBucketState" | "RequestTimeTooSkewed" | "NoSuchBucket") => Scope::Bucket,
             (ErrorKind::Invalid { .. }, _)
-            | (_, "InvalidRequest" | "InvalidArgument" | "InvalidTag" | "EntityTooLarge") => Scope::Version,
+            | (
+                _,
+                "InvalidRequest" | "InvalidArgument" | "InvalidTag" | "EntityTooLarge" | "NotImplemented",
+            ) => {
+                return Self::new(Scope::Version, format!("{INVALID}: {}", chain(&error)));
+            }
             (ErrorKind::NotFound, _) => Scope::Gone,
             _ => Scope::Unknown,
         };

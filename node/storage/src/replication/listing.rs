@@ -260,7 +260,13 @@ impl Link {
     /// The versions of one key at a plain destination, oldest first.
     pub(super) async fn history(&self, key: &str) -> Result<Vec<Remote>, Error> {
         let query = ScanQuery::new(key, "", 100);
-        let page = retried(|| self.store.scan_versions(&query)).await?;
+        let page = match retried(|| self.store.scan_versions(&query)).await {
+            // MinIO refuses to list a key that it cannot store.
+            Err(error) if error.s3_code().unwrap_or_default().starts_with("XMinioInvalid") => {
+                return Ok(Vec::new());
+            }
+            page => page?,
+        };
         if let Some(skipped) = page.skipped.iter().find(|skipped| skipped.key == key) {
             let text = format!("cannot list key {key:?} at the destination: {}", skipped.reason);
             return Err(Error::new(Scope::Version, text));

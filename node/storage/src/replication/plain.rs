@@ -13,6 +13,7 @@ use raft_types::records::{ObjectRecord, VersionEntry};
 use raft_types::replication::{MAX_AHEAD, MAX_TEXT, Progress};
 use raft_types::{BackendName, BucketId, MillisUtc, ObjectKey, VersionId, reserved};
 
+use super::error::INVALID;
 use super::listing::Remote;
 use super::send::{Item, is_final, new_version};
 use super::{Error, Link, Scope};
@@ -21,6 +22,18 @@ use crate::objects::{export, state_fault};
 pub(super) const SUPERSEDED: &str = "the destination has a newer version, which this one would hide; delete this \
                                      version, after copying it onto its key if it should be current";
 pub(crate) const BEHIND: &str = "it waits for an older version of its key, which has failed";
+pub(super) const RENAMED: &str = "the destination may drop a leading or repeated slash, and replace another object; \
+                                  rename the key, or filter it out";
+
+/// Only AWS is known to keep empty segments. Stores that map keys to paths drop them.
+fn may_rename(destination: &str, key: &str) -> bool {
+    (key.starts_with('/') || key.contains("//")) && !destination.contains("s3.amazonaws.com")
+}
+
+/// Whether later versions of a key are sent although this one has failed.
+fn may_overtake(failure: &str) -> bool {
+    is_final(failure) || failure.starts_with(INVALID)
+}
 
 /// MinIO keeps only the current version of a folder, as the null version.
 pub(super) fn is_folder(key: &ObjectKey, size: u64) -> bool {
@@ -35,6 +48,9 @@ impl Link {
             }
             return Ok(Progress::Sent(id.clone()));
         }
+        if may_rename(&self.goal.destination, item.key.as_str()) {
+            return Err(Error::new(Scope::Version, RENAMED));
+        }
         if let Some(id) = self.check_top(item).await? {
             return Ok(Progress::Outdated(id));
         }
@@ -47,8 +63,7 @@ impl Link {
                 .filter(|id| id.len() <= MAX_TEXT)
                 .map_or(Progress::Skipped, Progress::Sent));
         };
-        let now = self.gateway.parts.metadata.agreed_now();
-        let mut version = new_version(item, object, rule, now).await?;
+        let mut version = new_version(self, item, object, rule).await?;
         if version.parts.is_empty() || reserved::get(&object.metadata, reserved::KMS_KEY).is_some() {
             export::note_etag(&mut version.details.head);
         }
@@ -225,7 +240,7 @@ fn predecessor(
             }
             if is_older
                 && let Some(row) = replication::pending_version(tables, bucket, other.version())?
-                && !row.failure.as_deref().is_some_and(is_final)
+                && !row.failure.as_deref().is_some_and(may_overtake)
             {
                 return Ok(Err(BEHIND));
             }

@@ -1,18 +1,20 @@
 //! Sends one pending version.
 
+use std::sync::Arc;
+
 use api_s3::documents::replication::ReplicationRule;
 use node_backend::plain::{NewVersion, Part};
 use raft_machine::{Fault, ReadTables, named_keys, queries, replication};
-use raft_types::named_key::NamedKeyState;
+use raft_types::named_key::{DEFAULT_KEY, NamedKeyState};
 use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
     MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
     TrackedRecord,
 };
-use raft_types::{BucketId, MillisUtc, ObjectKey, Record, VersionId, reserved};
+use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::plain::{SUPERSEDED, is_folder};
+use super::plain::{RENAMED, SUPERSEDED, is_folder};
 use super::{Error, Link, Scope};
 use crate::keys::named;
 use crate::metadata::RequestView;
@@ -25,7 +27,7 @@ const UNVERSIONED_KEY: &str =
 
 /// Whether a retry cannot change this failure. It does not hold up later versions of its key.
 pub(super) fn is_final(failure: &str) -> bool {
-    [export::CUSTOMER_KEY, DESTROYED_KEY, SUPERSEDED].contains(&failure)
+    [export::CUSTOMER_KEY, DESTROYED_KEY, RENAMED, SUPERSEDED].contains(&failure)
 }
 
 /// A version without an id is not retried, but still holds up the later ones of its key, which could destroy it.
@@ -149,8 +151,7 @@ impl Link {
                 .await
                 .map(Progress::Sent);
         };
-        let now = self.gateway.parts.metadata.agreed_now();
-        let mut version = new_version(item, object, rule, now).await?;
+        let mut version = new_version(self, item, object, rule).await?;
         export::add_checksum(&mut version, object);
         version
             .request_headers
@@ -191,7 +192,9 @@ impl Link {
         check_key(item.view.tables(), self.bucket, object)?;
         let upload = |throttle| {
             let source = (self.bucket, &item.key, object.clone());
-            let guard = move |body| self.require_versioning(body, store.store_name());
+            let link = self.clone();
+            let name = Arc::clone(store.store_name());
+            let guard = move |body| link.require_versioning(body, &name);
             self.gateway
                 .export_version(item.view.clone(), source, store, version, throttle, guard)
         };
@@ -270,17 +273,26 @@ fn attributes(item: &Item, remote: Option<&str>) -> PeerRequest {
 }
 
 pub(super) async fn new_version(
+    link: &Link,
     item: &Item,
     object: &ObjectRecord,
     rule: &ReplicationRule,
-    now: MillisUtc,
 ) -> Result<NewVersion, Error> {
     let kms_key = reserved::get(&object.metadata, reserved::KMS_KEY);
     let kms_context = reserved::get(&object.metadata, reserved::KMS_CONTEXT);
-    let replica_key = kms_key.map(|name| rule.replica_key().unwrap_or(name));
+    let is_peer = link.peer.is_some();
+    // Another store has its own name for its default key.
+    let own_key = kms_key.filter(|name| is_peer || *name != DEFAULT_KEY);
+    let replica_key = kms_key.and(rule.replica_key()).or(own_key);
+    let encryption = match kms_key {
+        Some(_) => Some("aws:kms"),
+        None if is_peer && export::is_encrypted(&item.view, link.bucket, object)? => Some("AES256"),
+        None => None,
+    };
+    let own_class = object.storage_class.as_deref().filter(|_| is_peer);
     let headers = [
-        ("x-amz-storage-class", rule.storage_class()),
-        ("x-amz-server-side-encryption", kms_key.and(Some("aws:kms"))),
+        ("x-amz-storage-class", rule.storage_class().or(own_class)),
+        ("x-amz-server-side-encryption", encryption),
         ("x-amz-server-side-encryption-aws-kms-key-id", replica_key),
         ("x-amz-server-side-encryption-context", kms_context),
     ];
@@ -289,6 +301,7 @@ pub(super) async fn new_version(
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?.to_owned())));
     let mut details = export::details_of(object)?;
+    let now = link.gateway.parts.metadata.agreed_now();
     // Stores refuse a date in the past.
     details.retention = details.retention.filter(|held| export::is_in_force(held, now));
     // Clients get this type for an object without one. The SDK would send another.

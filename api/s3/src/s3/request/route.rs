@@ -148,6 +148,7 @@ const FEATURES: &[&str] = &[
     "metadataTable",
     "metrics",
     "renameObject",
+    "replication-metrics",
     "select",
     "select-type",
     "session",

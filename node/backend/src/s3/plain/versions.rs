@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::download::ReadBody;
 use crate::error::{Error, ErrorKind, Operation, Result};
-use crate::plain::{Attribute, NewVersion, Retention, VersionedStore};
+use crate::plain::{Attribute, NewVersion, Reread, Retention, VersionedStore};
 use crate::port::Reply;
 use crate::s3::S3Backend;
 use crate::s3::connector::MAX_DOCUMENT;
@@ -53,8 +53,9 @@ impl VersionedStore for S3Backend {
         key: &'a str,
         version: &'a NewVersion,
         body: ReadBody,
+        reread: Option<Reread>,
     ) -> Reply<'a, Option<String>> {
-        Box::pin(self.write_object(key, version, body))
+        Box::pin(self.write_object(key, version, body, reread))
     }
 
     fn put_marker<'a>(&'a self, key: &'a str) -> Reply<'a, Option<String>> {

@@ -13,14 +13,16 @@ use bytes::{Bytes, BytesMut};
 use md5::{Digest, Md5};
 use percent_encoding::utf8_percent_encode;
 use raft_types::limits::PARTS;
+use raft_types::replication::REPLICA_HEADER;
 use raft_types::{reserved, rfc2047};
 use tokio::time::{sleep, timeout};
 
 use super::request::ESCAPED_IN_QUERY;
+use crate::backoff;
 use crate::body::{Body, BodyWriter};
 use crate::download::ReadBody;
-use crate::error::{Operation, Result};
-use crate::plain::{Head, NewVersion, Part, Retention};
+use crate::error::{Class, Operation, Result};
+use crate::plain::{Head, NewVersion, Part, Reread, Retention};
 use crate::s3::S3Backend;
 use crate::s3::upload::{Hasher, Upload};
 
@@ -116,13 +118,15 @@ impl S3Backend {
         key: &str,
         version: &NewVersion,
         body: ReadBody,
+        reread: Option<Reread>,
     ) -> Result<Option<String>> {
         let bucket = &self.options.bucket;
-        let key = self.safe(Operation::Put, key)?;
-        let mut unsent = Unsent {
-            body,
-            piece: Bytes::new(),
-        };
+        // A peer takes every key literally, and a proxy that resolves dot segments breaks the signature.
+        let headers = &version.request_headers;
+        if !headers.iter().any(|(name, _)| *name == REPLICA_HEADER) {
+            self.safe(Operation::Put, key)?;
+        }
+        let mut unsent = Unsent::new(body);
         if let Some(part) = single_put(version) {
             let send = |body: ByteStream, md5: String| {
                 let request = self.client.put_object().bucket(bucket).key(key);
@@ -142,7 +146,7 @@ impl S3Backend {
             .await?
             .upload_id
             .unwrap_or_default();
-        let sent = Box::pin(self.put_parts(key, &upload, version, unsent)).await;
+        let sent = Box::pin(self.put_parts(key, &upload, version, unsent, reread)).await;
         if sent.is_err() {
             let abort = self
                 .client
@@ -164,10 +168,12 @@ impl S3Backend {
         upload: &str,
         version: &NewVersion,
         mut unsent: Unsent,
+        reread: Option<Reread>,
     ) -> Result<Option<String>> {
         let bucket = &self.options.bucket;
         let headers = || set_headers(version.request_headers.clone());
         let mut sent = Vec::new();
+        let mut offset = 0;
         for (number, part) in (1..).zip(parts_of(version)) {
             let send = |body: ByteStream, md5: String| {
                 let request = self.client.upload_part().bucket(bucket).key(key);
@@ -175,7 +181,21 @@ impl S3Backend {
                 let request = request.content_length(part.size.cast_signed()).content_md5(md5);
                 request.customize().mutate_request(headers()).send()
             };
-            let stored = Box::pin(self.send_part(&mut unsent, part, send)).await?;
+            let mut failures = 0;
+            let stored = loop {
+                let error = match Box::pin(self.send_part(&mut unsent, part, send)).await {
+                    Err(error) if error.class() == Class::Retry && failures < backoff::RETRIES => error,
+                    result => break result?,
+                };
+                let Some(reread) = &reread else { return Err(error) };
+                // The new read may need the memory of the old one.
+                drop(unsent);
+                let delay = error.retry_after().unwrap_or_else(|| backoff::delay(failures));
+                sleep(delay).await;
+                unsent = Unsent::new(reread(offset).await.ok_or(error)?);
+                failures += 1;
+            };
+            offset += part.size;
             sent.push(
                 CompletedPart::builder()
                     .part_number(number)
@@ -265,6 +285,11 @@ struct Unsent {
 }
 
 impl Unsent {
+    fn new(body: ReadBody) -> Self {
+        let piece = Bytes::new();
+        Self { body, piece }
+    }
+
     /// One to `limit` bytes.
     async fn next_piece(&mut self, limit: u64) -> Result<Option<Bytes>> {
         if self.piece.is_empty() {

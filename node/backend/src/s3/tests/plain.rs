@@ -335,7 +335,7 @@ async fn version_keeps_its_parts_tags_and_lock() {
     rig.header("x-amz-version-id", Some("v1"));
     let store = rig.plain().versioned().unwrap();
     let id = store
-        .put_version("k", &version, ReadBody::from_bytes(content))
+        .put_version("k", &version, ReadBody::from_bytes(content), None)
         .await;
     assert_eq!(id.unwrap().as_deref(), Some("v1"));
     let seen = rig.seen();
@@ -365,4 +365,52 @@ async fn attributes_name_their_version_and_markers_none() {
     rig.create_markers();
     assert_eq!(store.put_marker("k").await.unwrap().as_deref(), Some("marker"));
     assert_eq!(rig.deleted_versions(), [""]);
+}
+
+#[tokio::test]
+async fn only_the_failed_part_is_sent_again() {
+    let rig = Rig::new().await;
+    let content = Bytes::from(vec![7; (5 << 20) + 3]);
+    let version = plain::NewVersion {
+        parts: [5 << 20, 3].map(|size| plain::Part { size, md5: None }).into(),
+        ..Default::default()
+    };
+    let has_failed = std::cell::Cell::new(false);
+    rig.when(
+        move |request| query_of(request).contains("partNumber=2") && !has_failed.replace(true),
+        Treatment::error(500, "InternalError"),
+    );
+    let body = ReadBody::from_bytes(content.clone());
+    let reread: plain::Reread = Box::new(move |offset| {
+        assert_eq!(offset, 5 << 20);
+        let rest = ReadBody::from_bytes(content.slice(5 << 20..));
+        Box::pin(std::future::ready(Some(rest)))
+    });
+    let store = rig.plain().versioned().unwrap();
+    store
+        .put_version("k", &version, body, Some(reread))
+        .await
+        .unwrap();
+    let seen = rig.seen();
+    let parts = seen
+        .iter()
+        .filter(|request| query_of(request).contains("partNumber"));
+    assert_eq!(parts.count(), 3);
+}
+
+#[tokio::test]
+async fn only_a_peer_gets_dot_segments() {
+    let rig = Rig::new().await;
+    rig.when(|_| true, Treatment::Answer(200, String::new()));
+    let store = rig.plain().versioned().unwrap();
+    let mut version = plain::NewVersion::default();
+    for is_peer in [false, true] {
+        let body = ReadBody::from_bytes(Bytes::new());
+        let sent = store.put_version("a/./b", &version, body, None).await;
+        assert_eq!(sent.is_ok(), is_peer);
+        version
+            .request_headers
+            .push((raft_types::replication::REPLICA_HEADER, "00".to_owned()));
+    }
+    assert!(rig.seen().pop().unwrap().uri.path().ends_with("/a/./b"));
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node_backend::plain::{
-    Attribute, BucketDocument, Details, Head, History, ListQuery, NewVersion, Page, PlainStore, ScanPage,
-    ScanQuery, Version, VersionedStore,
+    Attribute, BucketDocument, Details, Head, History, ListQuery, NewVersion, Page, PlainStore, Reread,
+    ScanPage, ScanQuery, Version, VersionedStore,
 };
 use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use parking_lot::Mutex;
@@ -58,6 +58,7 @@ pub(super) struct State {
     pub(super) lists_backwards: bool,
     pub(super) loses_responses: bool,
     pub(super) refused_size: Option<u64>,
+    pub(super) invalid_size: Option<u64>,
     pub(super) hanging_size: Option<u64>,
 }
 
@@ -90,6 +91,9 @@ impl Destination {
         let head = &version.details.head;
         if state.refused_size == Some(head.size) {
             return Err(self.error(ErrorKind::Denied));
+        }
+        if state.invalid_size == Some(head.size) {
+            return Err(self.error(ErrorKind::invalid("it has tags")));
         }
         let is_unversioned = state.is_minio && key.ends_with('/');
         if is_unversioned {
@@ -198,6 +202,7 @@ impl VersionedStore for Destination {
         key: &'a str,
         version: &'a NewVersion,
         body: ReadBody,
+        _: Option<Reread>,
     ) -> Reply<'a, Option<String>> {
         if self.state.lock().suspends_during_upload {
             self.state.lock().is_suspended = true;

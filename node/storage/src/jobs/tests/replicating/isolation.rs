@@ -31,3 +31,20 @@ async fn refusals_do_not_pause_the_bucket() {
     assert_eq!(source.there.sizes("accepted"), [2]);
     source.world.shutdown().await;
 }
+
+#[tokio::test]
+async fn invalid_versions_and_renamed_keys_stay_listed() {
+    let source = Source::new().await;
+    source.there.state.lock().invalid_size = Some(1);
+    source.write("a", &[1, 2]).await;
+    source.write("/a", &[3, 0]).await;
+    source.write("a//b", &[3]).await;
+    for _ in 0..2 {
+        source.step().await;
+        assert_eq!(source.backlog(), (4, 4));
+        assert_eq!(source.there.sizes("a"), [2]);
+        assert_eq!(source.there.state.lock().keys.len(), 1);
+        source.there.state.lock().invalid_size = None;
+    }
+    source.world.shutdown().await;
+}
