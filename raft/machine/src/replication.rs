@@ -132,6 +132,22 @@ pub fn entry(
     }
 }
 
+/// The newest of a key's entries whose ids are below `version`.
+pub fn entry_before(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    version: VersionId,
+) -> Result<Option<VersionEntry>, Fault> {
+    if let Some(current) = queries::current(tables, bucket, key)?.filter(|found| found.version < version) {
+        return Ok(Some(VersionEntry::Object(Box::new(current))));
+    }
+    let range = VersionKey::of_object(bucket, key);
+    let key = key.clone();
+    let mut older = rows::page(tables, &range, Some(&VersionKey { bucket, key, version }), 1)?;
+    Ok(older.pop().map(|(_, entry)| entry))
+}
+
 /// The entry of a key that has this origin, whether it was received or written here.
 pub fn entry_by_origin(
     tables: &impl ReadTables,

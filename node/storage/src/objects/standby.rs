@@ -9,7 +9,7 @@ use api_s3::s3::ErrorCode;
 use raft_machine::queries::{self, Lookup};
 use raft_machine::{Fault, ReadTables, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::pair::SITE_USER;
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
@@ -222,6 +222,13 @@ impl Gateway {
                     replica,
                     content,
                 })))
+            }
+            PeerRequest::Remove(removal) => {
+                require(Permission::DeleteObjectVersion, removal.key.as_str())?;
+                if !queries::has_feature(tables, Feature::ReplicatedDeletes).map_err(state_fault)? {
+                    return Err(invalid("Finalize the standby's upgrade to replicate removals."));
+                }
+                Accepted::Report(command(ReplicationChange::Remove(removal)), PeerResponse::Done)
             }
             PeerRequest::Attributes(mut new) => {
                 new.tags = documents::checked_object_tags(new.tags).map_err(Error::Refused)?;

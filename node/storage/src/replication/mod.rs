@@ -9,6 +9,7 @@ mod link;
 mod listing;
 mod matching;
 mod plain;
+mod remove;
 mod send;
 mod status;
 mod verify;

@@ -112,7 +112,7 @@ pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<
     for changes in list.chunk_by(|a, b| a.bucket == b.bucket) {
         let bucket = changes[0].bucket;
         super::feed::append(context, bucket, changes, cause)?;
-        super::replication::queue::record(context, bucket, changes)?;
+        super::replication::queue::record(context, bucket, changes, cause)?;
     }
     Ok(())
 }

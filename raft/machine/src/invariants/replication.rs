@@ -9,9 +9,9 @@ use raft_types::replication::{PendingKey, ReceivedKey, ReceivedRecord, SiteKey, 
 use super::world::{World, map};
 use crate::fault::Fault;
 use crate::port::ReadTables;
-use crate::queries;
+use crate::{queries, replication};
 
-/// Every row belongs to a live version or bucket, and the index and the counters match the rows.
+/// Every row belongs to a live version, a queued removal or a bucket, and the index and the counters match the rows.
 pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Vec<String>, Fault> {
     let sites = map::<SiteKey>(tables)?;
     let tracked = map::<TrackedKey>(tables)?;
@@ -31,7 +31,12 @@ pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Ve
     let mut found = Vec::new();
     let mut received = Vec::new();
     for (&TrackedKey { bucket, version }, row) in &tracked {
-        if !live.contains_key(&(bucket, version)) {
+        let own = replication::written_here(tables, version, row.origin.time)?;
+        let is_removal = row.origin != own.origin
+            && row.received.is_none()
+            && pending.contains_key(&PendingKey { bucket, version })
+            && sites.contains_key(&SiteKey { bucket });
+        if !live.contains_key(&(bucket, version)) && !is_removal {
             found.push(format!("bucket {bucket} tracks the missing version {version}"));
         }
         if row.received.is_some() {
@@ -49,7 +54,7 @@ pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Ve
         found.push("the index of origins does not match the received versions".to_owned());
     }
     for (&PendingKey { bucket, version }, row) in &pending {
-        if live.get(&(bucket, version)) != Some(&&row.key)
+        if live.get(&(bucket, version)).is_some_and(|key| **key != row.key)
             || !tracked.contains_key(&TrackedKey { bucket, version })
         {
             found.push(format!(

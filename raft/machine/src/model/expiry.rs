@@ -29,6 +29,7 @@ impl Model {
             }
             results.push((&target.key, result));
         }
+        self.track_local_versions(self.has(Feature::ReplicatedDeletes))?;
         self.finish_deletes(EventKind::Expire, bucket, results)
     }
 

@@ -365,7 +365,7 @@ impl Model {
         let before = self.clone();
         let result = body(self).and_then(|outcome| {
             self.admit_new_locks(&before)?;
-            self.track_local_versions()?;
+            self.track_local_versions(false)?;
             Ok(outcome)
         });
         let no = match result {

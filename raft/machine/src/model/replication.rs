@@ -10,7 +10,7 @@ use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, RetentionMode, VersionEntry, VersionName, Versioning,
 };
 use raft_types::replication::{
-    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
+    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Removal, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
     ReplicationChange, Revisions, TrackedRecord,
 };
 use raft_types::{BucketId, Committed, ETag, Gone, MillisUtc, ObjectKey, VersionId, limits};
@@ -93,18 +93,21 @@ impl Model {
                 self.site_mut(bucket).is_standby = matches!(change, ReplicationChange::Demote(_));
                 Ok(Outcome::Done)
             }
-            ReplicationChange::Write(_) | ReplicationChange::Attributes(_) if !self.is_standby(bucket) => {
+            ReplicationChange::Write(_) | ReplicationChange::Attributes(_) | ReplicationChange::Remove(_)
+                if !self.is_standby(bucket) =>
+            {
                 Err(Rejection::NotStandby.into())
             }
             ReplicationChange::Write(write) => self.receive_version(bucket, write),
             ReplicationChange::Attributes(new) => self.receive_attributes(bucket, new),
+            ReplicationChange::Remove(removal) => self.receive_removal(bucket, removal),
             _ => malformed("the change is not modelled"),
         }
     }
 
     /// Runs after every command. A version without an origin was written here: a standby rejects it, and a primary
-    /// orders it after everything that it has received.
-    pub(super) fn track_local_versions(&mut self) -> Result<(), No> {
+    /// orders it after everything that it has received, or with `is_expiry` only after the entry beneath it.
+    pub(super) fn track_local_versions(&mut self, is_expiry: bool) -> Result<(), No> {
         let Some(identity) = &self.identity else {
             return Ok(());
         };
@@ -114,8 +117,17 @@ impl Model {
             let time = later.fold(self.now, Ord::max);
             let mut known = std::mem::take(&mut site.tracked);
             let keys = self.versions.iter().filter(|((of, _), _)| of == bucket);
-            for entry in keys.flat_map(|(_, entries)| entries) {
+            let mut previous: Option<Origin> = None;
+            for (index, entry) in keys.flat_map(|(_, entries)| entries.iter().enumerate()) {
                 let version = entry.version();
+                let time = match previous.filter(|_| index > 0) {
+                    _ if !is_expiry => time,
+                    Some(older) => {
+                        let loses_tie = (identity.cluster, version) < (older.cluster, older.version);
+                        older.time.plus_millis(u64::from(loses_tie))
+                    }
+                    None => MillisUtc(0),
+                };
                 let tracked = match known.remove(&version) {
                     Some(tracked) => tracked,
                     None if site.is_standby => return Err(Rejection::Standby.into()),
@@ -130,6 +142,7 @@ impl Model {
                         remote: None,
                     },
                 };
+                previous = Some(tracked.origin);
                 site.tracked.insert(version, tracked);
             }
         }
@@ -262,6 +275,35 @@ impl Model {
             self.record_events(EventKind::Delete, bucket, vec![delete_event(key, &gone)])?;
         }
         Ok(outcome)
+    }
+
+    /// A marker goes unless that could uncover a version which the other side does not show.
+    fn receive_removal(&mut self, bucket: BucketId, removal: &Removal) -> Result<Outcome, No> {
+        self.require(Feature::ReplicatedDeletes)?;
+        let key = &removal.key;
+        let removed = self.entry_with_origin(bucket, key, removal.origin);
+        let newest = removal
+            .newest
+            .and_then(|origin| self.entry_with_origin(bucket, key, origin));
+        let Some((removed, newest)) = removed.zip(newest) else {
+            return Ok(Outcome::Done);
+        };
+        let has_newer = self
+            .entries(bucket, key)
+            .iter()
+            .filter_map(as_object)
+            .any(|object| object.version > newest.version());
+        if as_object(removed).is_none() && removed != newest && !has_newer {
+            let name = name_of(removed);
+            self.remove_entry(bucket, key, name);
+            let gone = Gone {
+                removed: Some(name),
+                removed_marker: true,
+                marker: None,
+            };
+            self.record_events(EventKind::Delete, bucket, vec![delete_event(key, &gone)])?;
+        }
+        Ok(Outcome::Done)
     }
 
     fn discard_duplicate(&mut self, content: &ReplicatedContent) -> Result<(), No> {

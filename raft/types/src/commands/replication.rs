@@ -56,6 +56,8 @@ choice! {
         9 => Report(Report),
         /// Names the replication user without changing the role.
         10 => SetUser(PrincipalName),
+        /// Repeats a removal in a standby, if that is safe. Needs feature level 8.
+        30 => Remove(Removal),
     }
 }
 
@@ -154,5 +156,17 @@ record! {
         6 => retention: Option<Retention>,
         /// The legal hold.
         7 => legal_hold: bool,
+    }
+}
+
+record! {
+    /// An entry that the other cluster has removed.
+    pub struct Removal {
+        /// The key.
+        1 => key: ObjectKey,
+        /// The entry's origin.
+        2 => origin: Origin,
+        /// The newest of the key's entries there that predate the removal.
+        3 => newest: Option<Origin>,
     }
 }

@@ -112,6 +112,8 @@ features! {
     ExpiryClock since 8: "a wrong clock deletes no feed events, usage or logouts",
     /// Backends without a budget get interim backup files, which earlier releases neither read nor delete.
     InterimBackups since 8: "a request budget does not delay backups to other backends",
+    /// A lifecycle marker ranks directly above the version that it expires, and a primary queues removed markers.
+    ReplicatedDeletes since 8: "an undone delete is replicated, and expiry hides no write of the other site",
     /// `PutDocument` is refused until a rebuild is accepted, like the changes of other documents.
     RulesAwaitRebuild since 8: "replication rules cannot change until a rebuild is accepted",
     /// The settings may have the keys and values of the summary.

@@ -154,6 +154,8 @@ record! {
 
 row! {
     /// A version that has yet to be sent, or whose attributes have. Each key's versions sort oldest first.
+    ///
+    /// A removal is queued under an id of its own, which no entry has. Its [`TrackedKey`] holds the removed origin.
     PendingKey in Pending {
         /// The bucket.
         bucket: BucketId,

@@ -9,8 +9,8 @@ mod peer;
 mod tests;
 
 pub use crate::commands::replication::{
-    ChangeReplication, Mark, Marks, Progress, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
-    ReplicationChange,
+    ChangeReplication, Mark, Marks, Progress, Removal, Replica, ReplicaAttributes, ReplicaWrite,
+    ReplicatedContent, ReplicationChange,
 };
 pub use crate::keys::replication::{
     Compared, DocumentDigest, Origin, PendingKey, PendingRecord, ReceivedKey, ReceivedRecord, Report,

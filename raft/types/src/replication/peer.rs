@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Origin, Replica, ReplicaAttributes, Report, Role};
+use super::{Origin, Removal, Replica, ReplicaAttributes, Report, Role};
 use crate::codec::{choice, record};
 use crate::digest::Digest;
 use crate::ids::VersionId;
@@ -25,6 +25,8 @@ choice! {
         5 => Report(Report),
         /// A sealed `SiteRequest`, which concerns no bucket. Returns [`PeerResponse::Sealed`].
         30 => Sealed(Bytes),
+        /// Returns [`PeerResponse::Done`], also if the entry stays.
+        30 => Remove(Removal),
     }
 }
 
@@ -41,6 +43,8 @@ choice! {
         4 => Gaps(Gaps),
         /// A sealed `SiteResponse`.
         30 => Sealed(Bytes),
+        /// The request was applied.
+        30 => Done,
     }
 }
 

@@ -109,7 +109,7 @@ impl Write {
     }
 }
 
-fn version_id(response: &Response) -> String {
+pub(super) fn version_id(response: &Response) -> String {
     response.header("x-amz-version-id").unwrap_or(NULL).to_owned()
 }
 

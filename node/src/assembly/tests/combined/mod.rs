@@ -171,6 +171,7 @@ const STANDBY_ACTIONS: &[Action] = actions! {
     6 standby::mend_link,
     6 standby::fail_over_and_back,
     6 standby::check_standby,
+    3 standby::undo_delete,
 };
 
 /// Further actions for seeds with the bit [`clocks::CLOCKS`].

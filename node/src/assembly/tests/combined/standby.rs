@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::accidents::heal;
 use super::audit::check_invariants;
 use super::classes::CLASS_HEADER;
-use super::clients::{CUSTOMER_KEY, set_versioning};
+use super::clients::{CUSTOMER_KEY, set_versioning, version_id};
 use super::cluster::THREE_NODES;
 use super::coverage::Event;
 use super::history::History;
@@ -272,6 +272,29 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
     Some(())
 }
 
+/// Deletes a new object and removes the marker again. The standby follows each step.
+pub(super) fn undo_delete(world: &mut World) -> Option<()> {
+    let bucket = world.any_bucket().filter(|name| world.is_replicated(name))?;
+    let key = world.new_name("undone");
+    let path = format!("/{bucket}/{key}");
+    heal(world);
+    mend_link(world);
+    world.write_key(&bucket, &key)?;
+    let status_there = |world: &mut World| {
+        send_backlog(world, &bucket);
+        world.at_standby(|world| world.get(&path).status)
+    };
+    if status_there(world) != 200 {
+        return Some(());
+    }
+    let deleted = world.change(&format!("DELETE {path}"), &[], b"")?;
+    assert_eq!(status_there(world), 404, "{path}");
+    let line = format!("DELETE {path}?versionId={}", version_id(&deleted));
+    world.send(&line, &[], b"").ok();
+    assert_eq!(status_there(world), 200, "{path}");
+    Some(())
+}
+
 /// The standby returns its own write, and after a recovery whatever is missing here.
 fn accept_returned(world: &mut World, bucket: &str) {
     let mut seen = world.observe();
@@ -367,7 +390,8 @@ pub(super) fn check_standby(world: &mut World) -> Option<()> {
 #[test]
 fn with_standby_lifecycle_waits_for_a_cut_link() {
     // Equal seeds choose the same key.
-    let steps = "cut_link put_with_kms:1 put_with_kms:1 expire restart check_standby expire tag delete";
+    let steps =
+        "cut_link put_with_kms:1 put_with_kms:1 expire restart check_standby expire tag delete undo_delete";
     History::parse(STANDBY + NAMED, steps).check_reaching(&[
         Event::KeptForStandby,
         Event::Replicated,

@@ -440,7 +440,8 @@ impl Done {
 
 async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> Result<Done, Error> {
     let Some(mut item) = link.read(task.key.clone(), task.version).await? else {
-        return Ok(Done::without_sending(Progress::Skipped));
+        let progress = Box::pin(link.send_removal(&task.key, task.version)).await?;
+        return Ok(Done::without_sending(progress));
     };
     if task.is_retry
         && item.size() > 0

@@ -2,6 +2,7 @@
 
 pub(super) mod queue;
 pub(super) mod receive;
+mod remove;
 
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::Versioning;
@@ -66,6 +67,7 @@ pub(super) fn change<T: ReadTables>(
         _ if !site.is_standby() => return Err(Rejection::NotStandby.into()),
         ReplicationChange::Write(write) => outcome = receive::write(context, bucket, &mut site, write)?,
         ReplicationChange::Attributes(new) => outcome = receive::attributes(context, bucket, new)?,
+        ReplicationChange::Remove(removal) => remove::remove(context, bucket, &mut site, &removal)?,
         ReplicationChange::Report(mut report) => {
             if report.encoded_len() > MAX_REQUEST {
                 return Err(Rejection::RecordTooLarge.into());
@@ -141,6 +143,7 @@ pub(super) fn delete_bucket<T: ReadTables>(
         if site.is_standby() {
             return Err(Rejection::Standby.into());
         }
+        queue::drop_removals(context, bucket, site)?;
         context.delete(&SiteKey { bucket });
         context.delete(&ReportKey { bucket });
     }

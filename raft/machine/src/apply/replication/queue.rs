@@ -1,25 +1,26 @@
 //! Gives local versions their origins, and queues them until the sender reports that they have arrived.
 
 use raft_types::current::{Feature, Rejection};
-use raft_types::keys::VersionKey;
+use raft_types::records::EventKind;
 use raft_types::replication::{
-    MAX_MARKS, Mark, PendingKey, PendingRecord, Progress, ReceivedKey, SiteKey, SiteRecord, TrackedKey,
+    MAX_MARKS, Mark, PendingKey, PendingRecord, Progress, ReceivedKey, Role, SiteKey, SiteRecord, TrackedKey,
     TrackedRecord,
 };
-use raft_types::{BucketId, ObjectKey, VersionId};
+use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId, limits};
 
 use super::check_text;
 use crate::apply::changes::{Change, ChangeKind};
 use crate::apply::context::Context;
 use crate::apply::stop::Stop;
 use crate::port::ReadTables;
-use crate::{queries, replication, rows};
+use crate::{queries, replication};
 
 /// Records a command's changes to one bucket, or rejects the command if it writes to a standby.
 pub(in crate::apply) fn record<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     changes: &[Change],
+    cause: Option<EventKind>,
 ) -> Result<(), Stop> {
     if context.is_replicated {
         return Ok(());
@@ -32,6 +33,9 @@ pub(in crate::apply) fn record<T: ReadTables>(
         let tracked = match change.kind {
             ChangeKind::Promoted => None,
             ChangeKind::Removed | ChangeKind::Replaced => {
+                if sends_removal(context, &site, change, cause)? {
+                    enqueue_removal(context, &mut site, change)?;
+                }
                 forget(context, bucket, &mut site, version)?;
                 None
             }
@@ -44,7 +48,13 @@ pub(in crate::apply) fn record<T: ReadTables>(
             ChangeKind::Created if site.has_rule || site.role.is_some() => {
                 let time = context.now.max(site.earliest_origin);
                 let mut tracked = replication::written_here(&*context.tx, version, time)?;
-                if queries::clock_rewind(&*context.tx)?.is_some() {
+                if cause == Some(EventKind::Expire)
+                    && queries::has_feature(&*context.tx, Feature::ReplicatedDeletes)?
+                {
+                    // The marker must not hide what a client has written to the other site meanwhile.
+                    tracked.origin.time = MillisUtc(0);
+                    outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
+                } else if queries::clock_rewind(&*context.tx)?.is_some() {
                     // Raising `earliest_origin` instead would make a receiver below level 8 refuse every key.
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
                 }
@@ -67,6 +77,54 @@ pub(in crate::apply) fn record<T: ReadTables>(
         }
     }
     context.put(&SiteKey { bucket }, &site);
+    Ok(())
+}
+
+/// A pair sends only clients' removals of delete markers. Such a command has an id to spare for each.
+fn sends_removal<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    site: &SiteRecord,
+    change: &Change,
+    cause: Option<EventKind>,
+) -> Result<bool, Stop> {
+    let is_sending = site.has_rule && site.role == Some(Role::Primary);
+    let is_by_client = matches!(cause, Some(EventKind::Delete | EventKind::DeleteBatch)) && !context.adopts();
+    Ok(is_sending
+        && is_by_client
+        && change.etag.is_none()
+        && queries::has_feature(&*context.tx, Feature::ReplicatedDeletes)?)
+}
+
+/// Its new id puts the removal after all earlier writes.
+fn enqueue_removal<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    site: &mut SiteRecord,
+    change: &Change,
+) -> Result<(), Stop> {
+    let Change { bucket, version, .. } = *change;
+    let Some(mut tracked) = context.get(&TrackedKey { bucket, version })? else {
+        return Ok(());
+    };
+    tracked.received = None;
+    tracked.remote = None;
+    let version = context.next_version()?;
+    context.put(&TrackedKey { bucket, version }, &tracked);
+    enqueue(context, site, &PendingKey { bucket, version }, &change.key, None)
+}
+
+/// Drops the queue of an empty bucket, if one command can.
+pub(super) fn drop_removals<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    mut site: SiteRecord,
+) -> Result<(), Stop> {
+    let limit = limits::ROWS_WRITTEN / 4;
+    if site.pending > limit as u64 {
+        return Err(Rejection::BucketNotEmpty.into());
+    }
+    for (version, _) in replication::pending(&*context.tx, bucket, None, limit)? {
+        forget(context, bucket, &mut site, version)?;
+    }
     Ok(())
 }
 
@@ -114,12 +172,7 @@ fn outrank_previous(
     key: &ObjectKey,
     tracked: &mut TrackedRecord,
 ) -> Result<(), Stop> {
-    let own = VersionKey {
-        bucket,
-        key: key.clone(),
-        version: tracked.origin.version,
-    };
-    if let Some((_, older)) = rows::page(tables, &VersionKey::of_object(bucket, key), Some(&own), 1)?.pop() {
+    if let Some(older) = replication::entry_before(tables, bucket, key, tracked.origin.version)? {
         let older = replication::tracked(tables, bucket, older.version(), older.modified())?.origin;
         tracked.origin.time = tracked.origin.time.max(older.time);
         if tracked.origin < older {
@@ -129,7 +182,7 @@ fn outrank_previous(
     Ok(())
 }
 
-fn forget<T: ReadTables>(
+pub(super) fn forget<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     site: &mut SiteRecord,
@@ -199,7 +252,17 @@ pub(super) fn mark_all<T: ReadTables>(
     }
     for mark in marks {
         let version = mark.version;
+        let row = PendingKey { bucket, version };
         let Some(mut tracked) = track(context, bucket, &mark.key, version)? else {
+            // A row without an entry is a removal.
+            if context.get(&row)?.is_some_and(|pending| pending.key == mark.key) {
+                if let Progress::Failed(reason) = mark.progress {
+                    check_text(&reason)?;
+                    enqueue(context, site, &row, &mark.key, Some(reason))?;
+                } else {
+                    forget(context, bucket, site, version)?;
+                }
+            }
             continue;
         };
         let is_done =
@@ -218,7 +281,6 @@ pub(super) fn mark_all<T: ReadTables>(
             }
         }
         context.put(&TrackedKey { bucket, version }, &tracked);
-        let row = PendingKey { bucket, version };
         if is_done {
             dequeue(context, site, &row)?;
         } else {

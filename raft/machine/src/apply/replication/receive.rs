@@ -21,7 +21,7 @@ use crate::port::ReadTables;
 use crate::{queries, replication, rows};
 
 /// Noncurrent entries that are searched for the place of a late version. An even older one goes beneath these.
-const MAX_DEPTH: usize = 1000;
+pub(super) const MAX_DEPTH: usize = 1000;
 
 /// A replicated version that the bucket does not have yet.
 #[derive(Clone, Copy)]

@@ -12,7 +12,7 @@ use raft_types::document::PutDocument;
 use raft_types::named_key::{KeyName, MIN_WAIT, NAMED_BIT, NamedKeyChange, NamedVersion, SECRETS};
 use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionName, Versioning};
 use raft_types::replication::{
-    ListedVersion, MAX_AHEAD, MAX_CLOCK_ERROR, Mark, Marks, Origin, Progress, ReplicaAttributes,
+    ListedVersion, MAX_AHEAD, MAX_CLOCK_ERROR, Mark, Marks, Origin, Progress, Removal, ReplicaAttributes,
     ReplicaWrite, ReplicatedContent, ReplicationChange, SiteRecord,
 };
 use raft_types::{ClusterId, FeatureLevel, KeyVersion, MillisUtc, VersionId};
@@ -223,6 +223,71 @@ fn expiry_waits_until_a_version_is_sent() {
         assert!(!expires(&mut machine, version.version, false));
         machine.done(sent(&machine, &version));
         assert!(expires(&mut machine, version.version, false));
+    }
+}
+
+#[test]
+fn expiry_hides_no_write_of_the_other_site() {
+    for level in [7, 8] {
+        let mut returning = cluster_at(1, Some(FeatureLevel(level)));
+        let old = put(&mut returning);
+        returning.done(sent(&returning, &old));
+        let mut other = cluster(2);
+        other.now = returning.now.plus_millis(1000);
+        let new = put(&mut other);
+        returning.now.0 += 5000;
+        assert!(expires(&mut returning, old.version, true));
+        assert!(origins(&returning)[0] > old.replica.origin);
+        demote(&mut returning);
+        send(&mut returning, &new, false);
+        assert_eq!(origins(&returning)[0] == new.replica.origin, level == 8);
+    }
+}
+
+#[test]
+fn a_removal_uncovers_only_the_senders_current_version() {
+    let (mut primary, mut standby) = pair();
+    let [old, new] = [(); 2].map(|()| put(&mut primary).replica.origin);
+    primary.delete(KEY, None);
+    let marker = origins(&primary)[0];
+    for version in versions(&primary).iter().rev() {
+        send(&mut standby, version, false);
+    }
+    for (origin, newest, left) in [
+        (old, Some(new), 3),
+        (marker, None, 3),
+        (marker, Some(old), 3),
+        (marker, Some(marker), 3),
+        (marker, Some(new), 2),
+        (marker, Some(new), 2),
+    ] {
+        let key = key(KEY);
+        let remove = ReplicationChange::Remove(Removal { key, origin, newest });
+        assert_eq!(change(&mut standby, remove), Outcome::Done);
+        assert_eq!(versions(&standby).len(), left);
+    }
+    assert_eq!(origins(&standby), [new, old]);
+}
+
+#[test]
+fn a_queued_removal_outlasts_its_marker_but_not_its_bucket() {
+    for level in [7, 8] {
+        let mut machine = cluster_at(1, Some(FeatureLevel(level)));
+        change(&mut machine, ReplicationChange::Promote);
+        put(&mut machine);
+        machine.delete(KEY, None);
+        for version in versions(&machine) {
+            machine.delete(KEY, Some(VersionName::Id(version.version)));
+            machine.done(sent(&machine, &version));
+        }
+        assert_eq!(site(&machine).pending, u64::from(level == 8));
+        let bucket = machine.bucket;
+        machine.done(Command::DeleteBucket(DeleteBucket { bucket }));
+        assert!(
+            replication::pending(&machine.tables, bucket, None, 1)
+                .unwrap()
+                .is_empty()
+        );
     }
 }
 

@@ -16,6 +16,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("ChangeReplication Attributes", &["Committed", "NoSuchRow"]),
     ("ChangeReplication Marker", &["Committed", "Late"]),
     ("ChangeReplication Object", &["Committed", "Late"]),
+    ("ChangeReplication Remove", &["NotStandby"]),
     ("ChangeReplication Upload", &["Committed"]),
     ("CommitObject", &["Committed", "Standby"]),
     ("DeleteObjects", &["Standby"]),

@@ -263,6 +263,10 @@ impl VersionedStore for Destination {
             {
                 return Box::pin(ready(Err(self.error(ErrorKind::NotFound))));
             }
+            PeerRequest::Remove(_) => {
+                state.peer_requests.push(request);
+                PeerResponse::Done
+            }
             PeerRequest::Marker(_) | PeerRequest::Attributes(_) => {
                 state.peer_requests.push(request);
                 PeerResponse::Stored(VersionName::Null)

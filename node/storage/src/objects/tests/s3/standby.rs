@@ -5,8 +5,8 @@ use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketLock, MetadataPair, Retention, RetentionMode};
 use raft_types::replication::{
-    ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Replica, ReplicaAttributes,
-    ReplicationChange, Report, Revisions,
+    ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal, Replica,
+    ReplicaAttributes, ReplicationChange, Report, Revisions,
 };
 use raft_types::{ClusterId, ETag, MillisUtc, Record, VersionId};
 
@@ -76,7 +76,12 @@ fn tag(name: &str) -> Ask {
 }
 
 /// Each replicated write, with the action that it needs.
-fn writes() -> [(&'static str, Ask); 4] {
+fn writes() -> [(&'static str, Ask); 5] {
+    let removal = Removal {
+        key: "a".parse().unwrap(),
+        origin: replica(4).origin,
+        newest: None,
+    };
     let marker = PeerMarker {
         key: "a".parse().unwrap(),
         replica: replica(4),
@@ -86,6 +91,7 @@ fn writes() -> [(&'static str, Ask); 4] {
         ("PutObject", replicated(Ask::post("/books/a?uploads", ""), 3)),
         ("PutObjectVersionTagging", tag("team")),
         ("DeleteObject", peer(&PeerRequest::Marker(marker))),
+        ("DeleteObjectVersion", peer(&PeerRequest::Remove(removal))),
     ]
 }
 

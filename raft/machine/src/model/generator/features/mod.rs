@@ -58,6 +58,7 @@ pub(crate) enum FeatureAction {
     ReceiveVersion,
     ReceiveAttributes,
     ChangeSecrets,
+    ReceiveRemoval,
 }
 
 /// The actions and their weights.
@@ -169,6 +170,7 @@ impl History {
             FeatureAction::PutPerson => Some(edits::some_person(dice)),
             FeatureAction::SwitchRole => Some(replication::some_role_switch(dice)),
             FeatureAction::ReceiveVersion => self.some_replicated_write(session, dice),
+            FeatureAction::ReceiveRemoval => self.some_replicated_removal(dice),
             FeatureAction::ReceiveAttributes => self.some_replicated_attributes(dice),
         };
         if let Some(command) = command {

@@ -5,8 +5,8 @@ use raft_types::commands::SetVersioning;
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{VersionName, Versioning};
 use raft_types::replication::{
-    MAX_CLOCK_ERROR, Origin, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent, ReplicationChange,
-    Revisions,
+    MAX_CLOCK_ERROR, Origin, Removal, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
+    ReplicationChange, Revisions,
 };
 use raft_types::{BucketId, ClusterId, ETag, IncarnationCounter, MillisUtc, ObjectKey, SessionId, VersionId};
 
@@ -36,6 +36,7 @@ const ACTIONS: &[(u32, FeatureAction)] = &[
     (8, FeatureAction::SwitchRole),
     (35, FeatureAction::ReceiveVersion),
     (14, FeatureAction::ReceiveAttributes),
+    (8, FeatureAction::ReceiveRemoval),
 ];
 
 /// The history must begin with [`History::make_standby`].
@@ -138,6 +139,17 @@ impl History {
         };
         let write = ReplicaWrite { replica, content };
         Some(Command::replication(BUCKET, ReplicationChange::Write(write)))
+    }
+
+    pub(super) fn some_replicated_removal(&self, dice: &mut Dice) -> Option<Command> {
+        let (key, entry) = dice.pick(&self.listed_versions(BUCKET))?;
+        let newest = dice.pick(self.model.entries(BUCKET, &key))?;
+        let removal = Removal {
+            key,
+            origin: self.model.tracking(BUCKET, &entry).origin,
+            newest: Some(self.model.tracking(BUCKET, &newest).origin),
+        };
+        Some(Command::replication(BUCKET, ReplicationChange::Remove(removal)))
     }
 
     pub(super) fn some_replicated_attributes(&mut self, dice: &mut Dice) -> Option<Command> {
