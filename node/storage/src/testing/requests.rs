@@ -124,7 +124,9 @@ impl World {
     /// PUT with SSE-KMS, by a user who has a grant on the named key and does not own the bucket.
     pub async fn put_under(&self, name: &KeyName, key: &str, bytes: &Bytes) {
         let guest = Grantee::User("guest".parse().unwrap());
-        self.keys.grant_named(name, guest, true).await.unwrap();
+        if name.as_str() != raft_types::named_key::DEFAULT_KEY {
+            self.keys.grant_named(name, guest, true).await.unwrap();
+        }
         let caller = caller_named("guest");
         let mut context = caller.context().clone();
         context.kms = Some(KmsEncryption {

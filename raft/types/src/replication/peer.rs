@@ -26,7 +26,7 @@ choice! {
         /// A sealed `SiteRequest`, which concerns no bucket. Returns [`PeerResponse::Sealed`].
         30 => Sealed(Bytes),
         /// Returns [`PeerResponse::Done`], also if the entry stays.
-        30 => Remove(Removal),
+        31 => Remove(Removal),
     }
 }
 
@@ -44,7 +44,7 @@ choice! {
         /// A sealed `SiteResponse`.
         30 => Sealed(Bytes),
         /// The request was applied.
-        30 => Done,
+        31 => Done,
     }
 }
 

@@ -108,6 +108,10 @@ fn enqueue_removal<T: ReadTables>(
     tracked.received = None;
     tracked.remote = None;
     let version = context.next_version()?;
+    // A key without entries has nothing to uncover.
+    if replication::entry_before(&*context.tx, bucket, &change.key, version)?.is_none() {
+        return Ok(());
+    }
     context.put(&TrackedKey { bucket, version }, &tracked);
     enqueue(context, site, &PendingKey { bucket, version }, &change.key, None)
 }

@@ -385,6 +385,8 @@ async fn standby_gets_origins_and_never_becomes_plain() {
     source.write("a", &[0]).await;
     source.step().await;
     assert_eq!(source.there.version("a", 0).request_headers[0].0, REPLICA_HEADER);
+    let encryption = ("x-amz-server-side-encryption", "AES256".to_owned());
+    assert!(source.there.version("a", 0).object_headers.contains(&encryption));
     let requests = source.there.state.lock().peer_requests.clone();
     assert!(matches!(
         requests[..],

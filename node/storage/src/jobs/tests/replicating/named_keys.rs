@@ -3,7 +3,7 @@
 use raft_types::MillisUtc;
 use raft_types::commands::{CopyReference, NewObject};
 use raft_types::current::Command;
-use raft_types::named_key::{Grantee, KeyName, MIN_WAIT};
+use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, MIN_WAIT};
 
 use super::Source;
 use crate::jobs::named_keys::DestroyKeys;
@@ -85,5 +85,16 @@ async fn a_lock_clock_ahead_allows_no_destruction() {
     assert!(matches!(scheduled, Err(NamedKeyError::Locked(_, 1))));
     let destroyed = source.world.keys.destroy_named(&name).await;
     assert!(matches!(destroyed, Err(NamedKeyError::Locked(_, 1))));
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn another_store_uses_its_own_default_key() {
+    let source = Source::new().await;
+    let name = KeyName::new(DEFAULT_KEY).unwrap();
+    source.world.put_under(&name, "a", &bytes(1, 1)).await;
+    source.step().await;
+    let encryption = ("x-amz-server-side-encryption", "aws:kms".to_owned());
+    assert_eq!(source.there.version("a", 0).object_headers, [encryption]);
     source.world.shutdown().await;
 }
