@@ -24,6 +24,8 @@ pub mod model;
 pub mod named_keys;
 #[doc(hidden)]
 pub mod pair;
+#[doc(hidden)]
+pub mod public_ids;
 pub mod queries;
 #[doc(hidden)]
 pub mod replication;

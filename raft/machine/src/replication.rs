@@ -156,7 +156,7 @@ pub fn entry_by_origin(
     origin: Origin,
 ) -> Result<Option<VersionEntry>, Fault> {
     let version =
-        rows::get(tables, &ReceivedKey { bucket, origin })?.map_or(origin.version, |row| row.version);
+        rows::get(tables, &ReceivedKey { bucket, origin })?.map_or(origin.position(), |row| row.version);
     match entry(tables, bucket, key, version)? {
         Some(entry) if tracked(tables, bucket, version, entry.modified())?.origin == origin => {
             Ok(Some(entry))

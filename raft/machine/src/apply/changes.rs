@@ -1,5 +1,7 @@
 //! Collects what a command does to versions, for the change feed, replication and named keys.
 
+use raft_types::current::Outcome;
+use raft_types::keys::{EventsKey, VersionKey};
 use raft_types::records::{Content, EventKind, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, ETag, ObjectKey, VersionId};
 
@@ -45,6 +47,10 @@ pub(super) struct Changes {
     list: Vec<Change>,
     /// The content of each version that was stored with a lock or given one.
     pub(super) locked: Vec<Content>,
+    /// The rows that were appended to the event queue.
+    pub(super) event_rows: Vec<EventsKey>,
+    /// The versions that left the history, or left their bucket without entering it.
+    pub(super) dropped: Vec<VersionKey>,
     /// The operation behind them; `None` for a transfer, a recovery and a change of attributes.
     pub(super) cause: Option<EventKind>,
 }
@@ -104,15 +110,27 @@ impl Changes {
 
 /// Records the changes of a command that has succeeded. This writes a few rows for each change. They do not count
 /// against the command's row limit, so that a rule cannot make a valid command too large.
-pub(super) fn settle<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
-    let Changes { list, locked, cause } = std::mem::take(&mut context.changes);
+pub(super) fn settle<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    outcome: &mut Outcome,
+) -> Result<(), Stop> {
+    let Changes {
+        list,
+        locked,
+        event_rows,
+        dropped,
+        cause,
+    } = std::mem::take(&mut context.changes);
     for content in &locked {
         super::named_key::admit_lock(context, content)?;
     }
     for changes in list.chunk_by(|a, b| a.bucket == b.bucket) {
         let bucket = changes[0].bucket;
-        super::feed::append(context, bucket, changes, cause)?;
         super::replication::queue::record(context, bucket, changes, cause)?;
+        super::naming::assign(context, bucket, changes)?;
+        super::feed::append(context, bucket, changes, cause)?;
     }
+    super::naming::publish(context, &list, &event_rows, outcome)?;
+    super::naming::forget(context, dropped)?;
     Ok(())
 }

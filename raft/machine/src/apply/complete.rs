@@ -22,7 +22,7 @@ use super::versions::{self, Place};
 use super::{bucket, class, class_counts, conditions, events};
 use crate::listed;
 use crate::port::ReadTables;
-use crate::rows;
+use crate::{public_ids, rows};
 
 /// Completions that one command may forget: each has two rows.
 const EXPIRED_AT_ONCE: usize = 400;
@@ -36,9 +36,12 @@ pub(super) fn complete<T: ReadTables>(
 ) -> Result<Outcome, Stop> {
     let target = &command.target;
     let bucket = bucket::open(context, target.bucket)?;
-    if let Some(completion) = context.get(&CompletionKey {
+    if let Some(mut completion) = context.get(&CompletionKey {
         upload: target.upload,
     })? {
+        if arrival.is_none() {
+            completion.version = public_ids::of(&*context.tx, target.bucket, completion.version)?;
+        }
         let same = completion.bucket == target.bucket && completion.key == target.key;
         return if same {
             Ok(replay(completion))

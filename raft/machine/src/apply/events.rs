@@ -77,6 +77,7 @@ pub(super) fn append<T: ReadTables>(
         events,
     };
     context.put(&EventsKey { number: queue.next }, &row);
+    context.changes.event_rows.push(EventsKey { number: queue.next });
     queue.next += 1;
     queue.events += row.events.len() as u64;
     queue.bytes += weight(&row);

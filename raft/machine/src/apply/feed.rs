@@ -17,7 +17,7 @@ use crate::fault::Fault;
 use crate::feed::weight;
 use crate::port::ReadTables;
 use crate::queries::{self, Lookup};
-use crate::rows;
+use crate::{public_ids, rows};
 
 /// Rows that one command deletes. They weigh more than the largest notification document.
 const DELETED_AT_ONCE: usize = 900;
@@ -41,12 +41,13 @@ pub(super) fn append<T: ReadTables>(
             continue;
         };
         let etag = change.etag.filter(|_| change.kind != ChangeKind::Removed);
+        let id = public_ids::of(&*context.tx, bucket, change.version)?;
         let event = FeedEvent {
             kind,
             time: context.now,
             position: context.point()?.position,
             key: change.key.clone(),
-            version: is_versioned.then(|| VersionName::of(change.version, change.is_null)),
+            version: is_versioned.then(|| VersionName::of(id, change.is_null)),
             size: if etag.is_some() { change.size } else { 0 },
             etag,
             is_current: is_current(context, change)?,

@@ -40,6 +40,7 @@ mod lock;
 mod member;
 mod mirror;
 mod named_key;
+mod naming;
 mod numbered;
 mod pair;
 mod rebuild;
@@ -183,12 +184,12 @@ fn attempt<'c, 't, T: ReadTables>(
     body: impl FnOnce(&mut Context<'c, 't, T>) -> Result<Outcome, Stop>,
 ) -> Result<Verdict, Fault> {
     context.tx.begin();
-    let result = body(context).and_then(|outcome| {
+    let result = body(context).and_then(|mut outcome| {
         context.finish()?;
         if context.tx.written() > limits::ROWS_WRITTEN - limits::ROWS_OF_NUMBER {
             return Err(Rejection::TooLarge.into());
         }
-        changes::settle(context)?;
+        changes::settle(context, &mut outcome)?;
         Ok(outcome)
     });
     let stop = match result {

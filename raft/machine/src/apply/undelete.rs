@@ -18,7 +18,7 @@ use super::counters::signed;
 use super::numbered::required;
 use super::stop::Stop;
 use super::versions::{self, Found, Place};
-use super::{adopt, attempts, bucket, class, lock, transfer, written};
+use super::{adopt, attempts, bucket, class, lock, naming, transfer, written};
 use crate::history;
 use crate::port::ReadTables;
 
@@ -46,6 +46,8 @@ pub enum Undelete {
     Unmark(BucketId, ObjectKey, VersionName),
     /// A version in the history whose name is free.
     Removed(BucketId, ObjectKey, VersionId),
+    /// The position and public id of a version that is put back next.
+    PublicId(BucketId, VersionId, VersionId),
 }
 
 pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undelete) -> Result<Outcome, Stop> {
@@ -61,6 +63,7 @@ pub(super) fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, row: Undele
             context.put(&key, &record);
             transfer::count(context, key.bucket, key.transfer, |row| row.originals = originals)?;
         }
+        Undelete::PublicId(bucket, version, id) => naming::store(context, bucket, version, id),
         Undelete::Origin(key, record) => context.put(&key, &record),
         Undelete::Blob(id, content, replicas) => put_blob(context, id, content, &replicas)?,
         Undelete::Part(key, record) => {

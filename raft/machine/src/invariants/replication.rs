@@ -1,10 +1,13 @@
 //! The tables of bucket replication, which the released [`World`] cannot hold.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::current::DocumentKind;
+use raft_types::history::RemovalKey;
 use raft_types::keys::BucketKey;
-use raft_types::replication::{PendingKey, ReceivedKey, ReceivedRecord, SiteKey, TrackedKey};
+use raft_types::replication::{
+    PendingKey, PublicIdKey, PublicIndexKey, ReceivedKey, ReceivedRecord, SiteKey, TrackedKey,
+};
 
 use super::world::{World, map};
 use crate::fault::Fault;
@@ -24,11 +27,31 @@ pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Ve
         .versions
         .iter()
         .map(|(row, _)| ((row.bucket, row.version), &row.key));
+    let mut kept: BTreeSet<_> = current
+        .clone()
+        .chain(noncurrent.clone())
+        .map(|(place, _)| place)
+        .collect();
+    kept.extend(
+        map::<RemovalKey>(tables)?
+            .keys()
+            .map(|row| (row.bucket, row.version)),
+    );
     let live: BTreeMap<_, _> = current
         .chain(noncurrent)
         .filter(|&((bucket, _), _)| sites.contains_key(&SiteKey { bucket }))
         .collect();
     let mut found = Vec::new();
+    let mut index = map::<PublicIndexKey>(tables)?;
+    for (PublicIdKey { bucket, version }, row) in map::<PublicIdKey>(tables)? {
+        let id = row.id;
+        if index.remove(&PublicIndexKey { bucket, id, version }).is_none()
+            || !kept.contains(&(bucket, version))
+        {
+            found.push(format!("bucket {bucket}: id {id} lacks its version or index"));
+        }
+    }
+    found.extend(index.keys().map(|row| format!("{row:?} has no public id")));
     let mut received = Vec::new();
     for (&TrackedKey { bucket, version }, row) in &tracked {
         let own = replication::written_here(tables, version, row.origin.time)?;

@@ -42,6 +42,7 @@ mod listing;
 mod lock;
 mod member;
 mod named_key;
+mod naming;
 mod object;
 mod original;
 mod person;
@@ -363,9 +364,10 @@ impl Model {
     /// Does something wholly, or not at all.
     fn attempt(&mut self, body: impl FnOnce(&mut Self) -> Result<Outcome, No>) -> Result<Outcome, Rejection> {
         let before = self.clone();
-        let result = body(self).and_then(|outcome| {
+        let result = body(self).and_then(|mut outcome| {
             self.admit_new_locks(&before)?;
             self.track_local_versions(false)?;
+            self.name_versions(&before, &mut outcome);
             Ok(outcome)
         });
         let no = match result {

@@ -25,6 +25,8 @@ pub(super) struct Site {
     pub(super) is_standby: bool,
     /// Every version and delete marker of the bucket.
     pub(super) tracked: BTreeMap<VersionId, TrackedRecord>,
+    /// The public id of every version that the bucket has had.
+    pub(super) public: BTreeMap<VersionId, VersionId>,
     /// The origin time of every version that has ever arrived.
     arrivals: Vec<MillisUtc>,
     late_versions: u32,
@@ -175,7 +177,9 @@ impl Model {
 
     /// An origin names the version that arrived with it, or else the one that was written here.
     fn entry_with_origin(&self, bucket: BucketId, key: &ObjectKey, origin: Origin) -> Option<&VersionEntry> {
-        let version = self.sites[&bucket].received_as(origin).unwrap_or(origin.version);
+        let version = self.sites[&bucket]
+            .received_as(origin)
+            .unwrap_or(origin.position());
         self.entries(bucket, key)
             .iter()
             .find(|entry| entry.version() == version && self.tracking(bucket, entry).origin == origin)

@@ -144,7 +144,11 @@ impl Model {
         self.bucket_or_none(bucket)?;
         match self.completions.get(&upload) {
             Some(done) if (done.bucket, &done.key) == (bucket, &key) => {
-                return Ok(Outcome::Committed(answer_of(done)));
+                let mut answer = answer_of(done);
+                if self.moment.arrival.is_none() {
+                    answer.version = self.public_id(bucket, &key, answer.version);
+                }
+                return Ok(Outcome::Committed(answer));
             }
             Some(_) => return Err(Rejection::NoSuchUpload.into()),
             None => {}

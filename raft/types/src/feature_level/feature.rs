@@ -120,6 +120,8 @@ features! {
     ProviderOptions since 8: "`backends[].max_object_size`, `price.free`, the providers `e2` and `ibm`, `GetParts` and `buckets[].stored_form`",
     /// Every node serves the requests to check its disks, so status can wait for the result.
     DiskRechecks since 8: "status does not count on a disk while it is checked for lost replicas",
+    /// Versions in paired buckets have public ids, which replicas keep.
+    PublicVersionIds since 8: "a replicated version has one id at both sites",
     /// Keys can be replaced by command, credentials can be revoked, and the last accepted file is stored.
     Secrets since 8: "`holdfast admin keys rotate-master` and `shut-out`, revoked admins, and file changes after admin changes",
     /// Two clusters can share their users and buckets.

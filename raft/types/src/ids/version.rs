@@ -54,6 +54,14 @@ impl VersionId {
         position > Self { index, ..self }
     }
 
+    /// This id with the top bit set, which no position has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn above_positions(mut self) -> Self {
+        self.incarnation.0 |= 1 << 31;
+        self
+    }
+
     /// The bytes in the order in which they sort.
     pub fn to_bytes(self) -> [u8; Self::LENGTH] {
         let value = (u128::from(self.incarnation.0) << 96)

@@ -60,6 +60,8 @@
 //! | `former_rules` | bucket u64, end u64 | `FormerRules` |
 //! | `sites` | bucket u64 | `SiteRecord` |
 //! | `tracked` | bucket u64, version | `TrackedRecord` |
+//! | `public_ids` | bucket u64, version | `PublicId` |
+//! | `public_index` | bucket u64, public id, version | the same, derived |
 //! | `pending` | bucket u64, version | `PendingRecord` |
 //! | `received` | bucket u64, origin | the local version, derived |
 //! | `site_reports` | bucket u64 | `Report` |
@@ -73,6 +75,7 @@
 //! A layout never changes once released; a new meaning gets a new table.
 
 mod object;
+pub(crate) mod public_id;
 pub(crate) mod replication;
 pub(crate) mod row;
 mod rows;

@@ -86,7 +86,7 @@ record! {
         1 => time: MillisUtc,
         /// The cluster to which a client wrote it.
         2 => cluster: ClusterId,
-        /// Its id there.
+        /// Its position there, possibly with the flag of [`Origin::hashed`].
         3 => version: VersionId,
     }
 }

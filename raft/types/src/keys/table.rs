@@ -143,6 +143,10 @@ extensible! {
         0x8b => SettingsFile,
         /// Groups, named policies, and what managed users have of them.
         0x98 => Entities,
+        /// The ids that users see, where they differ from positions.
+        0xa8 => PublicIds,
+        /// The same by id.
+        0xa9 => PublicIndex,
         /// This cluster's side of a site pair.
         0xc8 => Pair,
         /// The catalog entries that a site pair has exchanged.
@@ -223,6 +227,8 @@ impl Table {
             Table::FeedEvents => "feed_events",
             Table::FormerRules => "former_rules",
             Table::Sites => "sites",
+            Table::PublicIds => "public_ids",
+            Table::PublicIndex => "public_index",
             Table::Tracked => "tracked",
             Table::Pending => "pending",
             Table::Received => "received",

@@ -1,7 +1,7 @@
 //! Bucket replication: its rows, its command, and the messages between two clusters. They need
 //! [`Feature::Targets`](crate::current::Feature::Targets).
 //!
-//! Version ids are local to a cluster. Across clusters, a version is identified and ordered by its [`Origin`]. A standby
+//! Positions are local to a cluster. Across clusters, a version is identified and ordered by its [`Origin`]. A standby
 //! stores each origin once and in that order, so the result does not depend on when or how often a request arrives.
 
 mod peer;
@@ -12,6 +12,7 @@ pub use crate::commands::replication::{
     ChangeReplication, Mark, Marks, Progress, Removal, Replica, ReplicaAttributes, ReplicaWrite,
     ReplicatedContent, ReplicationChange,
 };
+pub use crate::keys::public_id::{PublicId, PublicIdKey, PublicIndexKey};
 pub use crate::keys::replication::{
     Compared, DocumentDigest, Origin, PendingKey, PendingRecord, ReceivedKey, ReceivedRecord, Report,
     ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,

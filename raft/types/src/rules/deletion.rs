@@ -52,6 +52,8 @@ impl TableDeletion {
             | Table::Uploads
             | Table::Parts
             | Table::Keys
+            | Table::PublicIds
+            | Table::PublicIndex
             | Table::RemovedVersions
             | Table::Removals
             | Table::TimeMarks => Self::Kept,

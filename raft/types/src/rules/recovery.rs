@@ -182,6 +182,8 @@ impl Table {
             | Self::Mirrored
             | Self::UnsentRemovals
             | Self::Removals
+            | Self::PublicIds
+            | Self::PublicIndex
             | Self::TimeMarks
             | Self::Feeds
             | Self::FeedEvents
@@ -254,6 +256,8 @@ impl Table {
             | Self::History
             | Self::RemovedVersions
             | Self::Removals
+            | Self::PublicIds
+            | Self::PublicIndex
             | Self::TimeMarks
             | Self::Snapshots
             | Self::Documents

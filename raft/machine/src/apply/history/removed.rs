@@ -1,8 +1,8 @@
 //! The rows of removed versions, and the totals and time marks that are derived from changes to a bucket.
 
-use raft_types::BucketId;
 use raft_types::history::{HistoryKey, RemovalKey, RemovalRecord, RemovedVersion, RemovedVersionKey};
 use raft_types::records::{Content, VersionEntry};
+use raft_types::{BucketId, ObjectKey};
 
 use super::marks;
 use crate::apply::class;
@@ -24,7 +24,7 @@ pub(in crate::apply) fn keep_or_drop<T: ReadTables>(
         .get(&HistoryKey { bucket })?
         .is_some_and(|history| history.window_millis > 0 || Some(version) < history.newest_snapshot);
     if !is_needed || !place.keeps_history {
-        drop_content(context, bucket, &entry);
+        drop_content(context, bucket, place.key, &entry);
         return Ok(());
     }
     count(context, bucket, &entry, 1);
@@ -54,7 +54,7 @@ pub(in crate::apply) fn forget<T: ReadTables>(
     context.delete(key);
     context.delete(&removal_key(bucket, &row));
     count(context, bucket, &row.entry, -1);
-    drop_content(context, bucket, &row.entry);
+    drop_content(context, bucket, &key.0.key, &row.entry);
     Ok(Some(kept_bytes(&row.entry)))
 }
 
@@ -96,7 +96,16 @@ fn count<T: ReadTables>(context: &mut Context<'_, '_, T>, bucket: BucketId, entr
         .saturating_add(sign * signed(kept_bytes(entry)));
 }
 
-fn drop_content<T: ReadTables>(context: &mut Context<'_, '_, T>, bucket: BucketId, entry: &VersionEntry) {
+fn drop_content<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    key: &ObjectKey,
+    entry: &VersionEntry,
+) {
+    if !entry.is_null() {
+        let row = RemovedVersionKey::new(bucket, key, entry.version());
+        context.changes.dropped.push(row.0);
+    }
     if let VersionEntry::Object(object) = entry {
         context.references.let_go(object);
         class::leave(context, bucket, object.placement);

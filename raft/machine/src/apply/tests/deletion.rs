@@ -218,7 +218,10 @@ fn fill_bucket(machine: &mut Machine) -> Vec<(&'static str, Committed)> {
 
 fn empty_bucket(machine: &mut Machine, versions: Vec<(&str, Committed)>) {
     for (name, committed) in versions {
-        machine.delete(name, Some(VersionName::of(committed.version, committed.is_null)));
+        // The outcome of a client's write has the public id, and that of a replicated one the position.
+        let found = crate::public_ids::live(&machine.tables, machine.bucket, &key(name), committed.version);
+        let position = found.unwrap().unwrap_or(committed.version);
+        machine.delete(name, Some(VersionName::of(position, committed.is_null)));
     }
     let bucket = machine.bucket;
     for (name, snapshot) in history::snapshots(&machine.tables, bucket).unwrap() {

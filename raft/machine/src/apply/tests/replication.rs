@@ -1,5 +1,7 @@
 //! Replication between two clusters, with the test as the sender.
 
+mod ids;
+
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;

@@ -185,7 +185,11 @@ fn outcome_names(outcome: &Outcome) -> Vec<String> {
     };
     match outcome {
         Outcome::Deleted(deletions) => deletions.results.iter().map(of_target).collect(),
-        Outcome::Committed(committed) if committed.version.is_late() => vec!["Late".to_owned()],
+        Outcome::Committed(committed)
+            if committed.version.is_late() && committed.version != committed.version.above_positions() =>
+        {
+            vec!["Late".to_owned()]
+        }
         Outcome::Rejected(rejection) => vec![variant(rejection)],
         other => vec![variant(other)],
     }

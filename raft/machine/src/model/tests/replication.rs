@@ -30,6 +30,8 @@ pub(super) fn compare(history: &History) {
             // A missing row would get this date as its origin time, and differ.
             let found = tracked(&history.tables, bucket, version, MillisUtc(0)).unwrap();
             assert_eq!(&found, expected, "version {version}");
+            let id = crate::public_ids::of(&history.tables, bucket, version).unwrap();
+            assert_eq!(id, site.public.get(&version).copied().unwrap_or(version));
         }
     }
 }
