@@ -6,7 +6,7 @@ use api_admin::port::{Error, ListLosses, Loss, LossPage, Problem};
 use api_admin::proto::VersionLocks;
 use node_storage::jobs::LOST_ORIGINAL;
 use raft_machine::queries::{self, Lookup, LostContent};
-use raft_machine::{Fault, ReadTables, history};
+use raft_machine::{Fault, ReadTables, history, public_ids};
 use raft_types::records::{BackendRecord, BackendState, VersionName, WorkKind};
 use raft_types::{BackendId, BucketId, ObjectKey};
 
@@ -60,6 +60,7 @@ pub(crate) fn locks(tables: &impl ReadTables, request: VersionLocks) -> Result<V
             ));
         };
         if let Some((bucket, _)) = queries::bucket_by_name(tables, &bucket).map_err(fault)?
+            && let version = public_ids::resolve(tables, bucket, &key, version).map_err(fault)?
             && let Lookup::Object(object) =
                 queries::lookup(tables, bucket, &key, Some(&version)).map_err(fault)?
             && let Some(lock) = node_storage::lock_text::lock_of(&object)
@@ -206,10 +207,11 @@ fn lost_originals(tables: &impl ReadTables, gone: &[BackendId]) -> Result<Vec<Lo
                 && let Ok(key) = skipped.key.parse()
                 && let Some(object) = queries::external_version(tables, transfer.bucket, &key)?
             {
+                let id = public_ids::of(tables, transfer.bucket, object.version)?;
                 losses.insert(Loss {
                     bucket: bucket.name.to_string(),
                     key: skipped.key,
-                    version: Some(VersionName::of(object.version, object.is_null).to_string()),
+                    version: Some(VersionName::of(id, object.is_null).to_string()),
                     bytes: object.size,
                 });
             }
@@ -228,6 +230,7 @@ fn describe_version(
     let VersionName::Id(id) = version else {
         return Ok(version.to_string());
     };
+    let version = public_ids::of(tables, bucket, id)?;
     let Some(row) = history::removed_version(tables, bucket, key, id)? else {
         return Ok(version.to_string());
     };

@@ -4,7 +4,7 @@ use api_admin::port::{Admin, Error, ObjectStat, ReplicaState, StatObject, Stored
 use api_admin::proto::StoredShard;
 use node_common::audit;
 use raft_machine::queries::{Lookup, PieceSpan};
-use raft_machine::{ReadTables, queries};
+use raft_machine::{ReadTables, public_ids, queries};
 use raft_types::records::{self, BlobContent, ObjectRecord, Replica, Suite, VersionName};
 use raft_types::{BlobId, BucketId, BucketName, ClusterId, Incarnation, ObjectKey, PhysicalKey};
 
@@ -52,6 +52,8 @@ pub(crate) fn lookup(
     let (id, _) = queries::bucket_by_name(tables, &bucket)
         .map_err(fault)?
         .ok_or_else(|| Error::NotFound(format!("there is no bucket {bucket}")))?;
+    let version = version.map(|name| public_ids::resolve_for_read(tables, id, &key, name));
+    let version = version.transpose().map_err(fault)?;
     let object = find(tables, id, &key, version.as_ref())?;
     Ok((id, key, object))
 }
@@ -64,10 +66,11 @@ fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> R
         queries::resolve(tables, &object.content, object.size, range, BLOBS_PER_RESPONSE).map_err(fault)?;
     let end = spans.last().map(PieceSpan::end);
     let blobs = spans.iter().map(|span| blob(tables, cluster, span));
+    let shown = public_ids::of(tables, id, object.version).map_err(fault)?;
     Ok(ObjectStat {
         bucket: request.bucket.clone(),
         key: request.key.clone(),
-        version: VersionName::of(object.version, object.is_null).to_string(),
+        version: VersionName::of(shown, object.is_null).to_string(),
         is_current: current.is_some_and(|current| current.version == object.version),
         size: object.size,
         etag: format!("\"{}\"", object.etag),
@@ -90,7 +93,8 @@ fn find(
     match queries::lookup(tables, bucket, key, version).map_err(fault)? {
         Lookup::Object(object) => Ok(*object),
         Lookup::DeleteMarker(marker) => {
-            let version = VersionName::of(marker.version, marker.is_null);
+            let id = public_ids::of(tables, bucket, marker.version).map_err(fault)?;
+            let version = VersionName::of(id, marker.is_null);
             Err(Error::NotFound(format!(
                 "version {version} is a delete marker and has no data"
             )))

@@ -14,8 +14,8 @@ use node_config::RoutingStrategy;
 use node_storage::jobs::{JobId, Progress, RebalancePlan};
 use node_storage::replicas::{Backends, Depth, Verification};
 use raft::View;
-use raft_machine::ReadTables;
 use raft_machine::queries::{self, PieceSpan};
+use raft_machine::{ReadTables, public_ids};
 use raft_types::BackendId;
 use raft_types::commands::CordonBackend;
 use raft_types::current::{Command, Feature, Outcome};
@@ -91,8 +91,9 @@ impl Placement for Administrator {
                 1,
             )
             .map_err(fault)?;
+            let id = public_ids::of(tables, bucket, object.version).map_err(fault)?;
             let response = VerifyObjectResponse {
-                version: VersionName::of(object.version, object.is_null).to_string(),
+                version: VersionName::of(id, object.is_null).to_string(),
                 replicas: Vec::new(),
                 next: spans.last().map(PieceSpan::end).filter(|end| *end < object.size),
             };

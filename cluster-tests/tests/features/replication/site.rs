@@ -151,7 +151,7 @@ fn field<'a>(xml: &'a str, name: &str) -> &'a str {
     rest.split_once('<').unwrap().0
 }
 
-/// A description and the date of each version and marker, sorted. Ids differ between sites.
+/// A description and the date of each version and marker, sorted. A rebuild changes ids.
 pub(super) async fn versions(s3: &Client) -> Vec<(String, String)> {
     let listing = s3
         .send(Method::GET, "/store", &[("versions", "")], &[], "")

@@ -7,6 +7,7 @@ use node_common::audit;
 use node_common::human::span;
 use node_storage::objects::history::KeyVersions;
 use raft::View;
+use raft_machine::public_ids;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::history::{HistoryChange, MAX_TARGETS, VersionTarget, VersionTargets};
 use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId};
@@ -81,11 +82,15 @@ fn find(
     let mut has_uploads = false;
     for bucket in lookup::all_named(tables, name)? {
         let found = match only {
-            Some(version) => KeyVersions::removed(tables, bucket.id, key, version),
+            Some(id) => match public_ids::removed(tables, bucket.id, key, id).map_err(fault)? {
+                Some(version) => KeyVersions::removed(tables, bucket.id, key, version),
+                None => Ok(KeyVersions::default()),
+            },
             None => KeyVersions::read(tables, bucket.id, key, agreed),
         }
         .map_err(fault)?;
         if let Some(version) = found.locked {
+            let version = public_ids::of(tables, bucket.id, version).map_err(fault)?;
             return Err(Error::Refused(format!(
                 "nothing was erased, because Object Lock protects version {version}; `aws s3api head-object \
                  --version-id` shows the retention to wait for, or the legal hold to lift"

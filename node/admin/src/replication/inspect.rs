@@ -196,6 +196,7 @@ fn stored_detail(
         there.time_ms = SystemClock.now().0;
         there.version_count = site.pending;
         for (version, row) in replication::pending(view, id, None, MAX_LISTED).map_err(fault)? {
+            let version = raft_machine::public_ids::of(view, id, version).map_err(fault)?;
             there.versions.push(unsent(&row, version));
         }
     }

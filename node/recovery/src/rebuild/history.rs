@@ -4,7 +4,7 @@ use node_storage::rows::{self, RemovedObject};
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
-use raft_machine::{Fault, history};
+use raft_machine::{Fault, history, public_ids};
 use raft_types::history::{ExpireHistory, HistoryChange, VersionTarget, VersionTargets};
 use raft_types::records::{Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName};
 use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, VersionId};
@@ -130,6 +130,7 @@ pub(super) fn undelete_later_writes(
         } else {
             (FindingKind::Missing, "cannot undelete version")
         };
+        let version = public_ids::shown(&view, bucket, version)?;
         let record = finding(name, &row, format!("{what} {version}"));
         draft.note(kind, FindingRecord { blob, ..record })?;
     }

@@ -3,6 +3,7 @@
 
 use node_storage::rows;
 use raft::View;
+use raft_machine::public_ids;
 use raft_machine::queries::{self, VersionStart};
 use raft_types::keys::TransferKey;
 use raft_types::records::{Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName};
@@ -70,7 +71,8 @@ impl Survivors<'_> {
                 } else {
                     FindingKind::Missing
                 };
-                let version = VersionName::of(object.version, object.is_null);
+                let id = public_ids::of(self.view, self.bucket, object.version)?;
+                let version = VersionName::of(id, object.is_null);
                 let finding = FindingRecord {
                     size: Some(object.size),
                     written: Some(object.modified),

@@ -7,7 +7,7 @@ use node_storage::rows;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
-use raft_machine::{Fault, listed};
+use raft_machine::{Fault, listed, public_ids};
 use raft_types::commands::{NewReplica, NewShard};
 use raft_types::document::KINDS;
 use raft_types::keys::{PartKey, TransferKey};
@@ -273,10 +273,20 @@ impl Walk<'_> {
             };
             self.note(FindingKind::Object, &key, &entry, "undeleted version")?;
             if let Some((key, entry)) = marker.take().filter(|(hidden, _)| *hidden == key) {
+                self.put_back_id(&entry)?;
                 put_back(self.draft, Undelete::Version(self.bucket, key, entry))?;
             }
+            self.put_back_id(&entry)?;
             put_back(self.draft, row)?;
             *self.count += 1;
+        }
+        Ok(())
+    }
+
+    fn put_back_id(&mut self, entry: &VersionEntry) -> Result<(), RebuildError> {
+        let id = public_ids::of(&self.earlier.view, self.bucket, entry.version())?;
+        if id != entry.version() {
+            put_back(self.draft, Undelete::PublicId(self.bucket, entry.version(), id))?;
         }
         Ok(())
     }
@@ -406,11 +416,15 @@ impl Walk<'_> {
         entry: &VersionEntry,
         what: &str,
     ) -> Result<(), RebuildError> {
+        let mut name = public_ids::shown(&self.earlier.view, self.bucket, name_of(entry))?;
+        if name == name_of(entry) {
+            name = public_ids::shown(&self.draft.view(), self.bucket, name)?;
+        }
         let finding = FindingRecord {
             bucket: Some(self.name.to_owned()),
             key: Some(key.as_str().to_owned()),
             written: Some(entry.modified()),
-            detail: format!("{what} {}", name_of(entry)),
+            detail: format!("{what} {name}"),
             ..FindingRecord::default()
         };
         self.draft.note(kind, finding)

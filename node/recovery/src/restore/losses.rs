@@ -11,13 +11,13 @@ use node_storage::keys::KeyInventory;
 use node_storage::lock_text::lock_of;
 use node_storage::rows;
 use raft::View;
-use raft_machine::history;
 use raft_machine::queries::{self, Lookup, VersionStart};
+use raft_machine::{history, public_ids};
 use raft_types::keys::TransferKey;
 use raft_types::records::{
     BlobRecord, Content, ObjectRecord, Replica, ReplicaState, VersionEntry, VersionName,
 };
-use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey};
+use raft_types::{BackendId, BlobId, BucketId, BucketName, ObjectKey, VersionId};
 
 use super::Report;
 use crate::rebuild::backup::blobs_of;
@@ -48,14 +48,17 @@ impl Loss {
         Self { cause, ..self }
     }
 
-    fn of_version(bucket: &BucketName, key: ObjectKey, object: &ObjectRecord, cause: Cause) -> Self {
+    fn of_version(
+        bucket: &BucketName,
+        key: ObjectKey,
+        id: VersionId,
+        object: &ObjectRecord,
+        cause: Cause,
+    ) -> Self {
         let lock = lock_of(object)
             .map(|lock| format!(" ({lock})"))
             .unwrap_or_default();
-        let what = format!(
-            "version {}{lock}",
-            VersionName::of(object.version, object.is_null)
-        );
+        let what = format!("version {}{lock}", VersionName::of(id, object.is_null));
         Self {
             bucket: bucket.clone(),
             key,
@@ -112,7 +115,8 @@ pub(super) fn list(
                 None => totals.restorable += 1,
                 Some(cause) => {
                     totals.lost_versions += 1;
-                    (report.lost)(Loss::of_version(&record.name, key, &object, cause));
+                    let id = public_ids::of(view, bucket, object.version)?;
+                    (report.lost)(Loss::of_version(&record.name, key, id, &object, cause));
                 }
             }
         }
@@ -169,7 +173,8 @@ pub fn list_absent(
                 _ => "it is not in the backup",
             };
             count += 1;
-            (report.lost)(Loss::of_version(&record.name, key, &object, cause));
+            let id = public_ids::of(newer, bucket, object.version)?;
+            (report.lost)(Loss::of_version(&record.name, key, id, &object, cause));
         }
     }
     Ok(count)

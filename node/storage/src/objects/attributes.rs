@@ -263,6 +263,11 @@ impl Gateway {
                     ..
                 },
             ) = self.seek_resource(view, &caller, &resource).await?;
+            if let (Some(named), Some(local)) = (&resource.version, &info.version)
+                && named != local
+            {
+                return Err(translate::needs_local_id(local));
+            }
             let is_unchanged = match &mut change {
                 ObjectChange::Tags(set) => set.tags == record.tags(),
                 ObjectChange::Acl(acl) => {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use api_s3::documents::{BucketDocuments, ClientStatements, Permission, PublicAccessBlock};
 use api_s3::port::{BucketName, Caller, Error};
 use raft_machine::{ReadTables, queries};
-use raft_types::records::ObjectRecord;
+use raft_types::records::{ObjectRecord, VersionName};
 
 use super::access::{UsableBucket, missing};
 pub(super) use super::decision::Basis;
@@ -23,6 +23,8 @@ pub(super) struct Guarded {
     pub(super) statements: OnceLock<ClientStatements>,
     /// Whether it was opened through an alias.
     pub(super) is_past: bool,
+    /// The public name of the version that was found, on which a read through an alias is decided.
+    pub(super) version: OnceLock<VersionName>,
     /// Whether it was opened for a replication request of its replication user.
     pub(super) is_replication: bool,
 }
@@ -47,6 +49,7 @@ impl Gateway {
             bucket: UsableBucket { id, record },
             statements: OnceLock::new(),
             is_past: false,
+            version: OnceLock::new(),
             is_replication: super::standby::admit_replica(tables, caller, id)?,
         })
     }

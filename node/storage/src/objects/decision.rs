@@ -217,7 +217,8 @@ impl Decision<'_> {
         }
         let mut caller = self.caller.clone();
         if let Some(object) = self.object {
-            let version = translate::port_version(VersionName::of(object.version, object.is_null));
+            let position = VersionName::of(object.version, object.is_null);
+            let version = translate::port_version(self.guarded.version.get().copied().unwrap_or(position));
             caller = caller.intending(Intent::Read(Some(&version)));
         }
         let permission = match self.permission {

@@ -4,9 +4,11 @@ use api_s3::port::{
     BucketName, Caller, DeleteObject, DeleteVersion, DeletedObject, Error, Intent, WriteConditions,
 };
 use raft_machine::queries::{self, Lookup};
+use raft_machine::{ReadTables, public_ids};
 use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, DeleteResult, Outcome};
 use raft_types::limits::DELETE_KEYS;
+use raft_types::records::VersionName;
 use raft_types::{BucketId, PrincipalName};
 
 use super::access::UsableBucket;
@@ -45,19 +47,30 @@ impl Gateway {
             let checks = gateway.check_deletions(&requester, &guarded, objects);
             (checks, guarded)
         };
-        let (results, guarded) = if is_costly {
+        let (mut results, guarded) = if is_costly {
             raft_time::spawn_blocking(check)
                 .await
                 .map_err(|_| Error::Internal)?
         } else {
             check()
         };
+        let is_any_allowed = results.iter().any(Result::is_ok);
+        if results.iter().flatten().any(|one| one.target.version.is_some()) {
+            let id = guarded.bucket.id;
+            let located = view.decide_on_disk((), move |view, ()| {
+                Ok(results
+                    .into_iter()
+                    .map(|one| locate(view.tables(), id, one?))
+                    .collect::<Vec<_>>())
+            });
+            results = located.await?.1;
+        }
         let mut allowed = Vec::new();
         let checks: Vec<_> = results
             .into_iter()
             .map(|result| result.map(|deletion| allowed.push(deletion)))
             .collect();
-        if allowed.is_empty()
+        if !is_any_allowed
             && !self
                 .decide(&caller, &guarded, Permission::GetBucketLocation, "", None)
                 .is_ok_and(|basis| basis == Basis::Membership || has_attached)
@@ -195,6 +208,21 @@ impl Gateway {
         });
         Ok(outcomes.collect())
     }
+}
+
+/// Replaces the id of a deletion with the version's position.
+fn locate(tables: &impl ReadTables, bucket: BucketId, mut allowed: Allowed) -> Result<Allowed, Error> {
+    let DeleteTarget { key, version, .. } = target(&allowed.target)?;
+    if let Some(name) = version {
+        // If this id once had a local meaning, a retry would delete a second version.
+        if let Some(replica) = public_ids::by_source_id(tables, bucket, &key, name).map_err(state_fault)? {
+            let local = VersionName::Id(public_ids::of(tables, bucket, replica).map_err(state_fault)?);
+            return Err(translate::needs_local_id(&translate::port_version(local)));
+        }
+        let position = public_ids::resolve(tables, bucket, &key, name).map_err(state_fault)?;
+        allowed.target.version = Some(translate::port_version(position));
+    }
+    Ok(allowed)
 }
 
 /// Refuses the whole request if it names a version that only the lock clock's lead would release.

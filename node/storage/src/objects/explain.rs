@@ -7,8 +7,8 @@ use api_s3::port::{BucketName, Caller, Error, Intent, VersionId, WriteConditions
 use api_s3::s3::ErrorCode;
 use raft::View;
 use raft_machine::queries::{self, Lookup};
-use raft_machine::{ReadTables, history};
-use raft_types::records::{DocumentKind, ObjectRecord};
+use raft_machine::{ReadTables, history, public_ids};
+use raft_types::records::{DocumentKind, ObjectRecord, VersionName};
 
 use super::access::may_create;
 use super::authorize::Guarded;
@@ -239,6 +239,12 @@ fn find_object(
     if let Some(at) = at {
         let found = history::object_at(tables, id, &key, at).map_err(state_fault)?;
         let read = found.filter(|_| request.permission.is_some_and(needs_object));
+        if let Some(object) = &read {
+            let shown = public_ids::of(tables, id, object.record.version).map_err(state_fault)?;
+            guarded
+                .version
+                .get_or_init(|| VersionName::of(shown, object.record.is_null));
+        }
         return read
             .map(|object| past::check_content(&object).map(|()| object.record))
             .transpose();
@@ -248,6 +254,8 @@ fn find_object(
         .as_ref()
         .map(translate::version_name)
         .transpose()?;
+    let version = version.map(|name| public_ids::resolve_for_read(tables, id, &key, name));
+    let version = version.transpose().map_err(state_fault)?;
     match queries::lookup(tables, id, &key, version.as_ref()).map_err(state_fault)? {
         Lookup::Object(object) => Ok(Some(object)),
         Lookup::DeleteMarker(_) | Lookup::Nothing => Ok(None),

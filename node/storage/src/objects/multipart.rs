@@ -6,6 +6,7 @@ use api_s3::port::{
     StoredPart, UploadCursor, UploadInfo, UploadPage, UploadPart, UploadRef, VerifiedBody, WriteConditions,
 };
 use bytes::Bytes;
+use raft_machine::public_ids;
 use raft_machine::queries::{self, Lookup, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::commands::{self, AbortUpload, CommitPart, UploadTarget};
 use raft_types::current::{Command, Outcome};
@@ -486,9 +487,14 @@ impl Gateway {
         {
             caller.context().kms_report.set(kms::stored(&object.metadata));
         }
+        let shown = if caller.context().replica.is_some() {
+            done.version
+        } else {
+            public_ids::of(view.tables(), id, done.version).map_err(state_fault)?
+        };
         Ok(CompletedObject {
             etag: translate::etag(&done.etag),
-            version: translate::version(done.version, done.is_null, done.versioning),
+            version: translate::version(shown, done.is_null, done.versioning),
             checksum: completion_checksum(&done),
             encryption: self.encryption_of(&record, upload, done.size),
         })

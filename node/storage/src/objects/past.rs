@@ -97,6 +97,7 @@ impl Gateway {
             bucket: UsableBucket { id, record },
             statements: OnceLock::new(),
             is_past: true,
+            version: OnceLock::new(),
             is_replication: false,
         })
     }

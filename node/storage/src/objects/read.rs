@@ -8,7 +8,7 @@ use api_s3::port::{
 };
 use raft_machine::history;
 use raft_machine::queries::{self, Lookup};
-use raft_machine::replication;
+use raft_machine::{public_ids, replication};
 use raft_types::records::{BlobRecord, Content, ObjectRecord, VersionName, Versioning};
 use raft_types::reserved::KMS_KEY;
 use raft_types::{BlobId, BucketId, ObjectKey};
@@ -284,9 +284,12 @@ impl Gateway {
         let key =
             translate::object_key(&request.key).ok_or_else(|| absent(Error::NoSuchKey { marker: None }))?;
         let name = version.map(translate::version_name).transpose().map_err(absent)?;
+        let position = name.map(|name| public_ids::resolve_for_read(view.tables(), id, &key, name));
+        let position = position.transpose().map_err(state_fault)?;
+        let public = |version| public_ids::of(view.tables(), id, version).map_err(state_fault);
         let mut content = Ok(());
         let found = match at {
-            None => queries::lookup(view.tables(), id, &key, name.as_ref()).map_err(state_fault)?,
+            None => queries::lookup(view.tables(), id, &key, position.as_ref()).map_err(state_fault)?,
             Some(at) => match history::object_at(view.tables(), id, &key, at).map_err(state_fault)? {
                 Some(object) => {
                     content = past::check_content(&object);
@@ -298,7 +301,7 @@ impl Gateway {
         let object = match (found, version) {
             (Lookup::Object(object), _) => *object,
             (Lookup::DeleteMarker(marker), None) => {
-                let marker = translate::version(marker.version, marker.is_null, bucket.versioning);
+                let marker = translate::version(public(marker.version)?, marker.is_null, bucket.versioning);
                 return Err(absent(Error::NoSuchKey { marker }));
             }
             (Lookup::DeleteMarker(marker), Some(version)) => {
@@ -322,7 +325,21 @@ impl Gateway {
                 };
             }
         };
+        let public_id = if object.is_null {
+            object.version
+        } else {
+            public(object.version)?
+        };
+        let shown = *guarded
+            .version
+            .get_or_init(|| VersionName::of(public_id, object.is_null));
         decide(permission, Some(&object))?;
+        if name.is_some_and(|name| name != shown) {
+            // The source's id must not bypass a condition on the local one.
+            let local = translate::port_version(shown);
+            let caller = caller.clone().intending(Intent::Read(Some(&local)));
+            self.decide(&caller, &guarded, permission, key.as_str(), Some(&object))?;
+        }
         content?;
         let part = match request.part {
             Some(number) => Some(part_span(view, &object, number)?),
@@ -340,7 +357,8 @@ impl Gateway {
             Versioning::Off => None,
             _ => replication::status(view.tables(), id, object.version).map_err(state_fault)?,
         };
-        let mut info = translate::object_info(&object, bucket.versioning, encryption, part);
+        let shown = translate::version(public_id, object.is_null, bucket.versioning);
+        let mut info = translate::object_info(&object, shown, encryption, part);
         let first = known.as_ref().map(|(_, blob)| blob);
         let named_key = kms::key_of(view.tables(), &object, first).map_err(state_fault)?;
         let refusal = self.read_refusal(view.tables(), Some(caller), id, named_key.as_ref())?;

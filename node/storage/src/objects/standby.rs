@@ -7,7 +7,7 @@ use api_s3::documents::{self, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
 use raft_machine::queries::{self, Lookup};
-use raft_machine::{Fault, ReadTables, replication};
+use raft_machine::{Fault, ReadTables, public_ids, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::pair::SITE_USER;
@@ -271,7 +271,8 @@ impl Gateway {
         let entry = replication::addressed_entry(tables, guarded.bucket.id, new)
             .map_err(state_fault)?
             .ok_or(Error::NoSuchVersion)?;
-        let version = translate::port_version(VersionName::of(entry.version(), entry.is_null()));
+        let id = public_ids::of(tables, guarded.bucket.id, entry.version()).map_err(state_fault)?;
+        let version = translate::port_version(VersionName::of(id, entry.is_null()));
         let object = match &entry {
             VersionEntry::Object(object) => Some(&**object),
             VersionEntry::DeleteMarker(_) => None,

@@ -83,6 +83,12 @@ pub(crate) fn version_name(id: &VersionId) -> Result<VersionName, Error> {
     id.as_str().parse().map_err(|_| Error::InvalidVersion(id.clone()))
 }
 
+/// Refuses to change a replica through the id that it has only at its source.
+pub(crate) fn needs_local_id(local: &VersionId) -> Error {
+    let message = format!("This id from the other site only reads. To change or delete, use {local}.");
+    Error::refused(api_s3::s3::ErrorCode::InvalidArgument, message)
+}
+
 /// Conditions of a write; `None` where there is nothing to decide.
 pub(crate) fn conditions(conditions: &WriteConditions) -> Option<Conditions> {
     if conditions.is_empty() {
@@ -227,7 +233,7 @@ pub(crate) fn object_checksum(checksums: &[state::Checksum], parts: Option<u32>)
 /// What is known of an object.
 pub(crate) fn object_info(
     record: &ObjectRecord,
-    versioning: Versioning,
+    version: Option<VersionId>,
     encryption: Encryption,
     part: Option<PartSpan>,
 ) -> ObjectInfo {
@@ -235,7 +241,7 @@ pub(crate) fn object_info(
         size: record.size,
         etag: etag(&record.etag),
         last_modified: millis(record.modified),
-        version: version(record.version, record.is_null, versioning),
+        version,
         checksum: object_checksum(&record.checksums, record.etag.parts.map(u32::from)),
         metadata: port_metadata(record.headers.clone(), &record.metadata),
         encryption,

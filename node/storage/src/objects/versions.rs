@@ -3,6 +3,7 @@
 use api_s3::port::{
     BucketName, Caller, Error, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,
 };
+use raft_machine::public_ids;
 use raft_machine::queries::{self, ListStart, VersionListEntry, VersionStart, VersionsQuery};
 use raft_types::ObjectKey;
 use raft_types::commands::SetVersioning;
@@ -71,7 +72,11 @@ impl Gateway {
             ListStart::Beginning => VersionStart::Beginning,
             ListStart::AfterPrefix(prefix) => VersionStart::AfterPrefix(prefix),
             ListStart::AfterKey(key) => match (ObjectKey::new(key.clone()), version) {
-                (Ok(key), Some(version)) => VersionStart::AfterVersion(key, version),
+                (Ok(key), Some(version)) => {
+                    let version =
+                        public_ids::resolve(view.tables(), id, &key, version).map_err(state_fault)?;
+                    VersionStart::AfterVersion(key, version)
+                }
                 _ => VersionStart::AfterKey(key),
             },
         };
@@ -83,6 +88,7 @@ impl Gateway {
             limit: keys.limit as usize,
         };
         let found = queries::list_versions(view.tables(), &query).map_err(state_fault)?;
+        let shown = |name| public_ids::shown(view.tables(), id, name).map_err(state_fault);
         let mut page = VersionPage {
             owner: translate::owner(&record.owner),
             versions: Vec::new(),
@@ -92,9 +98,10 @@ impl Gateway {
                 Some(VersionStart::AfterKey(name) | VersionStart::AfterPrefix(name)) => {
                     Some((text(&name)?, None))
                 }
-                Some(VersionStart::AfterVersion(key, version)) => {
-                    Some((key.as_str().to_owned(), Some(translate::port_version(version))))
-                }
+                Some(VersionStart::AfterVersion(key, version)) => Some((
+                    key.as_str().to_owned(),
+                    Some(translate::port_version(shown(version)?)),
+                )),
             },
         };
         for entry in found.entries {
@@ -105,7 +112,10 @@ impl Gateway {
                     entry,
                     is_latest,
                 } => page.versions.push(ListedVersion {
-                    version: translate::port_version(VersionName::of(entry.version(), entry.is_null())),
+                    version: translate::port_version(shown(VersionName::of(
+                        entry.version(),
+                        entry.is_null(),
+                    ))?),
                     is_latest,
                     storage_class: if let VersionEntry::Object(object) = &entry {
                         object.storage_class.clone()

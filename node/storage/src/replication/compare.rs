@@ -87,7 +87,7 @@ fn when_deleted(local: &Local) -> Option<Progress> {
     let tracked = &local.tracked;
     let is_queued_by_repair = local.pending.is_some() && tracked.revisions == Revisions::default();
     (tracked.remote.is_none() && !is_queued_by_repair)
-        .then(|| Progress::Sent(VersionName::Id(tracked.origin.version).to_string()))
+        .then(|| Progress::Sent(VersionName::Id(tracked.origin.position()).to_string()))
 }
 
 fn when_present(local: &Local, replica: &Remote, is_repairing: bool, now: MillisUtc) -> Option<Progress> {

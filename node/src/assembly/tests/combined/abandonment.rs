@@ -85,7 +85,9 @@ fn has_removed_replica(world: &World, name: &Name, backend: &str) -> bool {
     let view = world.node().view();
     let bucket = world.bucket_id(&name.bucket);
     let id = name.id.parse().unwrap();
-    let lookup = queries::lookup(&view, bucket, &name.key.parse().unwrap(), Some(&id));
+    let key: raft_types::ObjectKey = name.key.parse().unwrap();
+    let id = raft_machine::public_ids::resolve(&view, bucket, &key, id).unwrap();
+    let lookup = queries::lookup(&view, bucket, &key, Some(&id));
     let Lookup::Object(object) = lookup.unwrap() else {
         return false;
     };

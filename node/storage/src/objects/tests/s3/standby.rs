@@ -124,6 +124,89 @@ async fn an_upload_keeps_its_date_and_etag() {
     assert_eq!(read.header("x-amz-replication-status"), Some("REPLICA"));
 }
 
+/// The version id in the response.
+async fn id_of(house: &House, ask: Ask) -> String {
+    let response = ask.ask(house).await;
+    response.header("x-amz-version-id").unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn requests_use_public_ids() {
+    let house = standby().await;
+    change(&house, ReplicationChange::Promote).await;
+    let first = replica(1).origin.version.to_string();
+    let copy = Ask::put("/books/a", "")
+        .header("x-amz-copy-source", format!("books/a?versionId={first}"))
+        .header("x-amz-metadata-directive", "REPLACE");
+    let second = id_of(&house, copy).await;
+    let third = id_of(&house, Ask::put("/books/a", "three")).await;
+    let marker = id_of(&house, Ask::delete("/books/a")).await;
+    assert_eq!(id_of(&house, Ask::get("/books/a")).await, marker);
+    let ids = [marker, third, second, first];
+    let after = |id: &str| {
+        Ask::get(&format!(
+            "/books?versions&max-keys=1&key-marker=a&version-id-marker={id}"
+        ))
+    };
+    for (newer, id) in ids.iter().zip(&ids[1..]) {
+        let page = after(newer).ask(&house).await.expect(200);
+        assert_eq!(values(page.text(), "VersionId"), [id.as_str()]);
+        assert_eq!(
+            id_of(&house, Ask::get(&format!("/books/a?versionId={id}"))).await,
+            *id
+        );
+    }
+    let page = after(&ids[0]).ask(&house).await.expect(200);
+    assert_eq!(values(page.text(), "NextVersionIdMarker"), [ids[1].as_str()]);
+    for id in &ids {
+        let target = format!("/books/a?versionId={id}");
+        Ask::delete(&target).ask(&house).await.expect(204);
+        Ask::get(&target)
+            .ask(&house)
+            .await
+            .expect_error(404, "NoSuchVersion");
+        let rest = after(id).ask(&house).await.expect(200);
+        assert_eq!(values(rest.text(), "VersionId").is_empty(), *id == ids[3]);
+    }
+}
+
+#[tokio::test]
+async fn a_second_id_only_reads_and_obeys_a_deny() {
+    let house = House::with_books();
+    house.gateway.keep_versions("books");
+    let local = id_of(&house, Ask::put("/books/a", "one")).await;
+    change(&house, ReplicationChange::Demote("bob".parse().unwrap())).await;
+    let origin = replica(0).origin;
+    let matched = ReplicaAttributes {
+        key: "a".parse().unwrap(),
+        origin,
+        version: Some(local.parse().unwrap()),
+        revisions: Revisions::default(),
+        tags: Vec::new(),
+        retention: None,
+        legal_hold: false,
+    };
+    peer(&PeerRequest::Attributes(matched))
+        .by(&house, BOB)
+        .await
+        .expect(200);
+    change(&house, ReplicationChange::Promote).await;
+    let target = format!("/books/a?versionId={}", origin.version);
+    for ask in [Ask::delete(&target), Ask::delete(&format!("{target}&tagging"))] {
+        ask.ask(&house).await.expect_error(400, "InvalidArgument");
+    }
+    assert_eq!(id_of(&house, Ask::get(&target)).await, local);
+    let policy = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Principal": "*",
+        "Action": "s3:GetObjectVersion", "Resource": "arn:aws:s3:::books/*",
+        "Condition": {"StringEquals": {"s3:VersionId": "LOCAL"}}}]}"#;
+    let put = Ask::put("/books?policy", policy.replace("LOCAL", &local));
+    assert!(put.ask(&house).await.status.is_success());
+    Ask::get(&target)
+        .ask(&house)
+        .await
+        .expect_error(403, "AccessDenied");
+}
+
 #[tokio::test]
 async fn the_role_decides_who_writes() {
     let house = standby().await;
