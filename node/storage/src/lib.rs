@@ -10,6 +10,7 @@
 
 mod bounded_clock;
 mod bucket_lookup;
+mod comparisons;
 mod disk_gauge;
 mod event_cursors;
 pub mod jobs;

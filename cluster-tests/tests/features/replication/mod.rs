@@ -174,6 +174,7 @@ async fn restored_source_does_not_overwrite_a_newer_target() {
     a.admin("jobs held --resume replicate-buckets --yes").expect(0);
     let found = a.run("verify store").expect(1);
     assert!(found.out.contains("another version is current"), "{found:?}");
+    assert!(found.out.contains("since a restore"), "{found:?}");
     assert_eq!(versions(&at_b).await, before);
 
     // Switching roles brings back what the backup lacked.
@@ -184,5 +185,34 @@ async fn restored_source_does_not_overwrite_a_newer_target() {
     a.cluster
         .node(0)
         .waive_audit("the restore quarantines the blob that its backup does not know");
+    b.cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_reports_keys_settings_and_the_return_link() {
+    let a = Site::source(1).await;
+    let b = Site::start(1).await;
+    a.pair_with(&b);
+    a.run("verify store").expect(0);
+    for site in [&a, &b] {
+        site.admin("access users create shop --buckets store").expect(0);
+    }
+    a.admin("access access-keys create shop").expect(0);
+    let policy = r#"{"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::store/*"}]}"#;
+    let at_b = b.cluster.client(0);
+    let stored = at_b
+        .send(Method::PUT, "/store", &[("policy", "")], &[], policy)
+        .await;
+    assert!(stored.status.is_success());
+    let shown = a.run("status store").expect(0);
+    assert!(
+        shown.out.contains("shop") && shown.out.contains("Policy"),
+        "{shown:?}"
+    );
+
+    a.inbound.cut();
+    assert!(a.run("status store").expect(1).out.contains("cannot reach"));
+    a.run("verify store").expect(1);
+    a.cluster.assert_no_orphans().await;
     b.cluster.assert_no_orphans().await;
 }

@@ -20,7 +20,7 @@ use crate::service::{AdminService, no_leader, no_outcome};
 impl AdminService {
     /// A query that may read users' quotas and grants. Only S3 requests wait for those to be current, so without this a
     /// change that was just acknowledged could be missed.
-    pub(super) async fn query_with_access<R: Send + 'static>(
+    pub(crate) async fn query_with_access<R: Send + 'static>(
         &self,
         question: impl FnOnce(&View) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {

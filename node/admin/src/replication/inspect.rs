@@ -9,11 +9,11 @@ use api_admin::proto::{
 use futures_util::FutureExt;
 use node_common::human::{counted, moment, printable, span};
 use node_storage::jobs::JobId;
-use node_storage::objects::Gateway;
-use node_storage::replication::{Link, status};
+use node_storage::objects::{Gateway, differing};
+use node_storage::replication::{Link, disabled_rule, last_comparison, status};
 use raft::{Clock, SystemClock, View};
-use raft_machine::{Fault, queries, replication};
-use raft_types::replication::{Gaps, PeerSite, PendingRecord, Role};
+use raft_machine::{Fault, public_ids, queries, replication};
+use raft_types::replication::{Gaps, Kind, PeerCheck, PeerSite, PendingRecord, Role};
 use raft_types::{BucketId, ObjectKey};
 use tokio::time::timeout;
 
@@ -63,6 +63,14 @@ pub(super) fn summary(gateway: &Gateway, view: &View, id: BucketId) -> Result<Re
         let problem = "it has no rule, so nothing is sent; run `setup` at both sites, or `remove`";
         summary.problems.push(problem.to_owned());
     }
+    if state.site.role.is_some() {
+        summary.problems.extend(disabled_rule(view, id).map_err(fault)?);
+    }
+    if let Some(last) = last_comparison(view, id).map_err(fault)? {
+        summary.compared_ms = Some(last.finished);
+        summary.matched = last.matched;
+        summary.problems.extend(last.failure());
+    }
     if summary.lag_ms > MAX_LAG_MS {
         let lag = span(summary.lag_ms);
         summary
@@ -82,10 +90,11 @@ fn all(gateway: &Gateway, view: &View) -> Result<Vec<ReplicatedBucket>, Error> {
 pub(crate) fn problems(gateway: &Gateway, view: &View) -> Result<Option<Problem>, Error> {
     let mut buckets = all(gateway, view)?;
     buckets.retain(|bucket| !bucket.problems.is_empty());
+    let names = Vec::from_iter(buckets.iter().take(10).map(|one| one.bucket.as_str())).join(", ");
     Ok(buckets.first().map(|first| Problem {
         node: None,
         what: format!(
-            "replication is behind in {} ({}: {}); see `holdfast admin buckets replication status`",
+            "replication is behind in {}: {names} ({}: {}); see `holdfast admin buckets replication status`",
             counted(buckets.len() as u64, "bucket"),
             first.bucket,
             first.problems.join("; ")
@@ -157,9 +166,21 @@ pub(super) async fn describe(
             detail.other_role = Some(role.map_or("s3", role_name).to_owned());
             summary.problems.extend(link.accepts_versions().err().map(line));
             if role.is_some() {
-                match in_time(link.report().boxed()).await {
-                    Ok(gaps) => add_gaps(detail.there.get_or_insert_default(), &gaps),
-                    Err(error) => summary.problems.push(error.to_string()),
+                let for_switch = summary.role == "standby" && detail.promotion_risk.is_none();
+                match ask_peer(service, id, &link, for_switch).boxed().await {
+                    Ok((gaps, check)) => {
+                        add_gaps(detail.there.get_or_insert_default(), &gaps);
+                        summary.problems.extend(check.return_link.map(line));
+                        if let Some(why) = check.obstacle {
+                            detail.promotion_risk = Some(line(format!("at the other side, {why}")));
+                        }
+                    }
+                    Err(error) => {
+                        summary.problems.push(error.to_string());
+                        if for_switch {
+                            detail.promotion_risk = Some(error.to_string());
+                        }
+                    }
                 }
             }
         }
@@ -175,6 +196,24 @@ pub(super) async fn describe(
         }
     }
     Ok(detail)
+}
+
+async fn ask_peer(
+    service: &AdminService,
+    id: BucketId,
+    link: &Link,
+    for_switch: bool,
+) -> Result<(Gaps, PeerCheck), Error> {
+    let mut gaps = in_time(link.report().boxed()).await?;
+    let check = in_time(link.check(for_switch).boxed()).await?;
+    if let Some(check) = &check {
+        let gateway = service.gateway.clone();
+        let read = move |view: &View| gateway.replication_settings(view, id).map_err(gateway_failed);
+        let own = service.query_with_access(read).await?;
+        gaps.users = differing(&own.users, &check.users);
+        gaps.documents.extend(differing(&own.settings, &check.settings));
+    }
+    Ok((gaps, check.unwrap_or_default()))
 }
 
 /// Also returns whether the bucket has a rule.
@@ -261,8 +300,19 @@ pub(super) async fn verify(
     if !link.accepts_versions().map_err(refused)? {
         return Err(refused("this bucket is the standby; verify at the primary"));
     }
-    let found = link.verify(after, TIME_LIMIT).boxed().await.map_err(refused)?;
     let mut page = ReplicationComparison::default();
+    if after.is_none() && link.peer.is_some() {
+        let disabled = disabled_rule(&service.metadata.local(), id).map_err(fault)?;
+        let check = in_time(link.check(false).boxed()).await?.unwrap_or_default();
+        page.problems = disabled.into_iter().chain(check.return_link).map(line).collect();
+    }
+    let mut found = link.verify(after, TIME_LIMIT).boxed().await.map_err(refused)?;
+    found.differences.sort_by_key(|one| one.kind);
+    found.differences.truncate(MAX_LISTED);
+    found.notes.retain(|one| one.kind != Kind::OnlyThere);
+    for one in found.notes.iter().take(MAX_LISTED) {
+        page.warnings.push(listed(&one.key, "", &one.what));
+    }
     page.matched = found.matched;
     page.pending = found.pending;
     page.pending_since_ms = found.pending_since.map(|since| since.0);
@@ -271,7 +321,8 @@ pub(super) async fn verify(
     page.different = found.different;
     page.next = found.next.map(|key| key.as_str().to_owned());
     for one in found.differences {
-        page.differences.push(listed(&one.key, one.version, &one.what));
+        let version = public_ids::shown(&service.metadata.local(), id, one.version).map_err(fault)?;
+        page.differences.push(listed(&one.key, version, &one.what));
     }
     Ok(page)
 }

@@ -155,6 +155,7 @@ impl Operator {
             is_complete(&total, cutoff),
             "versions are pending; see `status`, or raise --timeout",
         )?;
+        ensure(total.problems.is_empty(), &total.problems.join("; "))?;
         let advice = if repair {
             "the sides still differ, for the listed reasons"
         } else {
@@ -187,6 +188,8 @@ impl Operator {
             total.different += page.different;
             total.differences.extend(page.differences);
             total.differences.truncate(MAX_DIFFERENCES);
+            total.warnings.extend(page.warnings);
+            total.warnings.truncate(MAX_DIFFERENCES);
             total.next = page.next;
         }
         Ok(total)

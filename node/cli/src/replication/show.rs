@@ -22,6 +22,10 @@ pub(super) fn buckets(buckets: &[ReplicatedBucket]) -> String {
             &bucket.failed.to_string(),
             &span(bucket.lag_ms),
         ]);
+        if let Some(time) = bucket.compared_ms.map(moment) {
+            let matched = counted(bucket.matched, "matching version");
+            problems += &format!("\nlast comparison of {}: {time}, {matched}", bucket.bucket);
+        }
         for problem in &bucket.problems {
             problems += &format!("\nproblem in {}: {problem}", bucket.bucket);
         }
@@ -37,7 +41,7 @@ pub(super) fn detail(detail: &ReplicationDetail) -> String {
         let Some(gaps) = gaps else { continue };
         let none = if is_checked { "none" } else { "not checked" };
         out += &format!(
-            "\n\nMissing {side} as of {}: {}{}\nusers without access: {}\nmissing or different policies and settings: {}",
+            "\n\nMissing {side} as of {}: {}{}\nusers whose access or keys differ: {}\nmissing or different policies and settings: {}",
             moment(gaps.time_ms),
             counted(gaps.version_count, "version"),
             versions(&gaps.versions),
@@ -53,7 +57,7 @@ pub(super) fn comparison(total: &ReplicationComparison) -> String {
         "versions: {} match, {} differ, {} pending, {} not selected by a rule, {} only at the destination",
         total.matched, total.different, total.pending, total.unselected, total.only_there
     );
-    counts + &versions(&total.differences)
+    counts + &versions(&total.differences) + &versions(&total.warnings)
 }
 
 fn versions(versions: &[UnreplicatedVersion]) -> String {

@@ -208,6 +208,12 @@ impl AccessPolicy for Grants {
         access_key == CONSOLE_ADMIN
     }
 
+    fn key_ids(&self, user: &str) -> Vec<String> {
+        let keys = self.by_key.iter();
+        let own = keys.filter(|(_, grant)| &*grant.credential.user == user);
+        own.map(|(id, _)| id.clone()).collect()
+    }
+
     fn has_user(&self, name: &str) -> bool {
         self.by_user.contains_key(name) || self.is_federated(name)
     }

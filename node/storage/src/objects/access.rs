@@ -72,6 +72,11 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The ids of a user's active access keys, in any order.
+    fn key_ids(&self, _user: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Whether a user of this name exists.
     fn has_user(&self, _name: &str) -> bool {
         true

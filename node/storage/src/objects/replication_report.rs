@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use api_s3::port::Error;
 use raft_machine::{ReadTables, queries, replication};
-use raft_types::BucketId;
-use raft_types::replication::{DocumentDigest, Gaps, Report};
+use raft_types::current::DocumentKind;
+use raft_types::replication::{DocumentDigest, Gaps, PeerCheck, Report};
+use raft_types::{BucketId, Record};
 
 use super::errors::state_fault;
 use super::gateway::Gateway;
@@ -41,11 +42,38 @@ impl Gateway {
         let own_users = self.users_of_bucket(tables, bucket)?;
         let own_documents = digests(tables, bucket)?;
         let users = report.users.iter().filter(|user| !own_users.contains(*user));
-        let documents = report.documents.iter().filter(|one| !own_documents.contains(one));
         Ok(Gaps {
             users: users.cloned().collect(),
-            documents: documents.map(|document| document.kind.clone()).collect(),
+            documents: differing(&report.documents, &own_documents),
         })
+    }
+
+    /// This side's users and settings, as the other side compares them.
+    #[doc(hidden)]
+    pub fn replication_settings(
+        &self,
+        tables: &impl ReadTables,
+        bucket: BucketId,
+    ) -> Result<PeerCheck, Error> {
+        let mut check = PeerCheck::default();
+        let users = self.users_of_bucket(tables, bucket)?;
+        for user in users.into_iter().take(REPORTED_USERS) {
+            let mut ids = self.policy().key_ids(&user);
+            ids.sort();
+            check.users.push(digest(user, ids.join("/")));
+        }
+        for kind in [DocumentKind::Notification, DocumentKind::Website] {
+            if let Some(document) = queries::document(tables, bucket, kind).map_err(state_fault)? {
+                check.settings.push(digest(format!("{kind:?}"), document.text));
+            }
+        }
+        let record = queries::bucket(tables, bucket).map_err(state_fault)?;
+        if let Some(lock) = record.and_then(|record| record.lock) {
+            check
+                .settings
+                .push(digest("ObjectLock".to_owned(), lock.encode()));
+        }
+        Ok(check)
     }
 
     /// The existing users who own the bucket, are granted it by name, or are named in its policy.
@@ -66,9 +94,22 @@ impl Gateway {
 
 fn digests(tables: &impl ReadTables, bucket: BucketId) -> Result<Vec<DocumentDigest>, Error> {
     let documents = queries::bucket_documents(tables, bucket).map_err(state_fault)?;
-    let digests = documents.into_iter().map(|document| DocumentDigest {
-        kind: format!("{:?}", document.kind),
-        digest: queries::revision_of(document.text),
-    });
+    let digests = documents
+        .into_iter()
+        .map(|one| digest(format!("{:?}", one.kind), one.text));
     Ok(digests.collect())
+}
+
+fn digest(kind: String, content: impl AsRef<[u8]>) -> DocumentDigest {
+    let digest = queries::revision_of(content);
+    DocumentDigest { kind, digest }
+}
+
+/// The names that only one side has, or whose digests differ.
+#[doc(hidden)]
+pub fn differing(one: &[DocumentDigest], other: &[DocumentDigest]) -> Vec<String> {
+    let only_one = one.iter().filter(|entry| !other.contains(entry));
+    let only_other = other.iter().filter(|entry| !one.contains(entry));
+    let names = only_one.chain(only_other).map(|entry| entry.kind.clone());
+    Vec::from_iter(BTreeSet::from_iter(names))
 }

@@ -13,17 +13,19 @@ use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::pair::SITE_USER;
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
-    PeerMarker, PeerRequest, PeerResponse, PeerSite, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
-    ReplicationChange, Revisions, SiteRecord,
+    PeerCheck, PeerMarker, PeerRequest, PeerResponse, PeerSite, ReplicaAttributes, ReplicaWrite,
+    ReplicatedContent, ReplicationChange, Revisions, SiteRecord,
 };
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey};
 
 use super::authorize::Guarded;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
-use super::translate;
+use super::{peer_checks, translate};
+use crate::comparisons;
 use crate::lock_time::LockClockLead;
 use crate::metadata::RequestView;
+use crate::targets::Destination;
 
 /// The last date that a header can show, in December 9999.
 const LAST_DATE: MillisUtc = MillisUtc(253_402_207_200_000);
@@ -118,6 +120,8 @@ enum Accepted {
     Read(PeerResponse),
     Write(Command),
     Report(Command, PeerResponse),
+    /// The response still lacks the state of the link to this destination and instance.
+    Probe(PeerCheck, Option<Destination>, String),
 }
 
 impl Gateway {
@@ -147,6 +151,10 @@ impl Gateway {
             Accepted::Read(response) => return Ok(response),
             Accepted::Write(command) => (command, None),
             Accepted::Report(command, response) => (command, Some(response)),
+            Accepted::Probe(mut check, to, instance) => {
+                check.return_link = Box::pin(self.probe_peer(to, &instance)).await.err();
+                return Ok(PeerResponse::Checked(check));
+            }
         };
         self.check_writable(&view).await?;
         drop(view);
@@ -202,6 +210,30 @@ impl Gateway {
                 require(Permission::ListBucketVersions, "")?;
                 let page = replication::list(tables, id, list.after.as_ref()).map_err(state_fault)?;
                 Accepted::Read(PeerResponse::Versions(page))
+            }
+            PeerRequest::Examine(list) => {
+                require(Permission::ListBucketVersions, "")?;
+                let page = peer_checks::examine(tables, id, list.after.as_ref()).map_err(state_fault)?;
+                Accepted::Read(PeerResponse::Examined(page))
+            }
+            PeerRequest::Check(request) => {
+                require(Permission::ListBucketVersions, "")?;
+                let mut check = self.replication_settings(tables, id)?;
+                let mut is_due = false;
+                if request.for_switch && site.is_standby() {
+                    let now = self.parts.metadata.agreed_now();
+                    (check.obstacle, is_due) = comparisons::obstacle(tables, id, now).map_err(state_fault)?;
+                }
+                if is_due {
+                    Accepted::Report(comparisons::wake_command(id), PeerResponse::Checked(check))
+                } else if let Some(rules) = comparisons::rules(tables, id).map_err(state_fault)? {
+                    let targets = &self.targets;
+                    let to =
+                        targets.destination(&guarded.bucket.record, rules.role_name(), rules.destination());
+                    Accepted::Probe(check, to, request.instance)
+                } else {
+                    Accepted::Read(PeerResponse::Checked(check))
+                }
             }
             PeerRequest::Report(report) => {
                 require(Permission::ListBucketVersions, "")?;

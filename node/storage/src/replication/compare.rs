@@ -44,6 +44,11 @@ impl Link {
             let version = local.listed.version;
             let steps = if let Some(replica) = replica {
                 Vec::from_iter(when_present(local, replica, self.site.is_repairing, now))
+            } else if let Some(problem) = &key.problem {
+                // The sender retries a failed version, and lifecycle rules keep it.
+                let is_unsent =
+                    local.is_selected && local.pending.is_none() && local.tracked.remote.is_none();
+                Vec::from_iter(is_unsent.then(|| Progress::Failed(format!("{problem:.250}"))))
             } else if self.peer_has_had(local) && !self.site.is_repairing {
                 Vec::from_iter(when_deleted(local))
             } else {

@@ -15,6 +15,7 @@ pub(super) const INVALID: &str = "not accepted";
 pub struct Error {
     pub(crate) scope: Scope,
     text: String,
+    is_denied: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +38,13 @@ impl Error {
         Self {
             scope,
             text: text.into(),
+            is_denied: false,
         }
+    }
+
+    /// Whether the request was refused, as for a name that the store does not accept. Each store has its own codes.
+    pub(super) fn is_refusal(&self) -> bool {
+        self.scope == Scope::Version || (self.scope == Scope::Unknown && self.is_denied)
     }
 
     pub(super) fn unexpected_response() -> Self {
@@ -61,7 +68,10 @@ impl From<node_backend::Error> for Error {
             (ErrorKind::NotFound, _) => Scope::Gone,
             _ => Scope::Unknown,
         };
-        Self::new(scope, chain(&error))
+        Self {
+            is_denied: matches!(error.kind(), ErrorKind::Denied),
+            ..Self::new(scope, chain(&error))
+        }
     }
 }
 

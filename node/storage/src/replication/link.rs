@@ -10,12 +10,12 @@ use raft_machine::{Fault, ReadTables, queries, replication};
 use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::records::{BucketRecord, VersionEntry};
 use raft_types::replication::{
-    Compared, Gaps, MAX_MARKS, Mark, Marks, PeerRequest, PeerResponse, PeerSite, ReplicationChange, Role,
-    SiteRecord,
+    CheckRequest, Compared, Gaps, MAX_MARKS, Mark, Marks, PeerCheck, PeerRequest, PeerResponse, PeerSite,
+    ReplicationChange, Role, SiteRecord,
 };
 use raft_types::{BucketId, MillisUtc, ObjectKey, Record, VersionId, reserved};
 
-use super::Error;
+use super::{Error, Scope};
 use crate::objects::{Gateway, retried};
 use crate::targets::Destination;
 
@@ -207,6 +207,24 @@ impl Link {
         }
     }
 
+    /// Asks a peer about everything but its versions. A plain destination and 0.4.0 report nothing.
+    pub async fn check(&self, for_switch: bool) -> Result<Option<PeerCheck>, Error> {
+        if self.peer.is_none() {
+            return Ok(None);
+        }
+        let instance = replication::instance(&self.gateway.parts.metadata.local(), self.bucket)?;
+        let request = PeerRequest::Check(CheckRequest { for_switch, instance });
+        let mut check = match self.call(request).await {
+            Ok(PeerResponse::Checked(check)) => check,
+            Err(error) if error.scope == Scope::Version => return Ok(None),
+            other => return other.and(Err(Error::unexpected_response())),
+        };
+        if let Some(why) = &mut check.return_link {
+            *why = format!("the other site cannot reach this one: {why:.500}; check it, or {SET_UP_PAIR}");
+        }
+        Ok(Some(check))
+    }
+
     pub(crate) async fn mark(&self, marks: &[Mark]) -> Result<(), Error> {
         for marks in marks.chunks(MAX_MARKS) {
             let marks = Marks {
@@ -219,7 +237,10 @@ impl Link {
     }
 
     pub(super) async fn commit(&self, change: ReplicationChange) -> Result<(), Error> {
-        let command = Command::replication(self.bucket, change);
+        self.execute(Command::replication(self.bucket, change)).await
+    }
+
+    pub(crate) async fn execute(&self, command: Command) -> Result<(), Error> {
         match self.gateway.parts.metadata.execute(command).await {
             Ok(Outcome::Done) => Ok(()),
             Ok(outcome) => Err(Error::bucket(format!("cannot record progress: {outcome:?}"))),

@@ -8,11 +8,12 @@ use raft_machine::queries::{self, Lookup};
 use raft_machine::{Fault, replication};
 use raft_types::records::VersionName;
 use raft_types::replication::{
-    ListPosition, ListVersions, ListedVersion, PeerRequest, PeerResponse, PendingRecord, TrackedRecord,
+    ExaminedPage, Kind, ListPosition, ListVersions, ListedVersion, PeerRequest, PeerResponse, PendingRecord,
+    TrackedRecord,
 };
 use raft_types::{MillisUtc, ObjectKey};
 
-use super::{Error, Link, Scope};
+use super::{Error, Link, Scope, Verification};
 use crate::objects::retried;
 
 /// An ETag and a size; `None` for a delete marker.
@@ -37,6 +38,7 @@ pub(super) struct Remote {
     pub(super) modified: MillisUtc,
     /// Only from a peer.
     pub(super) listed: Option<ListedVersion>,
+    pub(super) finding: Option<Kind>,
 }
 
 impl From<Version> for Remote {
@@ -46,6 +48,7 @@ impl From<Version> for Remote {
             content: (!version.is_delete_marker).then_some((version.tag.unwrap_or_default(), version.size)),
             modified: MillisUtc(version.modified_ms),
             listed: None,
+            finding: None,
         }
     }
 }
@@ -57,6 +60,7 @@ impl From<ListedVersion> for Remote {
             content: content_of(&listed),
             modified: listed.replica.modified,
             listed: Some(listed),
+            finding: None,
         }
     }
 }
@@ -66,6 +70,8 @@ pub(super) struct Histories {
     pub(super) key: ObjectKey,
     pub(super) here: Vec<Local>,
     pub(super) there: Vec<Remote>,
+    /// Why the lists are incomplete.
+    pub(super) problem: Option<String>,
 }
 
 /// The unread versions of a listing: by key, and each key's newest first.
@@ -105,8 +111,10 @@ pub(super) struct Walk<'a> {
     /// Whether a plain destination has listed all keys in order so far. Some stores have another order.
     is_sorted: bool,
     last_listed: String,
-    /// Versions of keys that this side lacks.
-    pub(super) only_there: u64,
+    /// Whether to ask a peer for its findings too.
+    pub(super) examines: bool,
+    /// The walk itself adds the versions of keys that this side lacks.
+    pub(super) found: Verification,
 }
 
 impl<'a> Walk<'a> {
@@ -118,7 +126,8 @@ impl<'a> Walk<'a> {
             here: Side::new(after.clone()),
             there: Side::new(after),
             last_listed: String::new(),
-            only_there: 0,
+            examines: false,
+            found: Verification::default(),
         }
     }
 
@@ -130,15 +139,25 @@ impl<'a> Walk<'a> {
         };
         let mut here = Vec::new();
         while let Some(local) = self.here.page.pop_front_if(|next| next.listed.key == key) {
-            push_limited(&mut here, local, &key)?;
+            push_limited(&mut here, local);
             self.read_here().await?;
         }
         here.reverse();
         let mut there = self.take_there(Some(&key)).await?;
+        let mut problem = (here.len().max(there.len()) > MAX_VERSIONS)
+            .then(|| format!("its key has more than {MAX_VERSIONS} versions; delete some"));
         if there.is_empty() && self.link.peer.is_none() && (self.there.has_more || !self.is_sorted) {
-            there = self.link.history(key.as_str()).await?;
+            match self.link.history(key.as_str()).await {
+                Err(error) if error.is_refusal() => problem = Some(error.to_string()),
+                history => there = history?,
+            }
         }
-        Ok(Some(Histories { key, here, there }))
+        Ok(Some(Histories {
+            key,
+            here,
+            there,
+            problem,
+        }))
     }
 
     /// Reads the destination up to `key`, or to its end, and returns that key's versions.
@@ -153,13 +172,13 @@ impl<'a> Walk<'a> {
                 .page
                 .pop_front_if(|next| key.is_none_or(|key| next.0.as_str() <= key.as_str()));
             let Some((found, remote)) = next else { break };
-            if let Some(key) = key.filter(|key| key.as_str() == found) {
-                push_limited(&mut versions, remote, key)?;
+            if key.is_some_and(|key| key.as_str() == found) {
+                push_limited(&mut versions, remote);
             } else if let Ok(found) = ObjectKey::new(found)
                 && (self.is_sorted
                     || queries::lookup(&self.view, self.link.bucket, &found, None)? == Lookup::Nothing)
             {
-                self.only_there += 1;
+                self.link.add_extra(&self.view, &mut self.found, &remote);
             }
         }
         versions.reverse();
@@ -178,18 +197,34 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
+    async fn peer_page(&mut self, list: ListVersions) -> Result<ExaminedPage, Error> {
+        if self.examines {
+            match self.link.call(PeerRequest::Examine(list.clone())).await {
+                Ok(PeerResponse::Examined(page)) => return Ok(page),
+                // The peer runs 0.4.0.
+                Err(error) if error.scope == Scope::Version => self.examines = false,
+                other => return other.and(Err(Error::unexpected_response())),
+            }
+        }
+        let findings = Vec::new();
+        match self.link.call(PeerRequest::List(list)).await? {
+            PeerResponse::Versions(page) => Ok(ExaminedPage { page, findings }),
+            _ => Err(Error::unexpected_response()),
+        }
+    }
+
     async fn read_there(&mut self) -> Result<(), Error> {
         let link = self.link;
         let after = self.there.after.clone();
         let mut versions = Vec::new();
         let next = if self.link.peer.is_some() {
-            let PeerResponse::Versions(page) =
-                self.link.call(PeerRequest::List(ListVersions { after })).await?
-            else {
-                return Err(Error::unexpected_response());
-            };
+            let ExaminedPage { page, findings } = self.peer_page(ListVersions { after }).await?;
             for listed in page.versions {
-                versions.push((listed.key.as_str().to_owned(), Remote::from(listed)));
+                let key = listed.key.as_str().to_owned();
+                let finding = findings.iter().find(|one| one.version == listed.version);
+                let mut remote = Remote::from(listed);
+                remote.finding = finding.map(|one| one.kind);
+                versions.push((key, remote));
             }
             page.next
         } else {
@@ -219,16 +254,11 @@ impl<'a> Walk<'a> {
     }
 }
 
-fn push_limited<T>(versions: &mut Vec<T>, version: T, key: &ObjectKey) -> Result<(), Error> {
-    if versions.len() == MAX_VERSIONS {
-        let text = format!(
-            "key {:?} has more than {MAX_VERSIONS} versions; delete some",
-            key.as_str()
-        );
-        return Err(Error::new(Scope::Version, text));
+/// Keeps one version beyond the limit, which shows that there are too many.
+fn push_limited<T>(versions: &mut Vec<T>, version: T) {
+    if versions.len() <= MAX_VERSIONS {
+        versions.push(version);
     }
-    versions.push(version);
-    Ok(())
 }
 
 impl Link {

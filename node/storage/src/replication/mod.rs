@@ -13,7 +13,6 @@ mod remove;
 mod send;
 mod status;
 mod verify;
-mod wake;
 
 pub use error::Error;
 pub(crate) use error::Scope;
@@ -22,5 +21,5 @@ pub(crate) use plain::BEHIND;
 pub(crate) use send::{Slots, is_retried};
 pub use status::{Status, status};
 pub use verify::{Difference, Verification};
-pub use wake::wake_command;
-pub(crate) use wake::wake_count;
+
+pub use crate::comparisons::{Comparison, disabled_rule, last_comparison, wake_command, wake_count};

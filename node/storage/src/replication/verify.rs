@@ -1,17 +1,21 @@
 //! Reports how both sides differ, and changes nothing.
 
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use raft::View;
 use raft_machine::{queries, replication};
 use raft_time::Age as _;
 use raft_types::records::{MetadataPair, VersionName};
+use raft_types::replication::{Kind, ListedVersion};
 use raft_types::{MillisUtc, ObjectKey};
 
-use super::listing::{Local, Remote, Walk, content_of};
+use super::listing::{Histories, Local, Remote, Walk, content_of};
 use super::{Error, Link};
-use crate::objects::export;
+use crate::comparisons::Stored;
+use crate::objects::{export, peer_checks};
 
-const MAX_DIFFERENCES: usize = 100;
+const MAX_DIFFERENCES: u64 = 100;
 
 /// Counts of versions and delete markers.
 #[derive(Debug, Default)]
@@ -25,26 +29,38 @@ pub struct Verification {
     /// These are expected, because permanent deletes are not sent.
     pub only_there: u64,
     pub different: u64,
-    /// The first of them.
+    pub counts: BTreeMap<Kind, u64>,
+    /// The first of each kind.
     pub differences: Vec<Difference>,
+    /// Likewise, for the peer's versions that are no failure. They have their ids there.
+    pub notes: Vec<Difference>,
     /// The last compared key, unless the comparison has finished.
     pub next: Option<ObjectKey>,
 }
 
 #[derive(Debug)]
 pub struct Difference {
+    pub kind: Kind,
     pub key: ObjectKey,
     pub version: VersionName,
     pub what: String,
 }
 
 impl Verification {
-    fn add_difference(&mut self, local: &Local, what: &str) {
-        self.different += 1;
-        if self.differences.len() < MAX_DIFFERENCES {
-            self.differences.push(Difference {
-                key: local.listed.key.clone(),
-                version: VersionName::of(local.listed.version, local.listed.is_null),
+    fn add(&mut self, listed: &ListedVersion, kind: Kind, what: &str) {
+        let list = if kind < Kind::Forgotten {
+            self.different += 1;
+            &mut self.differences
+        } else {
+            &mut self.notes
+        };
+        let count = self.counts.entry(kind).or_default();
+        *count += 1;
+        if *count <= MAX_DIFFERENCES {
+            list.push(Difference {
+                kind,
+                key: listed.key.clone(),
+                version: VersionName::of(listed.version, listed.is_null),
                 what: what.to_owned(),
             });
         }
@@ -56,68 +72,119 @@ impl Link {
     pub async fn verify(&self, after: Option<ObjectKey>, time: Duration) -> Result<Verification, Error> {
         let began = raft_time::monotonic();
         let mut walk = Walk::new(self, after);
-        let mut result = Verification::default();
+        walk.examines = true;
         while let Some(key) = walk.next_key().await? {
-            let replicas = self.replicas(&key);
-            let paired = replicas.iter().flatten().count();
-            result.only_there += key.there.len().saturating_sub(paired) as u64;
-            for (index, local) in key.here.iter().enumerate() {
-                let is_expected = local.is_selected && !(self.site.is_standby() && self.peer_has_had(local));
-                match local
-                    .pending
-                    .as_ref()
-                    .map(|row| (row.failure.as_deref(), row.since))
-                {
-                    Some((Some(failure), _)) => result.add_difference(local, failure),
-                    Some((None, since)) => {
-                        result.pending += 1;
-                        result.pending_since = Some(result.pending_since.unwrap_or(since).min(since));
-                    }
-                    None if replicas[index].is_none() && !is_expected => result.unselected += 1,
-                    None if replicas[index].is_none() && self.may_lack(&key, &replicas, index) => {
-                        result.matched += 1;
-                    }
-                    None => {
-                        let top = key.there.last().filter(|_| index + 1 == key.here.len());
-                        match self.difference(local, replicas[index], top).await? {
-                            None => result.matched += 1,
-                            Some(_) if self.has_changed(&walk, local)? => result.pending += 1,
-                            Some(what) => result.add_difference(local, what),
-                        }
-                    }
-                }
-            }
+            self.verify_key(&walk.view, &key, &mut walk.found).await?;
             if began.age() >= time {
-                result.next = Some(key.key);
-                break;
+                walk.found.next = Some(key.key);
+                return Ok(walk.found);
             }
         }
-        if result.next.is_none() {
-            walk.take_there(None).await?;
-        }
-        result.only_there += walk.only_there;
-        Ok(result)
+        walk.take_there(None).await?;
+        Ok(walk.found)
     }
 
-    /// `top` is the newest version there, if `local` is the newest here.
+    async fn verify_key(&self, view: &View, key: &Histories, result: &mut Verification) -> Result<(), Error> {
+        if let Some(problem) = &key.problem {
+            for local in key.here.iter().filter(|local| local.is_selected) {
+                result.add(&local.listed, Kind::Uncompared, problem);
+            }
+            return Ok(());
+        }
+        let replicas = self.replicas(key);
+        let paired: HashSet<_> = replicas.iter().flatten().map(|remote| &remote.id).collect();
+        for remote in &key.there {
+            if !paired.contains(&remote.id) {
+                self.add_extra(view, result, remote);
+            } else if let (Some(listed), Some(kind @ Kind::Collision)) = (&remote.listed, remote.finding) {
+                result.add(listed, kind, kind.text());
+            }
+        }
+        for (index, local) in key.here.iter().enumerate() {
+            match local
+                .pending
+                .as_ref()
+                .map(|row| (row.failure.as_deref(), row.since))
+            {
+                Some((Some(failure), _)) => result.add(&local.listed, Kind::Failed, failure),
+                Some((None, since)) => {
+                    result.pending += 1;
+                    result.pending_since = Some(result.pending_since.unwrap_or(since).min(since));
+                }
+                None if replicas[index].is_none() && !local.is_selected => result.unselected += 1,
+                None if replicas[index].is_none() && self.may_lack(key, &replicas, index) => {
+                    result.matched += 1;
+                }
+                None => match self.difference(view, key, index, replicas[index]).await? {
+                    None => result.matched += 1,
+                    Some((Kind::Deleted, _)) if self.site.is_standby() => result.unselected += 1,
+                    Some(_) if self.has_changed(view, local)? => result.pending += 1,
+                    Some((kind, what)) => result.add(&local.listed, kind, what),
+                },
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a version that only the destination has, unless it was written here after `view`.
+    pub(super) fn add_extra(&self, view: &View, result: &mut Verification, remote: &Remote) {
+        result.only_there += 1;
+        let Some((listed, peer)) = remote.listed.as_ref().zip(self.peer.as_ref()) else {
+            return;
+        };
+        let origin = listed.replica.origin;
+        let is_ours = origin.cluster != peer.first.cluster;
+        let is_earlier = origin.version.incarnation < self.goal.incarnation.counter;
+        let kind = match remote.finding {
+            _ if is_ours && !is_earlier && origin.version.index > view.applied_index() => return,
+            _ if is_ours && is_earlier && origin.time >= self.recovered => Kind::Forgotten,
+            Some(Kind::Unsent) => Kind::Unsent,
+            _ => Kind::OnlyThere,
+        };
+        result.add(listed, kind, kind.text());
+    }
+
     async fn difference(
         &self,
-        local: &Local,
+        view: &View,
+        key: &Histories,
+        index: usize,
         replica: Option<&Remote>,
-        top: Option<&Remote>,
+    ) -> Result<Option<(Kind, &'static str)>, Error> {
+        let local = &key.here[index];
+        let here = &local.listed;
+        let is_newest = index + 1 == key.here.len();
+        let top = key.there.last();
+        let found = |kind: Kind| Some((kind, kind.text()));
+        let Some(replica) = replica else {
+            let is_visible = here.replica.etag.is_some() || top.is_some_and(|top| top.content.is_some());
+            // Only a primary's clients delete a current version.
+            let is_needed = is_newest
+                && is_visible
+                && local.tracked.received.is_none()
+                && here.replica.modified.0 > Stored::read(view, self.bucket)?.followed_since;
+            let is_archived = self.peer_has_had(local) && !is_needed;
+            return Ok(found(if is_archived { Kind::Deleted } else { Kind::Missing }));
+        };
+        // A key that is disabled at both sites is no difference.
+        if let Some(kind @ (Kind::Lost | Kind::UnusableKey)) = replica.finding
+            && peer_checks::finding(view, self.bucket, here)? != Some(kind)
+        {
+            return Ok(found(kind));
+        }
+        if is_newest && top.is_some_and(|top| top.id != replica.id) {
+            return Ok(found(Kind::Superseded));
+        }
+        let what = self.different_attribute(local, replica).await?;
+        Ok(what.map(|what| (Kind::Different, what)))
+    }
+
+    async fn different_attribute(
+        &self,
+        local: &Local,
+        replica: &Remote,
     ) -> Result<Option<&'static str>, Error> {
         let here = &local.listed;
-        let Some(replica) = replica else {
-            if self.peer_has_had(local) {
-                return Ok(Some(
-                    "the destination has deleted it; a repair would bring it back",
-                ));
-            }
-            return Ok(Some("the destination lacks it"));
-        };
-        if top.is_some_and(|top| top.id != replica.id) {
-            return Ok(Some("another version is current at the destination"));
-        }
         let (tags, retention, legal_hold) = match &replica.listed {
             Some(_) if replica.content != content_of(here) => return Ok(Some("its size or ETag differs")),
             Some(there) => (
@@ -147,12 +214,14 @@ impl Link {
     }
 
     /// Whether a client has changed the version, or its key's newest, since the walk began.
-    fn has_changed(&self, walk: &Walk<'_>, local: &Local) -> Result<bool, Error> {
+    fn has_changed(&self, before: &View, local: &Local) -> Result<bool, Error> {
         let now = self.gateway.parts.metadata.local();
         let listed = &local.listed;
         let name = VersionName::of(listed.version, listed.is_null);
         let read = |view, name| queries::lookup(view, self.bucket, &listed.key, name);
-        Ok(read(&now, None)? != read(&walk.view, None)?
-            || read(&now, Some(&name))? != read(&walk.view, Some(&name))?)
+        Ok(
+            read(&now, None)? != read(before, None)?
+                || read(&now, Some(&name))? != read(before, Some(&name))?,
+        )
     }
 }

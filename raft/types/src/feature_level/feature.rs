@@ -122,6 +122,8 @@ features! {
     DiskRechecks since 8: "status does not count on a disk while it is checked for lost replicas",
     /// Versions in paired buckets have public ids, which replicas keep.
     PublicVersionIds since 8: "a replicated version has one id at both sites",
+    /// Every leader compares paired buckets on request, so a promotion can wait for the result.
+    SiteComparisons since 8: "sites are compared daily and before a switch",
     /// Keys can be replaced by command, credentials can be revoked, and the last accepted file is stored.
     Secrets since 8: "`holdfast admin keys rotate-master` and `shut-out`, revoked admins, and file changes after admin changes",
     /// Two clusters can share their users and buckets.

@@ -4,6 +4,7 @@
 //! Positions are local to a cluster. Across clusters, a version is identified and ordered by its [`Origin`]. A standby
 //! stores each origin once and in that order, so the result does not depend on when or how often a request arrives.
 
+mod comparison;
 mod peer;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ pub use crate::keys::replication::{
     Compared, DocumentDigest, Origin, PendingKey, PendingRecord, ReceivedKey, ReceivedRecord, Report,
     ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
 };
+pub use comparison::{CheckRequest, ExaminedPage, Finding, Kind, PeerCheck};
 pub use peer::{
     Gaps, ListPosition, ListVersions, ListedVersion, PeerMarker, PeerRequest, PeerResponse, PeerSite,
     VersionPage,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Origin, Removal, Replica, ReplicaAttributes, Report, Role};
+use super::{CheckRequest, ExaminedPage, Origin, PeerCheck, Removal, Replica, ReplicaAttributes, Report, Role};
 use crate::codec::{choice, record};
 use crate::digest::Digest;
 use crate::ids::VersionId;
@@ -23,6 +23,10 @@ choice! {
         4 => Attributes(ReplicaAttributes),
         /// Returns [`PeerResponse::Gaps`].
         5 => Report(Report),
+        /// Returns [`PeerResponse::Examined`].
+        20 => Examine(ListVersions),
+        /// Returns [`PeerResponse::Checked`].
+        21 => Check(CheckRequest),
         /// A sealed `SiteRequest`, which concerns no bucket. Returns [`PeerResponse::Sealed`].
         30 => Sealed(Bytes),
         /// Returns [`PeerResponse::Done`], also if the entry stays.
@@ -41,6 +45,8 @@ choice! {
         3 => Stored(VersionName),
         /// What the receiver lacks.
         4 => Gaps(Gaps),
+        20 => Examined(ExaminedPage),
+        21 => Checked(PeerCheck),
         /// A sealed `SiteResponse`.
         30 => Sealed(Bytes),
         /// The request was applied.

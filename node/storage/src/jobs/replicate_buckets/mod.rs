@@ -1,5 +1,6 @@
 //! The `replicate-buckets` job: runs a worker for each bucket that has a replication rule, and reports on them.
 
+mod comparer;
 mod queue;
 mod retries;
 mod worker;
@@ -80,6 +81,11 @@ impl Job for ReplicateBuckets {
                 let worker = Worker::new(shared, *bucket, name, &self.targets, state.clone());
                 let mut task = JoinSet::new();
                 task.spawn(housekeeping(Box::pin(worker.run())));
+                task.spawn(housekeeping(Box::pin(comparer::run(
+                    shared.clone(),
+                    *bucket,
+                    state.clone(),
+                ))));
                 Running { task, state, term }
             });
             running.state.send_modify(|state| {
@@ -87,7 +93,9 @@ impl Job for ReplicateBuckets {
                 pass.advance(std::mem::take(&mut state.sent), std::mem::take(&mut state.bytes));
             });
             let failed = status.site.failed;
-            let blocked = running.problem(&status.site);
+            let uncompared = running.state.borrow().comparison_problem.clone();
+            let uncompared = uncompared.filter(|_| !status.site.is_standby());
+            let blocked = running.problem(&status.site).or(uncompared);
             if let Some(reason) =
                 blocked.or_else(|| (failed > 0).then(|| format!("failed versions: {failed}")))
             {

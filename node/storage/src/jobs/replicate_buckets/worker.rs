@@ -48,6 +48,7 @@ pub(super) type TargetSlots = Mutex<HashMap<String, Arc<Slots>>>;
 #[derive(Default)]
 pub(super) struct State {
     pub(super) problem: Option<String>,
+    pub(super) comparison_problem: Option<String>,
     /// Nothing is under way, and nothing can be started now.
     pub(super) is_settled: bool,
     pub(super) is_retry_requested: bool,

@@ -13,7 +13,8 @@ use node_backend::{ByteRange, Error, ErrorKind, Operation, ReadBody, Reply};
 use parking_lot::Mutex;
 use raft_types::records::VersionName;
 use raft_types::replication::{
-    Gaps, ListedVersion, Origin, PeerRequest, PeerResponse, PeerSite, Role, VersionPage,
+    ExaminedPage, Finding, Gaps, ListedVersion, Origin, PeerCheck, PeerRequest, PeerResponse, PeerSite, Role,
+    VersionPage,
 };
 use raft_types::{BackendName, ClusterId, IncarnationCounter, MillisUtc, Record, VersionId};
 
@@ -43,6 +44,10 @@ pub(super) struct State {
     pub(super) role: Option<Role>,
     pub(super) incarnation: u32,
     pub(super) listed: Vec<ListedVersion>,
+    pub(super) findings: Vec<Finding>,
+    /// Refuses the requests that 0.4.0 does not know.
+    pub(super) is_old: bool,
+    pub(super) unlistable_key: Option<String>,
     pub(super) peer_requests: Vec<PeerRequest>,
     /// Listings and HEADs.
     pub(super) reads: usize,
@@ -143,6 +148,9 @@ impl PlainStore for Destination {
     fn scan_versions<'a>(&'a self, query: &'a ScanQuery) -> Reply<'a, ScanPage<History>> {
         let mut state = self.state.lock();
         state.reads += 1;
+        if state.unlistable_key.as_ref() == Some(&query.prefix) {
+            return Box::pin(ready(Err(self.error(ErrorKind::Denied))));
+        }
         let mut keys = Vec::from_iter(
             state
                 .keys
@@ -254,6 +262,17 @@ impl VersionedStore for Destination {
                 next: None,
             }),
             PeerRequest::Sealed(_) => unreachable!("a bucket pair seals nothing"),
+            PeerRequest::Examine(_) | PeerRequest::Check(_) if state.is_old => {
+                return Box::pin(ready(Err(self.error(ErrorKind::invalid("unknown request")))));
+            }
+            PeerRequest::Examine(_) => PeerResponse::Examined(ExaminedPage {
+                page: VersionPage {
+                    versions: state.listed.clone(),
+                    next: None,
+                },
+                findings: state.findings.clone(),
+            }),
+            PeerRequest::Check(_) => PeerResponse::Checked(PeerCheck::default()),
             PeerRequest::Report(_) => PeerResponse::Gaps(Gaps {
                 users: Vec::new(),
                 documents: Vec::new(),

@@ -5,7 +5,7 @@ use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketLock, MetadataPair, Retention, RetentionMode};
 use raft_types::replication::{
-    ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal, Replica,
+CheckRequest,    ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal, Replica,
     ReplicaAttributes, ReplicationChange, Report, Revisions,
 };
 use raft_types::{ClusterId, ETag, MillisUtc, Record, VersionId};
@@ -256,7 +256,13 @@ async fn a_deny_stops_replication() {
     let house = standby().await;
     let requests = || {
         let list = peer(&PeerRequest::List(ListVersions { after: None }));
-        writes().into_iter().chain([("ListBucketVersions", list)])
+        let examine = peer(&PeerRequest::Examine(ListVersions { after: None }));
+        let check = peer(&PeerRequest::Check(CheckRequest {
+            for_switch: true,
+            instance: String::new(),
+        }));
+        let reads = [list, examine, check].map(|ask| ("ListBucketVersions", ask));
+        writes().into_iter().chain(reads)
     };
     for (action, ask) in requests() {
         let policy = format!(
