@@ -63,7 +63,7 @@ pub(crate) fn around(command: &Command) -> (Points, Points) {
     }
     match command {
         Command::OpenEpoch(_) => (&["cp_p1"], &["cp_p2"]),
-        Command::CommitObject(_) => (
+        Command::CommitObject(_) | Command::CommitCopy(_) => (
             &[
                 "cp_p4", "cp_p5", "cp_p9", "cp_p11", "cp_p12", "cp_p14", "cp_p15", "cp_z1",
             ],

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use raft_types::current::{Row, Table};
 use raft_types::feed::{FeedEvent, FeedEventKey, FeedKey, FeedRecord, FormerRules, FormerRulesKey};
+use raft_types::history::Point;
 use raft_types::keys::KeyRange;
 use raft_types::{BucketId, Record};
 
@@ -32,6 +33,19 @@ pub fn buckets(tables: &impl ReadTables) -> Result<Vec<BucketId>, Fault> {
 /// One event.
 pub fn event(tables: &impl ReadTables, bucket: BucketId, number: u64) -> Result<Option<FeedEvent>, Fault> {
     rows::get(tables, &FeedEventKey { bucket, number })
+}
+
+/// The point of the event before `number`, which must be within the feed. `None` if it is unknown.
+pub fn point_before(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    feed: &FeedRecord,
+    number: u64,
+) -> Result<Option<Point>, Fault> {
+    if number <= feed.first {
+        return Ok(feed.last_deleted);
+    }
+    Ok(event(tables, bucket, number - 1)?.map(|event| event.point()))
 }
 
 /// The events with these numbers.

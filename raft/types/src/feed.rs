@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::codec::{choice, numbered, record};
 use crate::etag::ETag;
+use crate::history::Point;
 use crate::ids::{BucketId, VersionId};
 use crate::keys::row::{Row, row};
 use crate::keys::table::Table;
@@ -65,6 +66,10 @@ record! {
         7 => rules_start: u64,
         /// A cursor outlives its rule, so that adding the rule again repeats nothing.
         8 => cursors: Vec<TargetCursor>,
+        /// The [`FeedEvent::clock`] of the newest event.
+        9 => clock: Option<MillisUtc>,
+        /// The point of the event before `first`, if that had a clock.
+        10 => last_deleted: Option<Point>,
     }
 }
 
@@ -144,6 +149,8 @@ numbered! {
         12 => Retention,
         /// Its legal hold was set or lifted.
         13 => LegalHold,
+        /// It was copied into new blobs.
+        14 => CopyOfBytes,
     }
 }
 
@@ -166,6 +173,30 @@ record! {
         7 => etag: Option<ETag>,
         /// Whether it sets, changes or removes the key's current object. Readers get only such events.
         8 => is_current: bool,
+        /// From level 8: `time`, or later if that is needed to follow earlier events and the other site's writes.
+        9 => clock: Option<MillisUtc>,
+    }
+}
+
+impl FeedEvent {
+    /// Tells it from an event that gets the same number after a rollback.
+    pub fn point(&self) -> Point {
+        Point {
+            position: self.position,
+            time: self.time,
+        }
+    }
+
+    /// 48 digits that grow with each event. The top bit sorts events with a clock after those without.
+    pub fn sequencer(&self, number: u64) -> String {
+        let Some(clock) = self.clock else {
+            return format!("{}{number:016x}", self.position).to_uppercase();
+        };
+        let time = clock.0 | (1 << 47);
+        let VersionId {
+            incarnation, index, ..
+        } = self.position;
+        format!("{time:012X}{:08X}{index:016X}{number:012X}", incarnation.0)
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use raft_types::feed::{FeedEvent, FeedEventKind};
+use raft_types::history::Point;
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, Incarnation, VersionId};
 
@@ -19,6 +20,8 @@ pub struct FeedCursor {
     pub feed: VersionId,
     /// The first event that the reader has not seen.
     pub next: u64,
+    /// The event before `next`, if known. A machine snapshot brings back used numbers in the same incarnation.
+    pub last: Option<Point>,
 }
 
 /// A request for the changes of current objects.
@@ -61,12 +64,19 @@ pub trait Listener: Send + Sync {
 /// The request extension that carries the [`Listener`].
 pub type SharedListener = Arc<dyn Listener>;
 
+/// The names under which a filter can select an event, the most exact first.
+pub fn event_names(kind: FeedEventKind) -> impl Iterator<Item = EventName> {
+    // Filters from before level 8 rely on such a copy being a `Put`.
+    let former = (kind == FeedEventKind::CopyOfBytes).then_some(EventName::Put);
+    std::iter::once(event_name(kind)).chain(former)
+}
+
 /// The S3 name of an event.
 #[must_use]
 pub fn event_name(kind: FeedEventKind) -> EventName {
     match kind {
         FeedEventKind::Put | FeedEventKind::Promoted => EventName::Put,
-        FeedEventKind::Copy => EventName::Copy,
+        FeedEventKind::Copy | FeedEventKind::CopyOfBytes => EventName::Copy,
         FeedEventKind::Complete => EventName::CompleteMultipartUpload,
         FeedEventKind::Delete => EventName::Delete,
         FeedEventKind::Marker => EventName::DeleteMarkerCreated,

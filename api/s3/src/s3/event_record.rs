@@ -19,7 +19,7 @@ pub fn event_record(
 ) -> Value {
     let mut object = json!({
         "key": encode_for_listing(event.key.as_str()).replace("%20", "+"),
-        "sequencer": format!("{}{number:016x}", event.position).to_uppercase(),
+        "sequencer": event.sequencer(number),
     });
     if let Some(etag) = event.etag {
         object["size"] = event.size.into();

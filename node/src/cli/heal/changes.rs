@@ -24,7 +24,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
     };
     let name = command.name();
     let (kind, subject) = match command {
-        Command::CommitObject(put) => ("write", object(put.bucket, &put.key)),
+        Command::CommitObject(put) | Command::CommitCopy(put) => ("write", object(put.bucket, &put.key)),
         Command::CopyReference(copy) => ("write", object(copy.bucket, &copy.key)),
         Command::CompleteUpload(complete) => ("write", object(complete.target.bucket, &complete.target.key)),
         Command::DeleteObjects(delete) | Command::DeleteBypassingGovernance(delete) => {

@@ -92,11 +92,17 @@ impl Gateway {
             incarnation,
             feed: record.id,
             next: record.next,
+            last: None,
         });
         let is_of_feed = cursor.incarnation == incarnation && cursor.feed == record.id;
         if !is_of_feed || !(record.first..=record.next).contains(&cursor.next) {
             return Ok(None);
         }
+        let last = feed::point_before(tables, bucket_id, &record, cursor.next).map_err(state_fault)?;
+        if cursor.last.zip(last).is_some_and(|(seen, stored)| seen != stored) {
+            return Ok(None);
+        }
+        cursor.last = last;
         let shows_versions = self
             .decide(
                 caller,
@@ -113,6 +119,7 @@ impl Gateway {
                 break;
             }
             cursor.next = number + 1;
+            cursor.last = Some(event.point());
             if event.is_current && event.key.as_str().starts_with(&request.prefix) {
                 event.version = event.version.filter(|_| shows_versions);
                 events.push((number, event));
@@ -170,6 +177,13 @@ impl Gateway {
         }
         Ok(statuses)
     }
+}
+
+/// Whether a write is a copy, and the bucket has a feed that can report it as one.
+pub(super) fn reports_copy(tables: &View, caller: &Caller, bucket: BucketId) -> Result<bool, Error> {
+    Ok(caller.context().source.is_some()
+        && queries::has_feature(tables, Feature::EventDelivery).map_err(state_fault)?
+        && feed::record(tables, bucket).map_err(state_fault)?.is_some())
 }
 
 /// Whether the bucket's feed lease is missing or ends within `RETENTION`. Changes are recorded for readers only under

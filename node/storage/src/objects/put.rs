@@ -55,6 +55,7 @@ struct AcceptedPut {
     route: Route,
     attributes: ObjectAttributes,
     kms: Option<KmsEncryption>,
+    reports_copy: bool,
 }
 
 impl Gateway {
@@ -93,6 +94,7 @@ impl Gateway {
             route,
             attributes,
             kms,
+            reports_copy,
         } = accepted;
         request.metadata.set_kms(kms.as_ref());
         let body = Layered::new(body, customer_key::unlock(Some(&attributes), &caller)?.as_ref())?;
@@ -164,7 +166,10 @@ impl Gateway {
             conditions: translate::conditions(&request.conditions),
             order,
         }));
-        let command = super::standby::commit_for(&caller, command);
+        let command = match super::standby::commit_for(&caller, command) {
+            Command::CommitObject(commit) if reports_copy => Command::CommitCopy(commit),
+            other => other,
+        };
         let committed = match attempts
             .commit(&self.parts.metadata, command)
             .await
@@ -205,6 +210,7 @@ impl Gateway {
         let class = self.choose_class(caller, &bucket.record.name)?;
         let route = self.place(view.tables(), &bucket, class.placement, length)?;
         Ok(AcceptedPut {
+            reports_copy: super::feed::reports_copy(view.tables(), caller, bucket.id)?,
             bucket,
             key,
             class,

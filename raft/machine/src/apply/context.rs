@@ -38,6 +38,8 @@ pub(super) struct Context<'c, 't, T> {
     pub(super) deltas: Deltas,
     /// Changes of reference counts.
     pub(super) references: References,
+    /// Whether the new version is a copy with blobs of its own.
+    pub(super) copies_bytes: bool,
     pub(super) changes: Changes,
     /// Whether the changes come from the other cluster of a replicated bucket.
     pub(super) is_replicated: bool,
@@ -74,6 +76,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
             unreferenced_since: at.now,
             deltas: Deltas::default(),
             references: References::default(),
+            copies_bytes: false,
             changes: Changes::default(),
             is_replicated: false,
             effects: Vec::new(),

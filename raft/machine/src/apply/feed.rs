@@ -17,7 +17,7 @@ use crate::fault::Fault;
 use crate::feed::weight;
 use crate::port::ReadTables;
 use crate::queries::{self, Lookup};
-use crate::{public_ids, rows};
+use crate::{public_ids, replication, rows};
 
 /// Rows that one command deletes. They weigh more than the largest notification document.
 const DELETED_AT_ONCE: usize = 900;
@@ -36,6 +36,7 @@ pub(super) fn append<T: ReadTables>(
     };
     let settings = queries::bucket(&*context.tx, bucket)?;
     let is_versioned = settings.is_some_and(|settings| settings.versioning != Versioning::Off);
+    feed.clock = feed.clock.max(clock(context, bucket)?);
     for change in changes {
         let Some(kind) = event_kind(context, change, cause)? else {
             continue;
@@ -51,6 +52,7 @@ pub(super) fn append<T: ReadTables>(
             size: if etag.is_some() { change.size } else { 0 },
             etag,
             is_current: is_current(context, change)?,
+            clock: feed.clock,
         };
         context.put(
             &FeedEventKey {
@@ -67,6 +69,20 @@ pub(super) fn append<T: ReadTables>(
     Ok(())
 }
 
+/// The least clock of a new event. `None` below level 8.
+fn clock<T: ReadTables>(context: &Context<'_, '_, T>, bucket: BucketId) -> Result<Option<MillisUtc>, Fault> {
+    let tables = &*context.tx;
+    if !queries::has_feature(tables, Feature::EventDelivery)? {
+        return Ok(None);
+    }
+    let floor = match replication::site(tables, bucket)? {
+        Some(site) => Some(site.earliest_origin),
+        // An earlier feed of the bucket may have had events before the rewind.
+        None => queries::clock_rewind(tables)?.map(|rewind| rewind.highest),
+    };
+    Ok(floor.max(Some(context.now)))
+}
+
 fn event_kind<T: ReadTables>(
     context: &Context<'_, '_, T>,
     change: &Change,
@@ -81,6 +97,7 @@ fn event_kind<T: ReadTables>(
             (None, _) => FeedEventKind::Marker,
             (_, Some(EventKind::Copy)) => FeedEventKind::Copy,
             (_, Some(EventKind::Complete)) => FeedEventKind::Complete,
+            _ if context.copies_bytes => FeedEventKind::CopyOfBytes,
             _ => FeedEventKind::Put,
         },
         ChangeKind::Removed if cause == Some(EventKind::Expire) => FeedEventKind::LifecycleDelete,
@@ -217,6 +234,8 @@ fn get_or_start<T: ReadTables>(context: &Context<'_, '_, T>, bucket: BucketId) -
         has_rules: false,
         rules_start: 0,
         cursors: Vec::new(),
+        clock: None,
+        last_deleted: None,
     };
     Ok(context.get(&FeedKey { bucket })?.unwrap_or(empty))
 }
@@ -252,6 +271,7 @@ fn delete_while<T: ReadTables>(
         context.delete(&key);
         deleted += 1;
         feed.first += 1;
+        feed.last_deleted = event.clock.map(|_| event.point());
         feed.bytes = feed.bytes.saturating_sub(weight(&event));
         let key = FormerRulesKey {
             bucket,

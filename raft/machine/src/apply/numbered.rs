@@ -212,6 +212,11 @@ fn dispatch<T: ReadTables>(
         Command::DeleteBucket(command) => bucket::delete(context, &command),
         Command::SetVersioning(command) => bucket::set_versioning(context, &command),
         Command::CommitObject(command) => commit::commit_object(context, *command),
+        Command::CommitCopy(command) => {
+            context.require(Feature::EventDelivery)?;
+            context.copies_bytes = true;
+            commit::commit_object(context, *command)
+        }
         Command::DeleteObjects(command) => delete::delete_objects(context, &command, false),
         Command::DeleteBypassingGovernance(command) => delete::delete_objects(context, &command, true),
         Command::ExpireObjects(command) => delete::expire_objects(context, &command),

@@ -502,6 +502,10 @@ impl Model {
             Command::DeleteBucket(command) => self.delete_bucket(command),
             Command::SetVersioning(command) => self.set_versioning(command),
             Command::CommitObject(command) => self.commit_object(command),
+            Command::CommitCopy(command) => {
+                self.require(Feature::EventDelivery)?;
+                self.commit_object(command)
+            }
             Command::DeleteObjects(command) => self.delete_objects(command, false),
             Command::CopyReference(command) => self.copy_reference(command),
             Command::CreateUpload(command) => self.create_upload(command),

@@ -22,6 +22,7 @@ const WAITING: &[&str] = &[
     "ChangeTransfer",
     "ClearBucketKey",
     "CommitObject",
+    "CommitCopy",
     "CommitPart",
     "CompleteUpload",
     "ConfigureBucket",

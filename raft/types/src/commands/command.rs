@@ -208,6 +208,8 @@ extensible! {
         241 => PutDocument(Box<PutDocument>),
         /// Leases or trims a change feed, or moves the cursor of one of its targets.
         242 => ChangeFeed(Box<ChangeFeed>),
+        /// Like `CommitObject`, but the change feed reports a copy.
+        296 => CommitCopy(Box<CommitObject>),
         /// Changes the replication state of a bucket, or applies a replicated write.
         244 => ChangeReplication(Box<ChangeReplication>),
         /// Assigns or frees the host name of a website.
@@ -267,7 +269,7 @@ impl Command {
     /// those of a `Settle`, which belong to another sequence number.
     pub fn attempts(&self) -> Vec<BlobAttempt> {
         match self {
-            Command::CommitObject(commit) => commit.written.attempts(),
+            Command::CommitObject(commit) | Command::CommitCopy(commit) => commit.written.attempts(),
             Command::CommitPart(commit) => commit.written.attempts(),
             Command::ReplaceBlobs(replace) => replace.written.attempts(),
             Command::ChangeTransfer(change) => change.written().map(Written::attempts).unwrap_or_default(),

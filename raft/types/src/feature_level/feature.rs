@@ -124,6 +124,8 @@ features! {
     PublicVersionIds since 8: "a replicated version has one id at both sites",
     /// Every leader compares paired buckets on request, so a promotion can wait for the result.
     SiteComparisons since 8: "sites are compared daily and before a switch",
+    /// Events have a hybrid clock, copies have their own commit, and rules and targets have the options of the summary.
+    EventDelivery since 8: "sequencers that survive a switch, events for all copies, MinIO's event fields, and targets' tokens, webhook logins and `ca_file`",
     /// Keys can be replaced by command, credentials can be revoked, and the last accepted file is stored.
     Secrets since 8: "`holdfast admin keys rotate-master` and `shut-out`, revoked admins, and file changes after admin changes",
     /// Two clusters can share their users and buckets.

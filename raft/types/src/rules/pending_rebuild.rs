@@ -22,6 +22,7 @@ impl PendingRebuild {
             Command::DeleteBucket(_)
             | Command::SetVersioning(_)
             | Command::CommitObject(_)
+            | Command::CommitCopy(_)
             | Command::DeleteObjects(_)
             | Command::CopyReference(_)
             | Command::CreateUpload(_)

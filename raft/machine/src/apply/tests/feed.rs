@@ -188,3 +188,48 @@ fn invariant_finds_a_gap() {
         assert_eq!(invariants::violations(&tables).unwrap()[0].id, "I23");
     }
 }
+
+#[test]
+fn sequencers_follow_time_across_clusters_from_level_8() {
+    let sequencer = |level, writes: u64, delay: u64| {
+        let mut machine = Machine::ready_at(FeatureLevel(level));
+        set_rules(&mut machine, "rules");
+        machine.now.0 += delay;
+        for _ in 0..=writes {
+            machine.put("k");
+        }
+        let event = feed::event(&machine.tables, machine.bucket, writes).unwrap();
+        event.unwrap().sequencer(writes)
+    };
+    let all = [
+        sequencer(7, 6, 20_000),
+        sequencer(8, 3, 0),
+        sequencer(8, 0, 10_000),
+    ];
+    assert!(
+        all.is_sorted() && all.iter().all(|text| text.len() == 48),
+        "{all:?}"
+    );
+}
+
+#[test]
+fn trimmed_event_still_identifies_a_cursor() {
+    let mut machine = Machine::ready();
+    set_rules(&mut machine, "rules");
+    machine.put("k");
+    let event = feed::event(&machine.tables, machine.bucket, 0).unwrap().unwrap();
+    change(&mut machine, FeedChange::Trim(1));
+    let trimmed = record(&machine).unwrap();
+    assert_eq!(trimmed.first, 1);
+    let point = feed::point_before(&machine.tables, machine.bucket, &trimmed, 1);
+    assert_eq!(point.unwrap(), Some(event.point()));
+}
+
+#[test]
+fn copy_of_bytes_has_a_fixed_tag_and_needs_level_8() {
+    let mut machine = Machine::ready_at(FeatureLevel(7));
+    let written = machine.written(1);
+    let copy = Command::CommitCopy(Box::new(machine.commit("c", written)));
+    assert!(copy.encode().starts_with(&[0xc2, 0x12]));
+    machine.rejection(copy);
+}

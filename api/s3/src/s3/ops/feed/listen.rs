@@ -15,7 +15,7 @@ use super::reader::Reader;
 use super::{MAX_WAIT_SECONDS, uncached};
 use crate::documents::notification::{EventName, NotificationRule};
 use crate::port::ObjectGateway;
-use crate::port::feed::event_name;
+use crate::port::feed::{event_name, event_names};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::ops::{Call, parameter};
@@ -118,15 +118,14 @@ impl<G: ObjectGateway> Subscription<G> {
 
     fn line(&self, number: u64, event: &FeedEvent) -> Option<String> {
         let key = event.key.as_str();
-        let exact = event_name(event.kind);
         // MinIO reports an expiry as a removal.
-        let general = match exact {
+        let general = match event_name(event.kind) {
             EventName::LifecycleDelete => EventName::Delete,
             EventName::LifecycleDeleteMarkerCreated => EventName::DeleteMarkerCreated,
             other => other,
         };
-        let name = [exact, general]
-            .into_iter()
+        let name = event_names(event.kind)
+            .chain([general])
             .find(|name| self.filter.matches(*name, key))?;
         let mut record = self.reader.record(number, event);
         record["eventName"] = name.name().into();

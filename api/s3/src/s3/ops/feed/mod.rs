@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
+use raft_types::MillisUtc;
+use raft_types::history::Point;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -87,7 +89,13 @@ pub(super) async fn get_changes<G: ObjectGateway>(call: Call<'_, G>) -> Result<R
 }
 
 fn encode(cursor: FeedCursor) -> String {
-    format!("{}.{}.{}", cursor.incarnation, cursor.feed, cursor.next)
+    let mut text = format!("{}.{}.{}", cursor.incarnation, cursor.feed, cursor.next);
+    text.extend(
+        cursor
+            .last
+            .map(|last| format!(".{}.{}", last.position, last.time.0)),
+    );
+    text
 }
 
 fn decode(text: &str) -> Option<FeedCursor> {
@@ -96,6 +104,13 @@ fn decode(text: &str) -> Option<FeedCursor> {
         incarnation: parts.next()?.parse().ok()?,
         feed: parts.next()?.parse().ok()?,
         next: parts.next()?.parse().ok()?,
+        last: match parts.next() {
+            Some(position) => Some(Point {
+                position: position.parse().ok()?,
+                time: MillisUtc(parts.next()?.parse().ok()?),
+            }),
+            None => None,
+        },
     })
 }
 

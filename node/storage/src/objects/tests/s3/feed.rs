@@ -1,5 +1,7 @@
 //! The change feed and MinIO's event stream.
 
+use api_s3::port::feed::{FeedCursor, ReadChanges};
+use api_s3::port::{BucketName, ObjectGateway as _};
 use bytes::Bytes;
 use http_body::Body;
 use http_body_util::BodyExt as _;
@@ -7,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::support::House;
 use super::support::ask::{ALICE, Ask, BOB, User, send};
+use crate::testing::World;
 
 const LISTEN: &str = "/books?events=s3%3AObjectCreated%3A%2A&events=s3%3AObjectRemoved%3A%2A&suffix=.txt";
 
@@ -165,4 +168,44 @@ async fn stream_ends_when_access_is_revoked() {
         assert_eq!(line(&mut body).await["Err"], "AccessDenied: Access Denied");
         assert!(body.frame().await.is_none());
     }
+}
+
+#[tokio::test]
+async fn copy_from_another_bucket_is_a_copy_and_still_matches_put() {
+    let house = House::with_books();
+    house.gateway.add_bucket("inbox", "alice");
+    house.gateway.store("inbox", "k", "x");
+    let start = page(&house, ALICE, "wait=0").await;
+    let listen = Ask::get("/books?events=s3%3AObjectCreated%3APut").sign(ALICE);
+    let mut body = Box::pin(house.service.handle(listen.request)).await.into_body();
+    let copy = Ask::put("/books/k", "").header("x-amz-copy-source", "inbox/k");
+    copy.ask(&house).await.expect(200);
+    let seen = page(&house, ALICE, &after(&start)).await;
+    assert_eq!(changes(&seen), ["ObjectCreated:Copy k"]);
+    assert_eq!(changes(&line(&mut body).await), ["s3:ObjectCreated:Put k"]);
+}
+
+async fn next_cursor(world: &World, after: Option<FeedCursor>) -> Option<FeedCursor> {
+    let request = ReadChanges {
+        bucket: BucketName::new("bucket").unwrap(),
+        prefix: String::new(),
+        after,
+        limit: 10,
+    };
+    let read = world
+        .gateway
+        .read_changes(world.view().await, world.caller(), request);
+    Box::pin(read).await.unwrap().map(|page| page.cursor)
+}
+
+#[tokio::test]
+async fn cursor_of_a_rolled_back_event_expires() {
+    let world = Box::pin(World::new()).await;
+    let start = next_cursor(&world, None).await;
+    world.put("k", &Bytes::from("x")).await.unwrap();
+    let mut cursor = next_cursor(&world, start).await.unwrap();
+    assert_eq!(next_cursor(&world, Some(cursor)).await, Some(cursor));
+    cursor.last.as_mut().unwrap().time.0 -= 1;
+    assert_eq!(next_cursor(&world, Some(cursor)).await, None);
+    world.finish().await;
 }
