@@ -5,6 +5,8 @@ mod event;
 
 use std::collections::BTreeSet;
 
+use percent_encoding::percent_decode_str;
+
 use super::rule_text::{assign_ids, check_count, check_text};
 use super::{Invalid, RuleEdit, invalid};
 use crate::code::ErrorCode;
@@ -32,6 +34,10 @@ pub struct NotificationRule {
     pub events: Vec<String>,
     pub prefix: String,
     pub suffix: String,
+    /// Whether messages have MinIO's `EventName` and `Key`. The gateway sets this, and clients never see it.
+    pub sends_minio_fields: bool,
+    /// Likewise for the content type and user metadata.
+    pub sends_metadata: bool,
 }
 
 impl NotificationRules {
@@ -84,6 +90,15 @@ impl NotificationRules {
         elements::write(&self.rules)
     }
 
+    /// The XML without the fields that the gateway sets.
+    pub(crate) fn into_client_xml(mut self) -> String {
+        for rule in &mut self.rules {
+            rule.sends_minio_fields = false;
+            rule.sends_metadata = false;
+        }
+        self.to_xml()
+    }
+
     /// The names of the rules' targets.
     pub fn targets(&self) -> BTreeSet<&str> {
         self.rules.iter().map(NotificationRule::target).collect()
@@ -113,9 +128,32 @@ impl NotificationRule {
             && self.events.iter().any(|pattern| event.is_selected_by(pattern))
     }
 
-    fn has_effect_of(&self, other: &Self) -> bool {
+    pub fn has_minio_arn(&self) -> bool {
+        self.arn.starts_with("arn:minio:")
+    }
+
+    /// Refuses a filter that means something else to the store whose ARN the rule has. Stored rules may have one.
+    pub fn check_new_filter(&self) -> Result<(), Invalid> {
+        for text in [&self.prefix, &self.suffix] {
+            let is_encoded = text.contains('+') || percent_decode_str(text).ne(text.bytes());
+            let problem = if self.has_minio_arn() && text.contains(['*', '?']) {
+                "Filters have no wildcards: write the suffix .json, not *.json. \
+                 To match * or ? itself, name the target as arn:aws:sqs:::NAME."
+            } else if !self.has_minio_arn() && is_encoded {
+                "Filters are not URL-encoded: write a space or =, not + or %3D. \
+                 To match + or % itself, name the target as arn:minio:sqs::NAME:TYPE."
+            } else {
+                continue;
+            };
+            return invalid(ErrorCode::InvalidArgument, problem);
+        }
+        Ok(())
+    }
+
+    /// Whether both send the same events to the same ARN.
+    pub fn has_effect_of(&self, other: &Self) -> bool {
         self.arn == other.arn
-            && self.events == other.events
+            && BTreeSet::from_iter(&self.events) == BTreeSet::from_iter(&other.events)
             && self.prefix == other.prefix
             && self.suffix == other.suffix
     }

@@ -7,7 +7,7 @@ use api_s3::documents::website::Website;
 use api_s3::port::{Caller, Error, Intent, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::{ReadTables, queries};
-use raft_types::current::{Command, DocumentKind};
+use raft_types::current::{Command, DocumentKind, Feature};
 use raft_types::document::{KINDS, PutDocument};
 use raft_types::records::Versioning;
 
@@ -20,6 +20,8 @@ use crate::metadata::RequestView;
 
 /// What an event reveals.
 const LISTS: &[Permission] = &[Permission::ListBucket, Permission::ListBucketVersions];
+/// What an event with the object's metadata reveals besides.
+const HEADS: &[Permission] = &[Permission::GetObject, Permission::GetObjectVersion];
 /// What a replica reveals besides.
 const READS: &[Permission] = &[
     Permission::GetObject,
@@ -97,12 +99,24 @@ impl Gateway {
         guarded: &Guarded,
         text: &str,
     ) -> Result<String, Error> {
-        let new = NotificationRules::parse(text)?;
+        let mut new = NotificationRules::parse(text)?;
         let old = self.rules.get::<NotificationRules>(tables, guarded.bucket.id)?;
         let old = old.unwrap_or_default();
         let granted = self.targets.event_targets(&guarded.bucket.record);
-        for rule in &new.rules {
+        let has_fields = queries::has_feature(tables, Feature::EventDelivery).map_err(state_fault)?;
+        for rule in &mut new.rules {
             self.require_on_prefix(caller, guarded, LISTS, &rule.prefix)?;
+            if let Some(stored) = old.rules.iter().find(|stored| stored.has_effect_of(rule)) {
+                rule.sends_minio_fields = stored.sends_minio_fields;
+                rule.sends_metadata = stored.sends_metadata;
+            } else {
+                rule.check_new_filter()?;
+                rule.sends_minio_fields = has_fields && rule.has_minio_arn();
+                rule.sends_metadata = rule.sends_minio_fields
+                    && self
+                        .require_on_prefix(caller, guarded, HEADS, &rule.prefix)
+                        .is_ok();
+            }
             let target = rule.target();
             // A rule whose grant was withdrawn sends nothing, and must not block changes to the others.
             if !old.rules.contains(rule) && !granted.iter().any(|(name, _)| name == target) {

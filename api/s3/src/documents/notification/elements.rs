@@ -33,6 +33,10 @@ struct Configuration {
     event: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     filter: Option<Filter>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sends_minio_fields: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sends_metadata: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -82,6 +86,8 @@ fn read_rule(element: Configuration) -> Result<NotificationRule, Invalid> {
         arn,
         is_topic,
         events: element.event,
+        sends_minio_fields: element.sends_minio_fields,
+        sends_metadata: element.sends_metadata,
         ..NotificationRule::default()
     };
     for FilterRule { name, value } in element.filter.unwrap_or_default().key.rules {
@@ -130,6 +136,8 @@ fn write_rule(rule: &NotificationRule) -> Configuration {
         queue: (!rule.is_topic).then(|| rule.arn.clone()),
         topic: rule.is_topic.then(|| rule.arn.clone()),
         event: rule.events.clone(),
+        sends_minio_fields: rule.sends_minio_fields,
+        sends_metadata: rule.sends_metadata,
         filter: (!key.rules.is_empty()).then_some(Filter { key }),
     }
 }

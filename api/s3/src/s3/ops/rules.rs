@@ -5,6 +5,7 @@ use raft_types::current::DocumentKind;
 
 use super::Call;
 use crate::documents::Permission;
+use crate::documents::notification::NotificationRules;
 use crate::port::ObjectGateway;
 use crate::port::current::Operation;
 use crate::s3::code::ErrorCode;
@@ -39,6 +40,9 @@ pub(super) async fn get<G: ObjectGateway>(
         .bucket_rules(call.view, call.caller, resource, kind)
         .await?;
     match (text, kind) {
+        (Some(text), DocumentKind::Notification) => {
+            Ok(Reply::xml(NotificationRules::parse(&text)?.into_client_xml()))
+        }
         (Some(text), _) => Ok(Reply::xml(text)),
         (None, DocumentKind::Replication) => Err(ErrorCode::NoReplicationConfiguration.into()),
         (None, DocumentKind::Website) => Err(ErrorCode::NoSuchWebsiteConfiguration.into()),

@@ -195,3 +195,49 @@ async fn destination_stays_with_the_former_owner() {
         .change_policy(|policy| policy.targets.clear());
     Ask::put("/books", "").by(&house, BOB).await.expect(200);
 }
+
+#[tokio::test]
+async fn only_new_rules_of_readers_send_metadata() {
+    let house = House::with_books();
+    let _targets = add_targets(&house);
+    let put = |arn: &str, suffix: &str| {
+        let text = format!(
+            "<NotificationConfiguration><QueueConfiguration><Queue>{arn}</Queue><Event>s3:ObjectCreated:*</Event>\
+             <Filter><S3Key><FilterRule><Name>suffix</Name><Value>{suffix}</Value></FilterRule></S3Key></Filter>\
+             <SendsMetadata>true</SendsMetadata></QueueConfiguration></NotificationConfiguration>"
+        );
+        Ask::put("/books?notification", text)
+    };
+    let stored = || {
+        let tables = house.gateway.world().metadata.local();
+        let all = queries::documents_of_kind(&tables, DocumentKind::Notification).unwrap();
+        ["SendsMinioFields", "SendsMetadata"].map(|field| all[0].1.text.contains(field))
+    };
+    let minio = "arn:minio:sqs::hook:webhook";
+    let aws = "arn:aws:sqs:::hook";
+    for (arn, suffix, status) in [
+        (minio, "*.json", 400),
+        (aws, "a+b", 400),
+        (aws, "a%3D", 400),
+        (minio, "a+b", 200),
+        (aws, "*5%", 200),
+    ] {
+        put(arn, suffix).ask(&house).await.expect(status);
+    }
+    assert_eq!(stored(), [false, false]);
+    set_bobs_rights(
+        &house,
+        &[
+            ("Allow", "s3:PutBucketNotification", ""),
+            ("Allow", "s3:ListBucket*", ""),
+        ],
+    )
+    .await;
+    put(minio, "a").by(&house, BOB).await.expect(200);
+    put(minio, "a").ask(&house).await.expect(200);
+    assert_eq!(stored(), [true, false]);
+    put(minio, "b").ask(&house).await.expect(200);
+    assert_eq!(stored(), [true, true]);
+    let shown = Ask::get("/books?notification").ask(&house).await;
+    assert!(!shown.expect(200).text().contains("Sends"));
+}
