@@ -6,16 +6,21 @@ use api_admin::authenticated_admin;
 use api_admin::port::{Admin, Error};
 use api_admin::proto::targets_server::Targets;
 use api_admin::proto::{
-    AddTargetRequest, ListTargetsRequest, TargetGrant, TargetList, TargetName, TargetSummary, TargetTest,
+    AddTargetRequest, ListTargetsRequest, SkipEventRequest, SkippedEvent, TargetGrant, TargetList,
+    TargetName, TargetSummary, TargetTest,
 };
 use node_common::audit;
 use node_common::targets::{Target, TargetKind};
 use node_config::ClusterSettings;
+use raft::View;
+use raft_machine::feed;
+use raft_types::BucketId;
+use raft_types::feed::{AdvanceTarget, FeedChange};
 use serde_json::{Value as Json, json};
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
-use crate::service::AdminService;
+use crate::service::{AdminService, fault};
 use crate::settings::refused;
 
 /// How long a change waits for every reachable node to apply it.
@@ -74,6 +79,57 @@ impl Targets for Administrator {
             .map_err(|why| Error::Refused(format!("target {name} at {} failed: {why}", target.address())))?;
         Ok(Response::new(test))
     }
+
+    async fn skip_event(&self, request: Request<SkipEventRequest>) -> Result<Response<SkippedEvent>, Status> {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let SkipEventRequest {
+            target,
+            bucket,
+            number,
+            ..
+        } = request.into_inner();
+        let (_, id, _) = service.tenants_bucket(&bucket).await?;
+        if !service
+            .current_settings()?
+            .targets
+            .iter()
+            .any(|known| known.name == target)
+        {
+            return Err(not_found().into());
+        }
+        let name = target.clone();
+        let (change, skipped) = service
+            .query(move |tables| skip(tables, id, name, number))
+            .await?;
+        service.change_bucket(change.command(id)).await?;
+        audit!(INFO, "admin.event_skip", %admin, target_name = target.as_str(), %bucket, key = skipped.key.as_str(), "admin skipped an event");
+        Ok(Response::new(skipped))
+    }
+}
+
+/// Only the event at the target's cursor can be skipped, so a repeated command discards no other.
+fn skip(
+    tables: &View,
+    bucket: BucketId,
+    target: String,
+    number: u64,
+) -> Result<(FeedChange, SkippedEvent), Error> {
+    let record = feed::record(tables, bucket).map_err(fault)?;
+    let record = record.filter(|record| record.delivered(&target) == number);
+    let Some((record, event)) = record.zip(feed::event(tables, bucket, number).map_err(fault)?) else {
+        let problem = format!("event {number} is not the target's next; see `holdfast admin status`");
+        return Err(Error::Refused(problem));
+    };
+    let advance = AdvanceTarget {
+        feed: record.id,
+        target,
+        next: number + 1,
+        dropped: 0,
+    };
+    let mut skipped = SkippedEvent::default();
+    skipped.key = event.key.as_str().to_owned();
+    Ok((FeedChange::Advance(advance), skipped))
 }
 
 impl AdminService {
@@ -137,7 +193,9 @@ pub(crate) fn entry(request: &AddTargetRequest) -> Json {
     };
     let mut entry = json!(request);
     entry["replace"] = Json::Null;
-    entry[secret_key] = entry["secret"].take();
+    if request.secret.is_some() {
+        entry[secret_key] = entry["secret"].take();
+    }
     normalize(&mut entry);
     entry
 }

@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use api_admin::AdminClient;
 use api_admin::proto::targets_client::TargetsClient;
-use api_admin::proto::{AddTargetRequest, ListTargetsRequest, TargetGrant, TargetList, TargetName};
-use clap::{Args, Subcommand};
+use api_admin::proto::{
+    AddTargetRequest, ListTargetsRequest, SkipEventRequest, TargetGrant, TargetList, TargetName,
+};
+use clap::{ArgGroup, Args, Subcommand};
 
 use crate::table::{table, text};
-use crate::{AdminError, OutputFormat};
+use crate::{AdminError, OutputFormat, consent};
 
 const MAX_SECRET_BYTES: u64 = 4096;
 
@@ -23,6 +25,18 @@ pub(crate) enum TargetsCommand {
         /// Name of the target.
         name: String,
     },
+    /// Discard an event that a target keeps rejecting. `holdfast admin status` prints this command.
+    Skip {
+        /// Name of the target.
+        name: String,
+        /// The bucket of the event.
+        bucket: String,
+        /// The number of the event.
+        number: u64,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Remove a target, and list the buckets whose rules stop. The rules are kept.
     Remove {
         /// Name of the target.
@@ -31,6 +45,7 @@ pub(crate) enum TargetsCommand {
 }
 
 #[derive(Args)]
+#[command(group(ArgGroup::new("secrets").args(["secret_file", "password_file"]).multiple(true)))]
 pub(crate) struct AddArgs {
     /// The name in the ARNs of rules.
     name: String,
@@ -61,9 +76,18 @@ pub(crate) struct AddArgs {
     /// Require TLS for NATS or Kafka.
     #[arg(long)]
     tls: bool,
-    /// The NATS or Kafka user.
-    #[arg(long, requires = "secret_file")]
+    /// The user at NATS, Kafka or a webhook.
+    #[arg(long, requires = "secrets")]
     username: Option<String>,
+    /// A file with the password for a webhook's basic authentication.
+    #[arg(long, value_name = "FILE", requires = "username")]
+    password_file: Option<PathBuf>,
+    /// A file with a webhook's bearer token or a NATS token; `-` for standard input.
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// The CA certificates of a webhook or broker: the absolute path of a PEM file on every node.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<String>,
     /// Kafka's SASL mechanism: plain (the default), scram-sha-256 or scram-sha-512.
     #[arg(long, value_name = "MECHANISM")]
     sasl: Option<String>,
@@ -85,6 +109,22 @@ impl TargetsCommand {
             Self::List => client.list_targets(ListTargetsRequest::default()).await?,
             Self::Add(arguments) => client.add_target(arguments.into_request()?).await?,
             Self::Remove { name } => client.remove_target(named(name)).await?,
+            Self::Skip {
+                name,
+                bucket,
+                number,
+                yes,
+            } => {
+                if !yes {
+                    consent::obtain("discard the event for this target").await?;
+                }
+                let mut request = SkipEventRequest::default();
+                request.target = name;
+                request.bucket = bucket;
+                request.number = number;
+                let event = client.skip_event(request).await?.into_inner();
+                return form.write(&event, |event| format!("skipped the event for {:?}", event.key));
+            }
             Self::Test { name } => {
                 let test = client.test_target(named(name)).await?;
                 return form.write(test.get_ref(), |test| test.result.clone());
@@ -108,6 +148,9 @@ impl AddArgs {
         request.jetstream = self.jetstream;
         request.tls = self.tls;
         request.username = self.username;
+        request.password = self.password_file.as_deref().map(read_secret).transpose()?;
+        request.token = self.token_file.as_deref().map(read_secret).transpose()?;
+        request.ca_file = self.ca_file;
         request.sasl = self.sasl;
         request.replace = self.replace;
         let mut grant = TargetGrant::default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use node_backend::s3::{AccessKey, S3Options};
@@ -22,7 +23,7 @@ pub struct Target {
 #[derive(Clone, PartialEq)]
 pub enum TargetKind {
     S3(Box<S3Target>),
-    Webhook(Box<Webhook>),
+    Webhook(Box<Webhook>, Access),
     Nats { broker: Broker, jetstream: bool },
     Kafka { broker: Broker, sasl: Sasl },
 }
@@ -52,6 +53,15 @@ pub struct Broker {
     pub servers: Vec<String>,
     pub topic: String,
     pub tls: bool,
+    pub access: Access,
+}
+
+/// How Holdfast and an event target authenticate each other.
+#[derive(Clone, Default, PartialEq)]
+pub struct Access {
+    /// Replaces the system's CA certificates.
+    pub ca_file: Option<PathBuf>,
+    pub token: Option<Zeroizing<String>>,
     /// The user name and password.
     pub login: Option<(String, Zeroizing<String>)>,
 }
@@ -98,7 +108,7 @@ impl Target {
     pub fn type_name(&self) -> &'static str {
         match self.kind {
             TargetKind::S3(_) => "s3",
-            TargetKind::Webhook(_) => "webhook",
+            TargetKind::Webhook(..) => "webhook",
             TargetKind::Nats { .. } => "nats",
             TargetKind::Kafka { .. } => "kafka",
         }
@@ -108,7 +118,7 @@ impl Target {
     pub fn address(&self) -> String {
         match &self.kind {
             TargetKind::S3(s3) => s3.options.endpoint.origin(),
-            TargetKind::Webhook(webhook) => url_origin(&webhook.url.to_string()),
+            TargetKind::Webhook(webhook, _) => url_origin(&webhook.url.to_string()),
             TargetKind::Nats { broker, .. } | TargetKind::Kafka { broker, .. } => {
                 format!("{}/{}", broker.servers.join(","), broker.topic)
             }

@@ -85,6 +85,9 @@ async fn core_nats_with_password_and_tls() {
     nats.add_target(&machine, "bus", &login(&machine, PASSWORD));
     nats.add_target(&machine, "wrong", &login(&machine, &format!("not-{PASSWORD}")));
     assert_refused(&machine, "bus", "certificate");
+    let ca = format!("--ca-file {}", machine.path("ca.crt").display());
+    nats.add_target(&machine, "own", &format!("{ca} {}", login(&machine, PASSWORD)));
+    machine.admin("settings targets test own").expect(0);
     trust_certificate(&mut machine).await;
     machine.admin("settings targets test bus").expect(0);
     assert_refused(&machine, "wrong", "authorization");

@@ -198,6 +198,7 @@ calls! {
     ListTargets:           Viewer,   Always,          Served;
     AddTarget:             Admin,    UnlessProtected, Served;
     RemoveTarget:          Admin,    UnlessProtected, Served;
+    SkipEvent:             Operator, Always,          Served;
     TestTarget:            Operator, Always,          Served;
 
     // teams.proto

@@ -2,7 +2,7 @@
 
 use api_admin::proto::targets_server::Targets;
 use api_admin::proto::tenants_server::Tenants;
-use api_admin::proto::{AddTargetRequest, TargetName};
+use api_admin::proto::{AddTargetRequest, SkipEventRequest, TargetName};
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::port::Versioning;
 use node_cluster::warnings::collect;
@@ -50,7 +50,7 @@ async fn narrowing_names_the_stopped_notifications() {
     assert!(rules.contains(&list.targets[0].arn));
     assert!(!format!("{list:?} {hook:?}").contains("canary"));
     let stored = admin.service().unwrap().current_settings().unwrap();
-    let TargetKind::Webhook(webhook) = &stored.targets[0].kind else {
+    let TargetKind::Webhook(webhook, _) = &stored.targets[0].kind else {
         panic!("{stored:?}");
     };
     assert_eq!(webhook.secret.as_ref().unwrap().as_str(), "${canary}");
@@ -107,4 +107,30 @@ async fn new_owner_inherits_no_rules() {
         );
         world.finish().await;
     }
+}
+
+#[tokio::test]
+async fn only_the_next_event_can_be_skipped() {
+    let (world, admin) = Box::pin(cluster_with(DocumentKind::Notification, "rules".to_owned())).await;
+    for key in ["bad", "good"] {
+        world.put(key, &node_storage::testing::bytes(1, 1)).await.unwrap();
+    }
+    let hook = json!({"name": "hook", "type": "webhook", "endpoint": "https://hook.invalid", "token": "t"});
+    admin
+        .add_target(request(serde_json::from_value(hook).unwrap()))
+        .await
+        .unwrap();
+    for (target, number, expected) in [
+        ("other", 0, None),
+        ("hook", 1, None),
+        ("hook", 0, Some("bad")),
+        ("hook", 0, None),
+    ] {
+        let event = json!({"target": target, "bucket": "bucket"});
+        let mut event: SkipEventRequest = serde_json::from_value(event).unwrap();
+        event.number = number;
+        let skipped = admin.skip_event(request(event)).await.ok();
+        assert_eq!(skipped.map(|event| event.into_inner().key).as_deref(), expected);
+    }
+    world.finish().await;
 }

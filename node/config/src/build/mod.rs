@@ -170,6 +170,7 @@ fn cluster(
         root.history.window.is_given().then_some(Feature::History),
         has_groups.then_some(Feature::Teams),
         root.targets.is_given().then_some(Feature::Targets),
+        targets::needs_level_8(root).then_some(Feature::EventDelivery),
         provider_options::needs_feature(root).then_some(Feature::ProviderOptions),
     ];
     let replaced = storage::replaced(root, findings);

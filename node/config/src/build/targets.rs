@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use node_backend::s3::{AccessKey, Addressing, S3Options};
 use node_common::Webhook;
-use node_common::targets::{Broker, Grant, S3Target, Sasl, Target, TargetKind};
+use node_common::targets::{Access, Broker, Grant, S3Target, Sasl, Target, TargetKind};
 use raft_types::{BucketName, PrincipalName};
 
 use super::{Diagnostics, automation, invalid_name, s3};
@@ -48,6 +48,13 @@ pub(super) fn build(
     targets
 }
 
+pub(super) fn needs_level_8(root: &RootKeys) -> bool {
+    root.targets.iter().any(|keys| {
+        let has_basic_login = keys.endpoint.is_given() && keys.username.is_given();
+        has_basic_login || keys.token.is_given() || keys.ca_file.is_given()
+    })
+}
+
 fn target(root: &RootKeys, keys: &TargetKeys, findings: &mut Diagnostics) -> Option<Target> {
     let name = keys.name.value()?;
     let target_type = keys.kind.value()?;
@@ -70,18 +77,21 @@ fn target(root: &RootKeys, keys: &TargetKeys, findings: &mut Diagnostics) -> Opt
     });
     let kind = match target_type {
         TargetType::S3 => TargetKind::S3(Box::new(s3_target(keys, findings)?)),
-        TargetType::Webhook => TargetKind::Webhook(Box::new(Webhook {
-            name: name.clone(),
-            url: automation::webhook_url(&keys.endpoint, findings)?,
-            events: Vec::new(),
-            prefix: String::new(),
-            secret: keys
-                .secret
-                .as_ref()
-                .map(|secret| secret.expose().to_owned().into()),
-            timeout,
-            max_retries: None,
-        })),
+        TargetType::Webhook => TargetKind::Webhook(
+            Box::new(Webhook {
+                name: name.clone(),
+                url: automation::webhook_url(&keys.endpoint, findings)?,
+                events: Vec::new(),
+                prefix: String::new(),
+                secret: keys
+                    .secret
+                    .as_ref()
+                    .map(|secret| secret.expose().to_owned().into()),
+                timeout,
+                max_retries: None,
+            }),
+            access(keys, findings),
+        ),
         TargetType::Nats => TargetKind::Nats {
             broker: broker(keys, findings)?,
             jetstream: keys.jetstream.unwrap_or(false),
@@ -103,8 +113,7 @@ fn target(root: &RootKeys, keys: &TargetKeys, findings: &mut Diagnostics) -> Opt
 fn check_keys(keys: &TargetKeys, target_type: TargetType, findings: &mut Diagnostics) {
     let is_s3 = target_type == TargetType::S3;
     let is_broker = matches!(target_type, TargetType::Nats | TargetType::Kafka);
-    let has_login =
-        is_broker && (keys.username.is_given() || keys.password.is_given() || keys.sasl.is_given());
+    let has_login = !is_s3 && (keys.username.is_given() || keys.password.is_given() || keys.sasl.is_given());
     required_if(!is_broker, &keys.endpoint, findings);
     required_if(is_s3, &keys.access_key_id, findings);
     required_if(is_s3, &keys.secret_access_key, findings);
@@ -115,6 +124,8 @@ fn check_keys(keys: &TargetKeys, target_type: TargetType, findings: &mut Diagnos
     allowed_if(is_s3, &keys.region, findings);
     allowed_if(is_s3, &keys.force_path_style, findings);
     allowed_if(is_broker, &keys.tls, findings);
+    allowed_if(!is_s3, &keys.ca_file, findings);
+    allowed_if(!is_s3 && target_type != TargetType::Kafka, &keys.token, findings);
     allowed_if(target_type == TargetType::Webhook, &keys.secret, findings);
     allowed_if(target_type == TargetType::Nats, &keys.jetstream, findings);
     allowed_if(target_type == TargetType::Kafka, &keys.sasl, findings);
@@ -136,7 +147,7 @@ fn allowed_if<T>(applies: bool, key: &Entry<T>, findings: &mut Diagnostics) {
 fn check_lengths(keys: &TargetKeys, findings: &mut Diagnostics) {
     let texts = [&keys.endpoint, &keys.region, &keys.access_key_id, &keys.username];
     let texts = texts.map(|key| (key.path(), key.as_deref()));
-    let secrets = [&keys.secret_access_key, &keys.secret, &keys.password];
+    let secrets = [&keys.secret_access_key, &keys.secret, &keys.password, &keys.token];
     let secrets = secrets.map(|key| (key.path(), key.as_ref().map(Secret::expose)));
     for (path, text) in texts.into_iter().chain(secrets) {
         if text.is_some_and(|text| text.len() > MAX_TEXT) {
@@ -184,24 +195,42 @@ fn broker(keys: &TargetKeys, findings: &mut Diagnostics) -> Option<Broker> {
             "must be at most 249 letters, digits, `-` or `_`, with single dots between them",
         );
     }
-    let tls = keys.tls.unwrap_or(false);
-    if keys.password.is_given() && !tls {
-        findings.warning(
-            keys.password.path(),
-            "is used without encryption; set `tls: true`",
-        );
+    Some(Broker {
+        servers,
+        topic,
+        tls: keys.tls.unwrap_or(false),
+        access: access(keys, findings),
+    })
+}
+
+fn access(keys: &TargetKeys, findings: &mut Diagnostics) -> Access {
+    let (is_plain, remedy) = match keys.endpoint.as_deref() {
+        Some(url) => (url.starts_with("http://"), "use an https endpoint"),
+        None => (*keys.tls != Some(true), "set `tls: true`"),
+    };
+    if is_plain && keys.ca_file.is_given() {
+        findings.problem(keys.ca_file.path(), format!("needs TLS; {remedy}"));
+    }
+    for secret in [&keys.password, &keys.token] {
+        if is_plain && secret.is_given() {
+            findings.warning(secret.path(), format!("is used without encryption; {remedy}"));
+        }
+    }
+    let token = keys.token.as_ref().map(Secret::expose);
+    if token.is_some() && keys.username.is_given() {
+        findings.problem(keys.token.path(), "excludes `username`; remove one of them");
+    } else if token.is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic())) {
+        findings.problem(keys.token.path(), "must be ASCII without spaces; omit `Bearer`");
     }
     let password = keys
         .password
         .as_ref()
         .map(|secret| secret.expose().to_owned().into());
-    let login = keys.username.value().zip(password);
-    Some(Broker {
-        servers,
-        topic,
-        tls,
-        login,
-    })
+    Access {
+        ca_file: keys.ca_file.value(),
+        token: token.map(|token| token.to_owned().into()),
+        login: keys.username.value().zip(password),
+    }
 }
 
 fn grant(keys: &Entry<GrantKeys>, target_type: TargetType, findings: &mut Diagnostics) -> Grant {

@@ -147,11 +147,13 @@ fn restore_secrets(
     current: Option<&Section>,
     fallback: &mut dyn FnMut(String) -> Option<Secret>,
 ) {
-    // A secret belongs to its access key, a client secret to its issuer's URL, and a password to its servers.
+    // A secret belongs to its access key, a client secret to its issuer's URL, and a login to its servers or endpoint.
     let owner = if section.values.contains_key("client_secret") {
         "url"
     } else if section.values.contains_key("servers") {
         "servers"
+    } else if section.values.contains_key("token") || section.values.contains_key("password") {
+        "endpoint"
     } else {
         "access_key_id"
     };

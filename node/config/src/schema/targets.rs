@@ -1,5 +1,6 @@
 //! Schema of `targets`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use node_common::targets::Sasl;
@@ -41,9 +42,13 @@ section! {
         /// For `nats`: wait until a stream has stored each event. Otherwise only connected subscribers receive it, and
         /// the user must also be allowed to subscribe to the subject.
         jetstream: Option<bool> = key(Form::Flag).live();
-        /// For `nats` and `kafka`: require TLS. Trusts the system's CA certificates, or those in `SSL_CERT_FILE`.
+        /// For `nats` and `kafka`: require TLS.
         tls: Option<bool> = key(Form::Flag).live();
-        /// For `nats` and `kafka`: the user.
+        /// For event targets: a PEM file on every node, with the CA certificates to trust instead of the system's.
+        ca_file: Option<PathBuf> = key(Form::Path).live();
+        /// A webhook's bearer token, or a NATS token. Excludes `username`.
+        token: Option<Secret> = key(Form::Secret).live();
+        /// For event targets: the user. A webhook gets it by basic authentication.
         username: Option<String> = key(Form::Text).live();
         /// The password of `username`.
         password: Option<Secret> = key(Form::Secret).live();

@@ -117,6 +117,9 @@ fn invalid_targets_name_their_key() {
         ),
         ("type: nats, topic: 'a.>'", "servers: ['n.test:1']", "[0].topic"),
         (nats, "password: canary", "[0].username"),
+        (nats, "token: canary, username: u, password: canary", "[0].token"),
+        (nats, "token: 'Bearer canary'", "[0].token"),
+        (nats, "ca_file: /ca.pem", "[0].ca_file"),
         (nats, "grants: [{}]", "grants[0]"),
         (nats, "grants: [{bucket: '*', user: ''}]", "grants[0].user"),
         (nats, "grants: [{bucket: 'a*b'}]", "grants[0].bucket"),
@@ -142,6 +145,26 @@ fn invalid_targets_name_their_key() {
         assert!(
             found.contains(expected) && !found.contains("canary"),
             "{keys}: {found}"
+        );
+    }
+}
+
+#[test]
+fn webhook_login_needs_level_8_and_stays_with_its_endpoint() {
+    for login in ["token: canary", "username: u, password: canary"] {
+        let hook = format!("  - {{name: new, type: webhook, endpoint: 'https://hook.test', {login}}}");
+        let current = ClusterSettings::read(&format!("{SETTINGS}{hook}")).unwrap();
+        assert!(current.required_features().contains(&Feature::EventDelivery));
+        let shown = current.shown().unwrap();
+        assert!(!shown.contains("canary"));
+        assert_eq!(
+            current.revised(&shown, true).unwrap().document(),
+            current.document()
+        );
+        assert!(
+            current
+                .revised(&shown.replace("hook.test", "other.test"), true)
+                .is_err()
         );
     }
 }

@@ -7,6 +7,7 @@ mod nats;
 mod sink;
 #[cfg(test)]
 mod tests;
+mod throttle;
 pub(crate) mod webhook;
 
 use std::collections::HashMap;
@@ -156,10 +157,7 @@ pub async fn probe(target: &Target) -> Result<String, String> {
     if !matches!(target.kind, TargetKind::S3(_)) {
         let time = raft_time::timestamp().to_string();
         let event = serde_json::json!({"Service": "Holdfast", "Event": "s3:TestEvent", "Time": time});
-        let message = Message {
-            key: "s3:TestEvent".to_owned(),
-            body: event.to_string().into(),
-        };
+        let message = Message::new("s3:TestEvent".to_owned(), event.to_string().into());
         Sink::new(target).publish(&[message]).await?;
         return Ok("delivered an s3:TestEvent".to_owned());
     }

@@ -11,6 +11,9 @@ use parking_lot::Mutex;
 
 use super::sink::{LANES, Message, tls_config, within};
 
+const NO_ECHO: &str = "the server sent no echo of the event; let the user subscribe to the subject, \
+                       and if the server maps the subject, configure the mapped one";
+
 pub(super) struct Nats {
     client: Client,
     jetstream: Option<jetstream::Context>,
@@ -35,7 +38,8 @@ impl Nats {
         let mut options = ConnectOptions::new()
             .name("holdfast")
             .tls_client_config(tls)
-            .connection_timeout(timeout)
+            // The library tries one server after another.
+            .connection_timeout(timeout / broker.servers.len().max(1) as u32)
             .ignore_discovered_servers()
             // Without a limit, a dropped client keeps reconnecting.
             .max_reconnects(broker.servers.len())
@@ -50,7 +54,9 @@ impl Nats {
         } else {
             options.tls_optional()
         };
-        if let Some((user, password)) = &broker.login {
+        if let Some(token) = &broker.access.token {
+            options = options.token(token.as_str().to_owned());
+        } else if let Some((user, password)) = &broker.access.login {
             options = options.user_and_password(user.clone(), password.as_str().to_owned());
         }
         let connecting = Box::pin(options.connect(broker.servers.clone()));
@@ -79,15 +85,15 @@ impl Nats {
             None => error,
         };
         let Some(context) = &self.jetstream else {
-            return within(timeout, self.send_with_echo(messages))
-                .await
-                .map_err(explain);
+            let sent = tokio::time::timeout(timeout, self.send_with_echo(messages)).await;
+            return sent.unwrap_or_else(|_| Err(NO_ECHO.to_owned())).map_err(explain);
         };
         // One at a time, because a stream can reject a message and accept the next.
         for message in messages {
             within(timeout, self.store(context, message))
                 .await
                 .map_err(explain)?;
+            message.acknowledge();
         }
         Ok(())
     }
@@ -115,6 +121,7 @@ impl Nats {
         while let Some(message) = messages.get(confirmed) {
             let echo = echoes.next().await.ok_or("the server closed the connection")?;
             if echo.payload == message.body {
+                message.acknowledge();
                 confirmed += 1;
             }
         }

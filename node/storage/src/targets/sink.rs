@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_nats::rustls::ClientConfig;
@@ -17,23 +18,45 @@ use tokio::sync::OnceCell;
 
 use super::kafka::Kafka;
 use super::nats::Nats;
+use super::throttle::Throttle;
 use super::webhook;
 
 /// Concurrent requests of one batch, where each message is a request.
 pub(super) const LANES: usize = 16;
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Message {
     /// `bucket/key`.
     pub key: String,
     /// JSON of at most 64 KiB.
     pub body: Bytes,
+    is_acknowledged: AtomicBool,
+}
+
+impl Message {
+    pub(crate) fn new(key: String, body: Bytes) -> Self {
+        Self {
+            key,
+            body,
+            is_acknowledged: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn acknowledge(&self) {
+        self.is_acknowledged.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_acknowledged(&self) -> bool {
+        self.is_acknowledged.load(Ordering::Relaxed)
+    }
 }
 
 pub struct Sink {
     kind: TargetKind,
     timeout: Duration,
     connection: Mutex<Arc<OnceCell<Connection>>>,
+    /// Outlives Kafka's connections. A webhook's client has its own.
+    throttle: Throttle,
 }
 
 impl fmt::Debug for Sink {
@@ -45,7 +68,7 @@ impl fmt::Debug for Sink {
 enum Connection {
     Webhook(Box<webhook::Client>, Box<Webhook>),
     Nats(Box<Nats>),
-    Kafka(Kafka),
+    Kafka(Box<Kafka>),
 }
 
 impl Sink {
@@ -54,15 +77,22 @@ impl Sink {
             kind: target.kind.clone(),
             timeout: target.timeout,
             connection: Mutex::default(),
+            throttle: Throttle::default(),
         }
     }
 
-    /// Succeeds once the server has confirmed every message. After an error, some may have arrived.
+    /// Succeeds once the server has acknowledged every message. After an error, each message tells whether it was.
     pub async fn publish(&self, messages: &[Message]) -> Result<(), String> {
         if messages.is_empty() {
             return Ok(());
         }
-        let cell = Arc::clone(&self.connection.lock());
+        let cell = {
+            let mut cell = self.connection.lock();
+            if matches!(cell.get(), Some(Connection::Kafka(kafka)) if kafka.is_outdated()) {
+                *cell = Arc::default();
+            }
+            Arc::clone(&cell)
+        };
         let connection = within(self.timeout, cell.get_or_try_init(|| Box::pin(self.connect()))).await?;
         let lanes = match connection {
             Connection::Webhook(..) => LANES,
@@ -85,13 +115,16 @@ impl Sink {
     async fn connect(&self) -> Result<Connection, String> {
         Ok(match &self.kind {
             TargetKind::S3(_) => return Err("a target of type s3 takes no events".to_owned()),
-            TargetKind::Webhook(hook) => {
-                Connection::Webhook(Box::new(webhook::client(hook).await?), hook.clone())
+            TargetKind::Webhook(hook, access) => {
+                let client = webhook::client(hook, access.clone()).await?;
+                Connection::Webhook(Box::new(client), hook.clone())
             }
             TargetKind::Nats { broker, jetstream } => {
                 Connection::Nats(Box::new(Nats::connect(broker, *jetstream, self.timeout).await?))
             }
-            TargetKind::Kafka { broker, sasl } => Connection::Kafka(Kafka::connect(broker, *sasl).await?),
+            TargetKind::Kafka { broker, sasl } => {
+                Connection::Kafka(Box::new(Kafka::connect(broker, *sasl).await?))
+            }
         })
     }
 
@@ -104,13 +137,17 @@ impl Sink {
         match connection {
             Connection::Webhook(client, hook) => {
                 for message in messages {
+                    client.throttle.wait().await;
                     let posting = webhook::post(client, hook, "application/json", message.body.clone());
                     within(self.timeout, posting).await?;
+                    message.acknowledge();
                 }
                 Ok(())
             }
             Connection::Nats(nats) => Box::pin(nats.send(&messages, self.timeout)).await,
-            Connection::Kafka(kafka) => within(self.timeout, Box::pin(kafka.send(lane, &messages))).await,
+            Connection::Kafka(kafka) => {
+                Box::pin(kafka.send(lane, &messages, &self.throttle, self.timeout)).await
+            }
         }
     }
 }
@@ -137,7 +174,8 @@ pub(super) async fn within<T>(
 /// Missing CA certificates are an error only if the broker's settings require TLS.
 pub(super) async fn tls_config(broker: &Broker) -> Result<ClientConfig, String> {
     let scheme = if broker.tls { "https://" } else { "http://" };
-    let loading = raft_time::spawn_blocking(move || Trust::for_url(scheme, None));
+    let ca_file = broker.access.ca_file.clone();
+    let loading = raft_time::spawn_blocking(move || Trust::for_url(scheme, ca_file.as_deref()));
     let trust = loading.await.map_err(|error| chain(&error))??;
     https::tls_config(trust).map_err(|error| chain(&error))
 }

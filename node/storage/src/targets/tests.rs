@@ -5,29 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use node_common::targets::{Broker, Sasl, Target, TargetKind};
+use node_common::Webhook;
+use node_common::targets::{Access, Broker, Sasl, Target, TargetKind};
 use parking_lot::Mutex;
 use raft_machine::queries;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::sink::by_key;
-use super::{Message, Sink};
+use super::{Message, Sink, webhook};
 use crate::testing::World;
 
 const LONG: Duration = Duration::from_secs(30);
 
 fn message(key: &str, body: &'static str) -> Message {
-    Message {
-        key: key.to_owned(),
-        body: body.into(),
-    }
+    Message::new(key.to_owned(), body.into())
 }
 
 fn sink(kind: TargetKind, timeout: Duration) -> Sink {
@@ -45,7 +44,7 @@ async fn listen() -> (TcpListener, Broker) {
         servers: vec![listener.local_addr().unwrap().to_string()],
         topic: "events".to_owned(),
         tls: false,
-        login: None,
+        access: Access::default(),
     };
     (listener, broker)
 }
@@ -182,4 +181,101 @@ async fn silent_kafka_times_out() {
 fn partition_of_a_key_is_pinned() {
     let messages = [message("abc", "")];
     assert!(by_key(&messages, 1000).contains_key(&(0xba78_16bf % 1000)));
+}
+
+/// Serves the topic `events`. It counts each batch, and then reports a throttle time of 1 ms.
+async fn serve_kafka(mut stream: TcpStream, batches: Arc<Mutex<usize>>) {
+    let port = stream.local_addr().unwrap().port();
+    let host = hex::encode("127.0.0.1");
+    let topic = hex::encode("events");
+    while let Ok(length) = stream.read_u32().await {
+        let mut request = vec![0; length as usize];
+        stream.read_exact(&mut request).await.unwrap();
+        let body = match request[1] {
+            // ApiVersions, which offers Produce 3 and Metadata 1.
+            18 => "0000 03 00000003000300 00030001000100 00000000 00".to_owned(),
+            3 => format!(
+                "00000001 00000001 0009{host} {port:08x} ffff 00000001 00000001 0000 0006{topic} 00 \
+                 00000001 0000 00000000 00000001 00000000 00000000"
+            ),
+            _ => {
+                *batches.lock() += 1;
+                let offset_and_time = "0".repeat(32);
+                format!("00000001 0006{topic} 00000001 00000000 0000 {offset_and_time} 00000001")
+            }
+        };
+        let mut response = request[4..8].to_vec();
+        response.extend(hex::decode(body.replace(' ', "")).unwrap());
+        stream.write_u32(response.len() as u32).await.unwrap();
+        stream.write_all(&response).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn throttling_kafka_beside_a_silent_server_gets_each_batch_once() {
+    let (_silent, mut broker) = listen().await;
+    let (listener, working) = listen().await;
+    broker.servers.extend(working.servers);
+    let batches = Arc::new(Mutex::new(0));
+    let counted = Arc::clone(&batches);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve_kafka(stream, Arc::clone(&counted)));
+        }
+    });
+    let sink = sink(
+        TargetKind::Kafka {
+            broker,
+            sasl: Sasl::Plain,
+        },
+        LONG,
+    );
+    for expected in [1, 2] {
+        let batch = [message("a", "1"), message("b", "2")];
+        sink.publish(&batch).await.unwrap();
+        assert!(batch.iter().all(Message::is_acknowledged));
+        assert_eq!(*batches.lock(), expected);
+    }
+}
+
+#[tokio::test]
+async fn webhook_logs_in_and_obeys_retry_after() {
+    let bearer = Access {
+        token: Some("token".to_owned().into()),
+        ..Access::default()
+    };
+    let basic = Access {
+        login: Some(("a".to_owned(), "b".to_owned().into())),
+        ..Access::default()
+    };
+    for (access, header, pause) in [
+        (bearer, "Bearer token", "600"),
+        (basic, "Basic YTpi", "Fri, 01 Jan 2100 00:00:00 GMT"),
+    ] {
+        let (listener, broker) = listen().await;
+        let service = service_fn(move |request: Request<Incoming>| async move {
+            assert_eq!(request.headers()["authorization"], header);
+            Response::builder()
+                .status(429_u16)
+                .header("retry-after", pause)
+                .body(String::new())
+        });
+        let hook = Webhook {
+            name: "hook".to_owned(),
+            url: format!("http://{}/", broker.servers[0]).parse().unwrap(),
+            events: Vec::new(),
+            prefix: String::new(),
+            secret: None,
+            timeout: LONG,
+            max_retries: None,
+        };
+        let client = webhook::client(&hook, access).await.unwrap();
+        let serving = async {
+            let (stream, _) = listener.accept().await.unwrap();
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        };
+        let (sent, ()) = tokio::join!(webhook::post(&client, &hook, "text/plain", Bytes::new()), serving);
+        assert!(sent.unwrap_err().contains("429"));
+        assert!(client.throttle.wait().now_or_never().is_none(), "{pause}");
+    }
 }

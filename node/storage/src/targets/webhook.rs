@@ -1,22 +1,38 @@
 //! Posts a signed body to a webhook.
 
+use std::time::Duration;
+
 use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{Request, Uri, response};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_util::rt::TokioExecutor;
 use node_common::https::{self, MAX_REDIRECTS, Trust};
+use node_common::targets::Access;
 use node_common::{Webhook, chain};
 
-pub(crate) type Client = hyper_util::client::legacy::Client<https::Connector, Full<Bytes>>;
+use super::throttle::Throttle;
 
-pub(crate) async fn client(webhook: &Webhook) -> Result<Client, String> {
+pub(crate) struct Client {
+    http: hyper_util::client::legacy::Client<https::Connector, Full<Bytes>>,
+    access: Access,
+    pub(crate) throttle: Throttle,
+}
+
+pub(crate) async fn client(webhook: &Webhook, access: Access) -> Result<Client, String> {
     let url = webhook.url.to_string();
-    let loading = raft_time::spawn_blocking(move || Trust::for_url(&url, None));
+    let ca_file = access.ca_file.clone();
+    let loading = raft_time::spawn_blocking(move || Trust::for_url(&url, ca_file.as_deref()));
     let trust = loading.await.map_err(|error| error.to_string())??;
     let connector = https::connector(trust).map_err(|error| error.to_string())?;
-    Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector))
+    Ok(Client {
+        http: hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector),
+        access,
+        throttle: Throttle::default(),
+    })
 }
 
 /// Follows only the redirects that repeat a POST, and sends an event to no other server than the configured one.
@@ -38,7 +54,10 @@ pub(crate) async fn post(
                     "the endpoint responds with {status}; configure the final URL"
                 ));
             }
-            _ => return Err(format!("the endpoint responds with {status}")),
+            _ => {
+                client.throttle.pause(retry_after(&head).unwrap_or_default());
+                return Err(format!("the endpoint responds with {status}"));
+            }
         }
         if url.authority() != webhook.url.authority() {
             return Err("the endpoint redirects to another host or port; configure the final URL".to_owned());
@@ -47,6 +66,15 @@ pub(crate) async fn post(
     Err(format!(
         "more than {MAX_REDIRECTS} redirects; configure the final URL"
     ))
+}
+
+fn retry_after(head: &response::Parts) -> Option<Duration> {
+    let text = head.headers.get(RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
+    date.duration_since(raft_time::timestamp()).try_into().ok()
 }
 
 async fn post_to(
@@ -59,6 +87,12 @@ async fn post_to(
     let mut request = Request::post(url)
         .header(CONTENT_TYPE, content_type)
         .header(USER_AGENT, https::USER_AGENT);
+    if let Some(token) = &client.access.token {
+        request = request.header(AUTHORIZATION, format!("Bearer {}", token.as_str()));
+    } else if let Some((user, password)) = &client.access.login {
+        let login = STANDARD.encode(format!("{user}:{}", password.as_str()));
+        request = request.header(AUTHORIZATION, format!("Basic {login}"));
+    }
     if let Some(secret) = &webhook.secret {
         let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), &body);
         request = request.header(
@@ -67,7 +101,11 @@ async fn post_to(
         );
     }
     let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
-    let response = client.request(request).await.map_err(|error| chain(&error))?;
+    let response = client
+        .http
+        .request(request)
+        .await
+        .map_err(|error| chain(&error))?;
     let (head, content) = response.into_parts();
     // The body is read only so that the connection can be reused.
     drop(Limited::new(content, 64 << 10).collect().await);

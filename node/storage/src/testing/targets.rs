@@ -6,7 +6,7 @@ use std::sync::Arc;
 use node_backend::plain::PlainStore;
 use node_backend::s3::{AccessKey, S3Options};
 use node_common::Webhook;
-use node_common::targets::{Grant, S3Target, Target, TargetKind};
+use node_common::targets::{Access, Grant, S3Target, Target, TargetKind};
 
 use super::{DEADLINE, World};
 
@@ -21,7 +21,7 @@ impl World {
             timeout: DEADLINE,
             max_retries: None,
         };
-        self.add_target(name, TargetKind::Webhook(Box::new(webhook)));
+        self.add_target(name, TargetKind::Webhook(Box::new(webhook), Access::default()));
     }
 
     /// `store` stands for each of its buckets.

@@ -2,6 +2,7 @@
 //!
 //! Each pair of bucket and target has its own cursor, task and backoff, so none delays another.
 
+mod payload;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +43,7 @@ struct Attempts {
     /// At most one worker, which is aborted when this is dropped.
     running: JoinSet<Result<(), worker::Failure>>,
     backoff: Duration,
+    acknowledged: worker::Acknowledged,
     /// When to retry, and why.
     failure: Option<(Instant, String)>,
 }
@@ -196,6 +198,7 @@ impl Delivery {
                 shared: shared.clone(),
                 bucket,
                 target: target.clone(),
+                acknowledged: attempts.acknowledged.clone(),
             };
             attempts.running.spawn(worker.run(attempts.failure.is_some()));
         }

@@ -1,18 +1,17 @@
 //! Sends one bucket's events to one target. The cursor moves after each batch, so a new leader may repeat one.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 
 use api_s3::documents::notification::NotificationRules;
-use api_s3::port::feed::event_name;
-use api_s3::s3::event_record;
 use node_common::names;
+use parking_lot::Mutex;
 use raft::View;
 use raft_machine::{feed, queries};
-use raft_types::BucketId;
-use raft_types::feed::{AdvanceTarget, FeedChange, FeedEvent, FeedEventKind, FeedRecord};
+use raft_types::feed::{AdvanceTarget, FeedChange, FeedRecord};
 use raft_types::records::BucketRecord;
-use serde_json::json;
+use raft_types::{BucketId, VersionId};
 
 use crate::jobs::Shared;
 use crate::targets::Message;
@@ -22,12 +21,15 @@ const NOT_GRANTED: &str =
     "the target does not exist or is not granted to the bucket; grant it, or remove the rule";
 
 type AnyError = Box<dyn Error + Send + Sync>;
+/// The events beyond the cursor that the target has accepted, by feed id and number. A retry omits them.
+pub(super) type Acknowledged = Arc<Mutex<BTreeSet<(VersionId, u64)>>>;
 
 #[derive(Clone)]
 pub(super) struct Worker {
     pub(super) shared: Shared,
     pub(super) bucket: BucketId,
     pub(super) target: String,
+    pub(super) acknowledged: Acknowledged,
 }
 
 pub(super) struct Failure {
@@ -39,6 +41,10 @@ pub(super) struct Failure {
 struct Batch {
     bucket: BucketRecord,
     messages: Vec<Message>,
+    /// The event of each message.
+    numbers: Vec<u64>,
+    /// The cursor before this batch.
+    delivered: u64,
     advance: AdvanceTarget,
     is_last: bool,
 }
@@ -66,27 +72,53 @@ impl Worker {
     async fn deliver(&self, size: u64) -> Result<(usize, bool), AnyError> {
         let worker = self.clone();
         let read = raft_time::spawn_blocking(move || worker.read(size)).await??;
-        let Some(batch) = read else {
+        let Some(mut batch) = read else {
             return Ok((0, true));
         };
         let sent = batch.messages.len();
-        if sent > 0 {
-            let sink = self
-                .shared
-                .gateway
-                .targets
-                .sink(&self.target, &batch.bucket)
-                .ok_or(NOT_GRANTED)?;
-            Box::pin(sink.publish(&batch.messages)).await?;
-            metrics::counter!(names::EVENTS_SENT, "target" => self.target.clone()).increment(sent as u64);
-        }
-        let dropped = batch.advance.dropped;
+        let published = self.publish(&mut batch).await;
+        let AdvanceTarget {
+            feed, next, dropped, ..
+        } = batch.advance;
         let command = FeedChange::Advance(batch.advance).command(self.bucket);
-        let has_moved = self.shared.compare_and_set(command).await?;
+        let has_moved = next > batch.delivered && self.shared.compare_and_set(command).await?;
         if has_moved {
             metrics::counter!(names::EVENTS_DROPPED).increment(dropped);
+            self.acknowledged.lock().retain(|event| *event >= (feed, next));
         }
+        published?;
         Ok((sent, batch.is_last || !has_moved))
+    }
+
+    /// A failure ends the batch at the first event that the target has not accepted, and names that event.
+    async fn publish(&self, batch: &mut Batch) -> Result<(), String> {
+        let target = &self.target;
+        let Some(&first) = batch.numbers.first() else {
+            return Ok(());
+        };
+        let Some(sink) = self.shared.gateway.targets.sink(target, &batch.bucket) else {
+            batch.advance.next = first;
+            return Err(NOT_GRANTED.to_owned());
+        };
+        let mut result = Box::pin(sink.publish(&batch.messages)).await;
+        let sent = metrics::counter!(names::EVENTS_SENT, "target" => target.clone());
+        for (&number, message) in batch.numbers.iter().zip(&batch.messages) {
+            if message.is_acknowledged() {
+                sent.increment(1);
+                self.acknowledged.lock().insert((batch.advance.feed, number));
+            } else if let Err(reason) = &mut result
+                && number < batch.advance.next
+            {
+                batch.advance.next = number;
+                let key = message.key.escape_debug().to_string();
+                *reason = format!(
+                    "{reason:.250}; the next event is for {key:.150}; if the target will never accept it, \
+                     run `holdfast admin cluster settings targets skip {target} {} {number}`",
+                    batch.bucket.name
+                );
+            }
+        }
+        result
     }
 
     fn read(&self, size: u64) -> Result<Option<Batch>, AnyError> {
@@ -116,11 +148,15 @@ impl Worker {
         } else {
             rules_end.min(start + size)
         };
-        let events = feed::events(&view, self.bucket, start..next)?;
-        let messages = events
-            .iter()
-            .filter_map(|(number, event)| self.message(&rules, &bucket, *number, event))
-            .collect();
+        let mut messages = Vec::new();
+        let mut numbers = Vec::new();
+        for (number, event) in feed::events(&view, self.bucket, start..next)? {
+            let is_due = !self.acknowledged.lock().contains(&(record.id, number));
+            if is_due && let Some(message) = self.message(&view, &rules, &bucket, number, &event)? {
+                messages.push(message);
+                numbers.push(number);
+            }
+        }
         let advance = AdvanceTarget {
             feed: record.id,
             target: self.target.clone(),
@@ -130,6 +166,8 @@ impl Worker {
         Ok((next > delivered).then_some(Batch {
             bucket,
             messages,
+            numbers,
+            delivered,
             advance,
             is_last: next == record.next,
         }))
@@ -154,26 +192,6 @@ impl Worker {
             record.rules_start
         } else {
             due
-        })
-    }
-
-    fn message(
-        &self,
-        rules: &NotificationRules,
-        bucket: &BucketRecord,
-        number: u64,
-        event: &FeedEvent,
-    ) -> Option<Message> {
-        if event.kind == FeedEventKind::Promoted {
-            return None;
-        }
-        let key = event.key.as_str();
-        let rule = rules.rule_for(&self.target, event_name(event.kind), key)?;
-        let region = rule.arn.split(':').nth(3);
-        let record = event_record(bucket, region, &rule.id, number, event);
-        Some(Message {
-            key: format!("{}/{key}", bucket.name),
-            body: json!({"Records": [record]}).to_string().into(),
         })
     }
 }

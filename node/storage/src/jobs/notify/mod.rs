@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use node_common::targets::Access;
 use node_common::{Webhook, event_type, names, selects_event};
 use raft_machine::{Fault, queries};
 use raft_types::commands::AdvanceEvents;
@@ -146,7 +147,7 @@ async fn serve(
     failures: Arc<Failures>,
 ) {
     let client = loop {
-        match webhook::client(&webhook).await {
+        match webhook::client(&webhook, Access::default()).await {
             Ok(client) => break client,
             Err(error) => {
                 tracing::error!(endpoint = label.as_str(), %error, "cannot set up TLS for notifications");

@@ -59,6 +59,7 @@ pub(super) async fn deliver(
     let mut backoff = Duration::from_millis(500);
     let mut retries = 0;
     loop {
+        client.throttle.wait().await;
         let started = raft_time::monotonic();
         let sent =
             tokio::time::timeout(webhook.timeout, post(client, webhook, CLOUD_EVENT, body.clone())).await;

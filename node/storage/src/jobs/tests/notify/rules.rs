@@ -26,13 +26,15 @@ async fn target(world: &World, name: &str) -> Receiver {
     receiver
 }
 
-/// Stores a rule for each target and prefix.
+/// Stores a rule for each target and prefix. The target `minio` gets MinIO's fields.
 async fn set_rules(world: &World, rules: &[(&str, &str)]) {
     let rules = rules.iter().map(|(target, prefix)| NotificationRule {
         id: format!("{target}-{prefix}"),
         arn: format!("arn:aws:sqs:::{target}"),
         events: vec!["s3:ObjectCreated:*".to_owned()],
         prefix: (*prefix).to_owned(),
+        sends_minio_fields: *target == "minio",
+        sends_metadata: *target == "minio",
         ..NotificationRule::default()
     });
     let command = Command::PutDocument(Box::new(PutDocument {
@@ -146,5 +148,40 @@ async fn evicted_events_are_counted() {
     deliver(&world, &["hook"]).await;
     assert_eq!(received(&receiver), ["k3"]);
     assert_eq!(status(&world, "hook").dropped, 2);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn retry_omits_acknowledged_events() {
+    let world = world_with(Vec::new()).await;
+    let receiver = target(&world, "hook").await;
+    set_rules(&world, &[("hook", "")]).await;
+    for key in ["a", "b", "c", "d"] {
+        write(&world, key, 1).await;
+    }
+    receiver.fail_next(1);
+    deliver(&world, &["hook"]).await;
+    let mut events = received(&receiver);
+    events.sort();
+    assert_eq!(events, ["a1", "b1", "c1", "d1"]);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn metadata_is_never_that_of_a_later_write() {
+    let world = world_with(Vec::new()).await;
+    let receiver = target(&world, "minio").await;
+    set_rules(&world, &[("minio", "")]).await;
+    write(&world, "k", 1).await;
+    write(&world, "k", 1).await;
+    deliver(&world, &["minio"]).await;
+    let bodies = receiver.accepted();
+    for (body, has_metadata) in [(&bodies[0], false), (&bodies[1], true)] {
+        assert_eq!(body["EventName"], "s3:ObjectCreated:Put");
+        assert_eq!(body["Key"], "bucket/k");
+        let object = &body["Records"][0]["s3"]["object"];
+        assert_eq!(object["contentType"].is_string(), has_metadata);
+        assert_eq!(object["userMetadata"].is_object(), has_metadata);
+    }
     world.finish().await;
 }
