@@ -28,6 +28,9 @@ use crate::listing::{IncompleteId, ListRequest, Listing, Position, Target, Targe
 use crate::port::{Backend, GetOptions, PutMode, PutOptions};
 use crate::space::Reserve;
 
+/// Limits the read buffer of a connection, and still lets it queue a second piece of a file.
+const MAX_BUFFER: usize = 272 << 10;
+
 /// The directories that peers may use, by backend name.
 #[derive(Debug, Default)]
 pub struct DiskServer {
@@ -117,6 +120,7 @@ impl DiskServer {
             }))
         });
         if let Err(error) = http1::Builder::new()
+            .max_buf_size(MAX_BUFFER)
             .serve_connection(TokioIo::new(stream), service)
             .await
         {

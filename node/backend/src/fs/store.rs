@@ -1,6 +1,7 @@
 //! Atomic puts: write a temporary file, sync it, rename it, sync the directory.
 
 use std::io::IoSlice;
+use std::num::NonZeroU64;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use futures_util::future::join;
 use raft_time::host::Access;
 use raft_types::checksum::Crc64;
 use rustix::fd::OwnedFd;
-use rustix::fs::{AtFlags, FallocateFlags, RenameFlags};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, RenameFlags};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
@@ -31,7 +32,7 @@ use crate::space::Preallocation;
 /// with the copy.
 const WRITE_BATCH: u64 = 1 << 20;
 
-/// How long to hold spare memory while waiting for a body to fill it. Slower bodies gain nothing from it.
+/// How long a batch waits to be filled. A slower body is written as it arrives, and holds no memory in between.
 const STARVED: Duration = Duration::from_millis(100);
 
 /// Bodies of at least this size preallocate disk space, so that a full disk is detected before the body is read.
@@ -41,6 +42,10 @@ const RESERVE_FROM: u64 = 4 << 20;
 /// A growing file is synced after this many bytes, except on tmpfs. This keeps the disk busy and bounds the final sync,
 /// however large the body or slow the disk.
 const SYNC_EVERY: u64 = 32 << 20;
+
+/// Write-back starts after each this many bytes, so that the disk works while the body arrives. Smaller files stay in
+/// the page cache.
+const WRITE_BACK_EVERY: u64 = 4 << 20;
 
 /// Maximum number of slices per vectored write: Linux's UIO_MAXIOV.
 const MAX_SLICES: usize = 1_024;
@@ -159,6 +164,12 @@ fn sync_file(file: &OwnedFd) -> Result<(), Failure> {
     host::fdatasync(file).map_err(Failure::changing("sync the file"))
 }
 
+/// Starts to write the dirty pages among the first `length` bytes, and frees the clean ones for the next writes. This is
+/// no sync: the next sync reports a write that failed.
+fn recycle_pages(file: &OwnedFd, length: u64) {
+    let _ = rustix::fs::fadvise(file, 0, NonZeroU64::new(length), Advice::DontNeed);
+}
+
 /// Takes the file that was held between two steps.
 fn open(file: Held<Pending>) -> Result<Pending, Failure> {
     file.take().ok_or(Failure::of(ErrorKind::Unavailable))
@@ -170,24 +181,24 @@ struct Batch {
     pieces: Vec<Bytes>,
     bytes: u64,
     /// The extra memory grant for a large batch.
-    _spare: Option<Taken>,
+    spare: Option<Taken>,
 }
 
 impl Batch {
     async fn gather(body: &mut Body, memory: &BodyMemory) -> Result<Self, Failure> {
         let mut batch = Self::default();
-        while batch.bytes < SMALL_BATCH {
-            let Some(piece) = body.next().await else {
-                return Ok(batch);
-            };
-            batch.add(piece)?;
-        }
-        let Some(spare) = memory.try_take(WRITE_BATCH) else {
+        let Some(first) = body.next().await else {
             return Ok(batch);
         };
-        batch._spare = Some(spare);
+        batch.add(first)?;
         let mut starved = pin!(sleep(STARVED));
         while batch.bytes < SMALL_BATCH + WRITE_BATCH {
+            if batch.bytes >= SMALL_BATCH && batch.spare.is_none() {
+                batch.spare = memory.try_take(WRITE_BATCH);
+                if batch.spare.is_none() {
+                    break;
+                }
+            }
             let piece = tokio::select! {
                 biased;
                 piece = body.next() => piece,
@@ -316,6 +327,7 @@ impl Pending {
     fn append(&mut self, pieces: &[Bytes]) -> Result<(), Failure> {
         let Some(file) = &self.file else { return Ok(()) };
         self.check_headroom(pieces.iter().map(|piece| piece.len() as u64).sum())?;
+        let before = self.size;
         for pieces in pieces.chunks(MAX_SLICES) {
             let filled = pieces.iter().filter(|piece| !piece.is_empty());
             let mut slices: Vec<IoSlice<'_>> = filled.map(|piece| IoSlice::new(piece)).collect();
@@ -335,6 +347,11 @@ impl Pending {
                 self.size += piece.len() as u64;
             }
         }
+        // Aligned, so that the next write does not touch a page under write-back.
+        let boundary = self.size - self.size % WRITE_BACK_EVERY;
+        if boundary > before {
+            recycle_pages(file, boundary);
+        }
         Ok(())
     }
 
@@ -347,6 +364,9 @@ impl Pending {
             return Err(Failure::of(ErrorKind::Unavailable));
         };
         sync_file(file)?;
+        if self.size >= WRITE_BACK_EVERY {
+            recycle_pages(file, self.size);
+        }
         let found = rustix::fs::fstat(file).map_err(Failure::changing("stat the file"))?;
         if u64::try_from(found.st_size) != Ok(self.size) {
             return Err(Failure::of(ErrorKind::corrupt(
@@ -504,5 +524,14 @@ mod tests {
         );
         let batch = Batch::gather(&mut body, &memory).await.unwrap();
         assert_eq!(batch.bytes, SMALL_BATCH);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_body_is_written_as_it_arrives() {
+        let (mut writer, mut body) = Body::channel((PIECES * PIECE) as u64);
+        writer.write(piece(0)).await.unwrap();
+        let batch = Batch::gather(&mut body, &BodyMemory::unbounded()).await.unwrap();
+        assert_eq!(batch.bytes, PIECE as u64);
+        assert!(batch.spare.is_none());
     }
 }
