@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -23,8 +25,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 /// connection each.
 const HANDSHAKES: usize = 8;
 
-/// After this long a dial stops waiting for its turn, so that dials to a silent node do not queue up.
+/// A dial stops waiting for its turn if none succeeds for this long, so that dials to a silent node do not queue up.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
+
+/// The handshakes with one node.
+#[derive(Debug)]
+struct Handshakes {
+    slots: Arc<Semaphore>,
+    succeeded: AtomicU64,
+}
 
 /// Cheap to clone; clones share everything.
 #[derive(Clone, Debug)]
@@ -43,7 +52,7 @@ pub struct BackendAccess {
     unnamed: Arc<[String]>,
     /// The cluster's nodes; empty until the metadata is read.
     members: Arc<Mutex<Vec<NodeName>>>,
-    handshakes: Arc<Mutex<BTreeMap<NodeName, Arc<Semaphore>>>>,
+    handshakes: Arc<Mutex<BTreeMap<NodeName, Arc<Handshakes>>>>,
 }
 
 impl BackendAccess {
@@ -151,23 +160,41 @@ impl BackendAccess {
                 .dial_for(protocol, node, &address)
                 .await
             {
-                Ok(stream) => return Ok(stream),
+                Ok(stream) => {
+                    self.handshakes_with(node)
+                        .succeeded
+                        .fetch_add(1, Ordering::Relaxed);
+                    return Ok(stream);
+                }
                 Err(error) => failure = error,
             }
         }
         Err(failure)
     }
 
-    /// Returns `None` after [`HANDSHAKE_WAIT`].
+    fn handshakes_with(&self, node: &NodeName) -> Arc<Handshakes> {
+        let mut all = self.handshakes.lock();
+        Arc::clone(all.entry(node.clone()).or_insert_with(|| {
+            Arc::new(Handshakes {
+                slots: Arc::new(Semaphore::new(HANDSHAKES)),
+                succeeded: AtomicU64::new(0),
+            })
+        }))
+    }
+
+    /// Returns `None` after a [`HANDSHAKE_WAIT`] in which no handshake has succeeded.
     async fn handshake_permit(&self, node: &NodeName) -> Option<OwnedSemaphorePermit> {
-        let handshakes = Arc::clone(
-            self.handshakes
-                .lock()
-                .entry(node.clone())
-                .or_insert_with(|| Arc::new(Semaphore::new(HANDSHAKES))),
-        );
-        let permit = tokio::time::timeout(HANDSHAKE_WAIT, handshakes.acquire_owned()).await;
-        permit.ok()?.ok()
+        let handshakes = self.handshakes_with(node);
+        let mut turn = pin!(Arc::clone(&handshakes.slots).acquire_owned());
+        loop {
+            let before = handshakes.succeeded.load(Ordering::Relaxed);
+            if let Ok(permit) = tokio::time::timeout(HANDSHAKE_WAIT, &mut turn).await {
+                return permit.ok();
+            }
+            if handshakes.succeeded.load(Ordering::Relaxed) == before {
+                return None;
+            }
+        }
     }
 
     pub fn remote_workers(&self) -> RemoteWorkers {
@@ -210,7 +237,13 @@ mod tests {
         assert!(access.handshake_permit(&idle).await.is_some());
 
         let (queued, ()) = tokio::join!(access.handshake_permit(&busy), async {
-            tokio::time::sleep(HANDSHAKE_WAIT / 2).await;
+            for _ in 0..10 {
+                tokio::time::sleep(HANDSHAKE_WAIT / 2).await;
+                access
+                    .handshakes_with(&busy)
+                    .succeeded
+                    .fetch_add(1, Ordering::Relaxed);
+            }
             permits.pop();
         });
         assert!(queued.is_some());

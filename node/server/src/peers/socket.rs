@@ -20,9 +20,15 @@ pub(super) const READ_BUFFER: usize = 80 << 10;
 /// of 64 KiB splits a chunk into two writes. Raft keeps that limit, so that heartbeats wait behind fewer bytes.
 pub(super) const WRITE_BUFFER: usize = 272 << 10;
 
+/// Unsent bytes that the kernel takes. By default, each connection to a stalled peer would hold megabytes.
+const UNSENT_BYTES: u32 = 512 << 10;
+
 /// Sends small messages at once, and notices in the end when the other side is gone.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    if let Err(error) = SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES) {
+        tracing::debug!(%error, "cannot limit the unsent bytes");
+    }
     let keepalive = TcpKeepalive::new()
         .with_time(KEEPALIVE_AFTER)
         .with_interval(KEEPALIVE_EVERY);
