@@ -23,6 +23,10 @@ pub trait VerifiedBody: Send + 'static {
     /// [`next`](Self::next); without effect when a checksum was declared.
     fn compute_checksum(&mut self, algorithm: ChecksumAlgorithm);
 
+    /// Sets whether pieces may queue up for hashing, which is faster but takes more memory. They may by default.
+    #[doc(hidden)]
+    fn allow_read_ahead(&mut self, _is_allowed: bool) {}
+
     /// The next piece, `None` at the end. Never an empty piece; cancel-safe.
     ///
     /// # Errors

@@ -182,6 +182,13 @@ impl Decoder {
         self.map.stored_from(self.next.min(self.map.last_chunk())).start
     }
 
+    /// The stored offset at which the chunk at [`resume_offset`](Self::resume_offset) ends.
+    #[doc(hidden)]
+    pub fn chunk_end(&self) -> u64 {
+        let index = self.next.min(self.map.last_chunk());
+        self.map.layout().chunk_offset(index) + self.map.layout().stored_in_chunk(index) as u64
+    }
+
     /// Discards the partial chunk and any error. Returns the stored range to read from the next source, or `None`
     /// if the read is complete.
     pub fn resume(&mut self) -> Option<Range<u64>> {

@@ -1,5 +1,7 @@
 //! The body of a GET: verified plaintext, streamed blob by blob.
 
+mod borrowing;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
@@ -40,6 +42,9 @@ const MOST_CHUNK_LOG2: u32 = 20;
 
 /// What a connection takes of an answer before its client does.
 const UNSENT: u64 = 128 << 10;
+
+/// Reads up to this length take no loan, because their connection accepts them at once.
+const SHORT_READ: u64 = 2 * UNSENT;
 
 /// What it takes to read an object's content.
 #[derive(Debug, Clone)]
@@ -84,6 +89,8 @@ struct Reading {
     /// disconnects early or is slower than the backend causes few requests.
     window: Option<usize>,
     uses_cache: bool,
+    /// Whether nothing may be read ahead.
+    is_stepwise: bool,
     /// Bytes of the object that no looked-up piece covers yet.
     left: Range<u64>,
 }
@@ -91,6 +98,7 @@ struct Reading {
 /// A piece whose get has been sent.
 struct Ahead {
     stream: JoinHandle<Result<PieceStream, ReadError>>,
+    piece: PieceRead,
     length: u64,
     _memory: Taken,
 }
@@ -144,11 +152,31 @@ impl ObjectBody {
             pieces: VecDeque::new(),
             ahead: VecDeque::new(),
             window: None,
+            is_stepwise: false,
             current: None,
             left: range,
         };
         reading.look_up(view).await?;
-        let memory = Some(reading.source.budget.take(reading.memory_for(length)).await?);
+        let needed = reading.memory_for(length);
+        let floor = reading.floor(length);
+        let memory = Some(
+            reading
+                .source
+                .budget
+                .take(floor.unwrap_or(needed).min(needed))
+                .await?,
+        );
+        if let Some(floor) = floor {
+            let loan = reading.source.budget.loan(needed.saturating_sub(floor));
+            let mut rest = borrowing::start(reading, loan, length);
+            let first = rest.next().await.transpose()?;
+            return Ok(Self {
+                first,
+                rest: Some(rest),
+                left: length,
+                memory,
+            });
+        }
         let first = reading.next().await?;
         if first.as_ref().is_some_and(|first| first.len() as u64 == length) {
             return Ok(Self {
@@ -197,14 +225,27 @@ impl std::fmt::Debug for ObjectBody {
 }
 
 impl Reading {
+    /// The longest chunk of the pieces that were looked up.
+    fn chunk(&self) -> u64 {
+        let frames = self.pieces.iter().map(|piece| &piece.content.frame);
+        frames
+            .map(|frame| 1 << frame.chunk_log2.min(MOST_CHUNK_LOG2))
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// The memory with which a client's read can finish stepwise; `None` if it must reserve its worst case.
+    fn floor(&self, length: u64) -> Option<u64> {
+        let is_for_client = self.source.may_cache && !self.source.budget.is_prepaid;
+        let can_step = |piece: &PieceRead| self.source.reader.can_step(piece);
+        let applies = length > SHORT_READ && is_for_client && self.pieces.iter().all(can_step);
+        applies.then(|| UNSENT.max(2 * self.chunk()))
+    }
+
     /// What reading `length` bytes of the pieces that were looked up may hold.
     fn memory_for(&self, length: u64) -> u64 {
-        let contents = || self.pieces.iter().map(|piece| &piece.content);
-        let chunk = contents()
-            .map(|content| 1 << content.frame.chunk_log2.min(MOST_CHUNK_LOG2))
-            .max()
-            .unwrap_or(0);
-        let all: u64 = contents().map(|content| content.size).sum();
+        let chunk = self.chunk();
+        let all: u64 = self.pieces.iter().map(|piece| piece.content.size).sum();
         // Whole chunks are read, and opened beside what was read.
         let small = 2 * all.min(length + 2 * chunk);
         decoding_memory(&self.pieces) + small.min(budget::streamed_get() + 2 * chunk + UNSENT)
@@ -213,6 +254,7 @@ impl Reading {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             if let Some(current) = &mut self.current {
+                current.set_stepwise(self.is_stepwise);
                 match current.next().await {
                     Ok(Some(bytes)) => return Ok(Some(bytes)),
                     Ok(None) => self.current = None,
@@ -247,7 +289,8 @@ impl Reading {
 
     /// Opens pieces up to the window, as far as memory is plentiful. `current` is the length of the piece before them.
     async fn read_ahead(&mut self, current: u64) -> Result<(), Error> {
-        while self.ahead.len() < self.window.unwrap_or(0)
+        while !self.is_stepwise
+            && self.ahead.len() < self.window.unwrap_or(0)
             && current + self.ahead.iter().map(|ahead| ahead.length).sum::<u64>() <= READ_AHEAD_BYTES
         {
             self.refill().await?;
@@ -262,10 +305,11 @@ impl Reading {
                 break;
             };
             let length = piece.range.end - piece.range.start;
-            let opening = self.begin(piece);
+            let opening = self.begin(piece.clone());
             let prefetch = async move { Ok(opening.await?.prefetch().await) };
             self.ahead.push_back(Ahead {
                 stream: tokio::spawn(charged_as_caller(prefetch.in_current_span())),
+                piece,
                 length,
                 _memory: memory,
             });

@@ -135,6 +135,10 @@ impl<B: VerifiedBody> VerifiedBody for FramedBody<B> {
         self.body.compute_checksum(algorithm);
     }
 
+    fn allow_read_ahead(&mut self, is_allowed: bool) {
+        self.body.allow_read_ahead(is_allowed);
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         if let Some(frame) = self.frames.pop_front() {
             return Ok(Some(frame));

@@ -123,6 +123,10 @@ impl<B: VerifiedBody> VerifiedBody for Layered<B> {
         self.body.compute_checksum(algorithm);
     }
 
+    fn allow_read_ahead(&mut self, is_allowed: bool) {
+        self.body.allow_read_ahead(is_allowed);
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         Ok(match (self.body.next().await?, &mut self.cipher) {
             (Some(piece), Some(cipher)) => {

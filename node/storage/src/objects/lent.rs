@@ -67,6 +67,12 @@ impl<B: VerifiedBody> VerifiedBody for LentBody<B> {
         }
     }
 
+    fn allow_read_ahead(&mut self, is_allowed: bool) {
+        if let Some((body, _)) = &mut self.loan {
+            body.allow_read_ahead(is_allowed);
+        }
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         let (body, _) = self.loan.as_mut().ok_or(BodyError::Unread)?;
         let piece = body.next().await?;

@@ -8,7 +8,9 @@ use api_s3::port::Error;
 use bytes::Bytes;
 use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+
+use crate::replicas::Loan;
 
 /// How long a request waits for memory before it gets SlowDown: long enough for a burst of short requests to finish,
 /// short enough not to keep a client waiting in vain.
@@ -21,12 +23,20 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// that carries it has as much in buffers of its own.
 const UNCOUNTED: usize = 16 << 10;
 
+/// The least memory for loans, if the budget allows: about 55 uploads or 200 downloads at full speed.
+const MIN_LOANS: u64 = 192 << 20;
+
+/// How long `status` reports a refusal.
+const REPORTED_FOR: Duration = Duration::from_secs(60);
+
 /// The memory of all bodies under way on this node, and how long one waits for some.
 #[derive(Debug, Clone)]
 pub struct BodyBudget {
     memory: BodyMemory,
     /// What each user may have of it. There are no more than the configuration has named since the start.
     shares: Arc<Mutex<HashMap<Arc<str>, BodyMemory>>>,
+    loans: BodyMemory,
+    last_refusal: Arc<Mutex<Option<Instant>>>,
     wait: Duration,
 }
 
@@ -36,16 +46,33 @@ pub struct UserBudget {
     /// Whether the caller has reserved what [`take`](Self::take) would wait for. Spare memory is still counted.
     pub(super) is_prepaid: bool,
     memory: BodyMemory,
+    loans: BodyMemory,
+    last_refusal: Arc<Mutex<Option<Instant>>>,
     wait: Duration,
 }
 
 impl BodyBudget {
     pub fn new(memory: BodyMemory) -> Self {
+        let size = memory.size();
         Self {
             memory,
+            loans: BodyMemory::new((size / 6).max(MIN_LOANS).min(size / 2)),
+            last_refusal: Arc::default(),
             shares: Arc::default(),
             wait: LONGEST_WAIT,
         }
+    }
+
+    /// The problem for `status`, if a request was refused recently.
+    pub fn problem(&self) -> Option<String> {
+        let refused = (*self.last_refusal.lock())?;
+        let mebibytes = self.memory.size() >> 20;
+        (refused.elapsed() < REPORTED_FOR).then(|| {
+            format!(
+                "requests got SlowDown in the last minute because server.body_memory ({mebibytes} MiB), or one user's \
+                 three quarters of it, was in use; raise it or add a node"
+            )
+        })
     }
 
     /// Lets a test wait for as long as it says.
@@ -81,12 +108,13 @@ impl BodyBudget {
         UserBudget {
             is_prepaid: false,
             memory,
+            loans: self.loans.clone(),
+            last_refusal: Arc::clone(&self.last_refusal),
             wait: self.wait,
         }
     }
 
     /// Bytes that are taken.
-    #[cfg(test)]
     pub fn in_use(&self) -> u64 {
         self.memory.in_use()
     }
@@ -99,6 +127,11 @@ fn share_of(all: u64) -> u64 {
 }
 
 impl UserBudget {
+    /// A loan of `bytes` for a body that has its floor.
+    pub(super) fn loan(&self, bytes: u64) -> Loan {
+        Loan::new(self.loans.clone(), self.memory.clone(), bytes)
+    }
+
     /// Takes `bytes` only if half of this share stays free.
     pub(super) fn take_spare(&self, bytes: u64) -> Option<Taken> {
         (self.memory.in_use() + bytes <= self.memory.size() / 2).then(|| self.memory.try_take(bytes))?
@@ -114,6 +147,7 @@ impl UserBudget {
             return Ok(taken);
         }
         timeout(self.wait, self.memory.take(bytes)).await.map_err(|_| {
+            *self.last_refusal.lock() = Some(Instant::now());
             tracing::debug!(bytes, "request rejected: the body memory budget is exhausted");
             Error::SlowDown {
                 retry_after: RETRY_AFTER,

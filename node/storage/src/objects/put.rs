@@ -30,7 +30,7 @@ use super::no_space::ClientWrite;
 use super::storage_class::ChosenClass;
 use super::translate;
 use crate::metadata::RequestView;
-use crate::replicas::{BodyFacts, Route, WrittenBody};
+use crate::replicas::{BodyFacts, Route, WriteMemory, WrittenBody};
 
 /// Whose bytes a body is.
 pub(super) struct BodyOf<'a> {
@@ -246,9 +246,27 @@ impl Gateway {
         let budget = &self.parts.budget;
         let needed = writer.memory_for(length, route.width()) + of.source_memory;
         let plentiful = writer.retry_memory(length, &route);
-        let memory;
-        (memory, route.replay_bytes) = if let Some(prepaid) = prepaid {
+        let can_borrow = of.source_memory == 0 && route.compression.is_none();
+        let mut loan = None;
+        let reserved;
+        (reserved, route.replay_bytes) = if let Some(prepaid) = prepaid {
             (prepaid, writer.prepaid_replay(length))
+        } else if can_borrow
+            && let Some(floor) = writer.floor(length)
+            && route.has_only_disks()
+        {
+            let replay = writer.replay_memory(length, &route);
+            // A lone replica can only fail over from the buffer.
+            route.is_replay_borrowed = route.width() > 1;
+            let floor = if route.is_replay_borrowed {
+                floor
+            } else {
+                floor + replay
+            };
+            let share = budget.of(user);
+            let taken = share.take(floor).await?;
+            loan = Some(share.loan(needed + replay - floor));
+            (Arc::new(taken), replay)
         } else if let Some(replay) = plentiful
             && let Some(taken) = budget.take_spare(user, needed + replay)
         {
@@ -257,6 +275,10 @@ impl Gateway {
             let replay = writer.replay_memory(length, &route);
             (Arc::new(budget.of(user).take(needed + replay).await?), replay)
         };
+        let memory = Arc::new(WriteMemory {
+            _reserved: reserved,
+            loan,
+        });
         let mut body = FramedBody::new(body);
         if let Some(settings) = route.compression {
             // SSE-C bodies arrive as ciphertext, which never shrinks.

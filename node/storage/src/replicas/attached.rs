@@ -197,6 +197,18 @@ impl Backends {
         self.policy.load_full()
     }
 
+    /// Whether requests to these backends are free of charge. One that is not attached gets none.
+    pub(super) fn are_disks(&self, ids: impl Iterator<Item = BackendId>) -> bool {
+        let policy = self.policy();
+        ids.filter_map(|id| self.get(id)).all(|attached| {
+            let name = &**attached.backend.name();
+            policy
+                .backends
+                .iter()
+                .any(|listed| listed.name == *name && !listed.is_provider)
+        })
+    }
+
     /// The backend quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas

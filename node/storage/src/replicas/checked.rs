@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use node_backend::{
     Backend, BackendKey, ByteRange, Download, Error, ErrorKind, GetOptions, Operation, ReadBody, Result,
 };
@@ -10,6 +11,9 @@ use node_crypto::Crc64Nvme;
 use raft_types::BackendName;
 use raft_types::checksum::Crc64;
 use raft_types::records::BlobContent;
+
+/// Bytes per get of a stepwise read.
+const STEP: u64 = 64 << 10;
 
 /// A replica being read. Its last piece comes only if all bytes were right, so a put that is fed from it never
 /// completes with wrong ones.
@@ -49,6 +53,29 @@ impl CheckedBody {
             return Err(opened.corrupt(format!("found {} stored bytes, expected {stored}", head.size)));
         }
         Ok(opened)
+    }
+
+    /// Reads with one small get at a time, so that neither this node nor the disk's reads ahead.
+    pub(super) fn stepwise(backend: Arc<dyn Backend>, key: BackendKey, stored: u64, expected: Crc64) -> Self {
+        let name = Arc::clone(backend.name());
+        let source = key.clone();
+        let pieces = stream::iter((0..stored).step_by(STEP as usize)).then(move |offset| {
+            let backend = Arc::clone(&backend);
+            let key = source.clone();
+            let range = ByteRange::new(offset, STEP.min(stored - offset));
+            async move {
+                let download = backend.get(&key, GetOptions { range }).await?;
+                download.body.collect().await
+            }
+        });
+        Self {
+            body: ReadBody::from_stream(stored, Box::pin(pieces), &name, &key),
+            left: stored,
+            found: Crc64Nvme::new(),
+            expected,
+            backend: name,
+            key,
+        }
     }
 
     /// The next piece; `None` after the last.

@@ -1,15 +1,16 @@
 //! Streams one blob to several backends concurrently.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use api_s3::port::BodyError;
-use bytes::Bytes;
+use api_s3::port::{BodyError, VerifiedBody};
+use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use node_backend::{BodyWriter, ErrorKind, Taken};
+use node_backend::{BodyWriter, ErrorKind};
 use raft_types::checksum::Crc64;
 use raft_types::{BackendId, BlobId};
 use tokio::time::{Instant, timeout};
@@ -17,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::attached::AttachedBackend;
 use super::destination::{BeginError, Destination, FailedReplica, VerifiedReplica};
 use super::epoch::Epochs;
+use super::loan::WriteMemory;
 use super::put_task::{Ended, PutTask};
 use super::replay::Replay;
 use super::route::Route;
@@ -31,12 +33,15 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
 
+/// Without a loan, puts get slices of this size. A put's channel queues 4 and a peer connection 16, whatever their size.
+const FLOOR_SLICE: usize = 8 << 10;
+
 /// The attempts of one blob. Dropping this discards them all.
 #[derive(Debug)]
 pub(super) struct FanOut<'a> {
     epochs: &'a Arc<Epochs>,
     route: &'a mut Route,
-    memory: &'a Arc<Taken>,
+    memory: &'a Arc<WriteMemory>,
     blob: BlobId,
     stored: u64,
     /// Backends of the attempts that have not failed, in the order in which they were chosen.
@@ -60,6 +65,8 @@ struct Lane {
     /// `None` if the put received its whole body at the start.
     writer: Option<BodyWriter>,
     intake: Intake,
+    /// The part of the latest piece that the put has not accepted.
+    unsent: Bytes,
     started: Instant,
     stall: Stall,
 }
@@ -86,7 +93,7 @@ impl<'a> FanOut<'a> {
     pub(super) async fn begin(
         epochs: &'a Arc<Epochs>,
         route: &'a mut Route,
-        memory: &'a Arc<Taken>,
+        memory: &'a Arc<WriteMemory>,
         blob: BlobId,
         stored: u64,
     ) -> Result<Self, WriteError> {
@@ -113,16 +120,61 @@ impl<'a> FanOut<'a> {
         self.start_puts();
     }
 
+    /// Waits for the client's next piece, and repays the loan if that takes too long.
+    pub(super) async fn receive<B: VerifiedBody>(
+        &mut self,
+        body: &mut B,
+    ) -> Result<Option<Bytes>, BodyError> {
+        let memory = self.memory;
+        let Some(loan) = &memory.loan else {
+            return body.next().await;
+        };
+        body.allow_read_ahead(loan.is_held());
+        loan.begin_wait();
+        let mut next = pin!(body.next());
+        let timely = match loan.time_left() {
+            Some(left) => timeout(left, &mut next).await.ok(),
+            None => None,
+        };
+        let piece = match timely {
+            Some(piece) => piece?,
+            None => {
+                loan.repay();
+                self.limit_replay();
+                next.await?
+            }
+        };
+        loan.end_wait(piece.as_ref().map_or(0, Bytes::len));
+        Ok(piece)
+    }
+
+    /// Frees a replay buffer that was borrowed. Failover then copies the replica of another disk.
+    fn limit_replay(&mut self) {
+        if self.memory.is_at_floor()
+            && self.route.is_replay_borrowed
+            && let Some(replay) = &mut self.replay
+        {
+            replay.discard();
+        }
+    }
+
     /// Sends the next stored bytes of a stream.
     pub(super) async fn write(&mut self, piece: &Bytes) -> Result<(), WriteError> {
         if let Some(replay) = &mut self.replay {
             replay.push(piece);
         }
+        self.limit_replay();
+        let slice = if self.memory.is_at_floor() {
+            FLOOR_SLICE
+        } else {
+            piece.len()
+        };
         self.patience = PATIENCE.min(self.patience + PATIENCE_PER_BYTE * piece.len() as u32);
         for lane in &mut self.lanes {
             lane.intake = Intake::Behind;
             lane.stall.credit(piece.len());
-            lane.feed(piece).now_or_never();
+            lane.unsent = piece.clone();
+            lane.feed(slice).now_or_never();
         }
         loop {
             if let Some(closed) = self.find(Intake::Closed) {
@@ -130,7 +182,7 @@ impl<'a> FanOut<'a> {
                 let ended = (&mut put).await;
                 self.note_end(&put, ended).await?;
             } else if let Some(behind) = self.find(Intake::Behind) {
-                self.catch_up(behind, piece).await?;
+                self.catch_up(behind, slice).await?;
             } else {
                 return Ok(());
             }
@@ -175,12 +227,12 @@ impl<'a> FanOut<'a> {
         Ok(finished)
     }
 
-    /// Waits a moment for the lagging puts to accept `piece`. Drops the one at index `behind` if the write can go on
+    /// Waits a moment for the lagging puts to accept the piece. Drops the one at index `behind` if the write can go on
     /// without it.
-    async fn catch_up(&mut self, behind: usize, piece: &Bytes) -> Result<(), WriteError> {
+    async fn catch_up(&mut self, behind: usize, slice: usize) -> Result<(), WriteError> {
         let is_dispensable = self.route.is_quorum(&self.holders, |id| self.keeps_up(id));
         let lagging = self.lanes.iter_mut().filter(|lane| lane.intake == Intake::Behind);
-        let fed = select_all(lagging.map(|lane| Box::pin(lane.feed(piece))));
+        let fed = select_all(lagging.map(|lane| Box::pin(lane.feed(slice))));
         let began = Instant::now();
         drop(timeout(CHECK_INTERVAL, fed).await);
         if is_dispensable {
@@ -401,6 +453,7 @@ impl<'a> FanOut<'a> {
                 put,
                 writer,
                 intake: Intake::Taken,
+                unsent: Bytes::new(),
                 started: Instant::now(),
                 stall: Stall::default(),
             });
@@ -447,12 +500,20 @@ impl Lane {
         self.stall.is_long() && self.put.backend.condition.was_unreachable_after(self.started)
     }
 
-    /// Passes `piece` to the put. Cancel safe.
-    async fn feed(&mut self, piece: &Bytes) {
-        let is_closed = match &mut self.writer {
-            Some(writer) => writer.write(piece.clone()).await.is_err(),
-            None => false,
-        };
-        self.intake = if is_closed { Intake::Closed } else { Intake::Taken };
+    /// Passes the unsent bytes to the put, `slice` at a time. Cancel safe.
+    async fn feed(&mut self, slice: usize) {
+        while let Some(writer) = &mut self.writer
+            && !self.unsent.is_empty()
+        {
+            let length = slice.min(self.unsent.len());
+            if writer.write(self.unsent.slice(..length)).await.is_err() {
+                self.intake = Intake::Closed;
+                return;
+            }
+            self.unsent.advance(length);
+        }
+        // An empty slice would still hold its allocation.
+        self.unsent = Bytes::new();
+        self.intake = Intake::Taken;
     }
 }

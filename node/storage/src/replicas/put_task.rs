@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use node_backend::BackendKey;
-use node_backend::Taken;
 use node_backend::meter::charged_as_caller;
 use raft_trace::Instrument;
 use raft_types::BlobAttempt;
@@ -13,6 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::attached::AttachedBackend;
 use super::destination::{Destination, FailedReplica, VerifiedReplica};
+use super::loan::WriteMemory;
 
 /// The result of a put. `None` if the task panicked, which the panic hook logs, or the process is shutting down.
 pub(super) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
@@ -32,7 +32,7 @@ impl PutTask {
     /// Spawns the put. The task holds `memory`, the body's memory grant, until the put finishes.
     pub(super) fn start<F>(
         destination: Destination,
-        memory: Arc<Taken>,
+        memory: Arc<WriteMemory>,
         put: impl FnOnce(Destination) -> F,
     ) -> Self
     where

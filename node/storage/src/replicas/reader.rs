@@ -3,6 +3,7 @@
 mod cached;
 mod coded;
 mod intact;
+mod stepwise;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -145,6 +146,12 @@ pub struct PieceStream {
     corrupt: Vec<(u64, Replica)>,
     reopenings: u32,
     has_second_try: bool,
+    /// Whether each get fetches one chunk.
+    is_stepwise: bool,
+    /// Whether shards or replicas at providers were added during the read.
+    has_left_disks: bool,
+    /// The replica whose get was closed on purpose. If its next get fails, that counts as a broken connection.
+    suspended: Option<AttemptAddress>,
     /// The rest of the plaintext, if it comes from the cache.
     cached: Option<Bytes>,
     /// Collects the stored bytes for the cache.
@@ -243,6 +250,9 @@ impl BlobReader {
             tried: Vec::new(),
             reopenings: 0,
             has_second_try: true,
+            is_stepwise: false,
+            has_left_disks: false,
+            suspended: None,
             cached: None,
             recording: None,
             source: None,
@@ -375,6 +385,7 @@ impl PieceStream {
                 Ok(Some(bytes)) => {
                     source.may_have_idled = true;
                     self.source = Some(source);
+                    self.end_step();
                     raft::failpoint::reach(&["cp_p10"]).await;
                     return Ok(Some(bytes));
                 }
@@ -406,6 +417,8 @@ impl PieceStream {
 
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
+        self.has_left_disks |= !self.reader.are_whole_on_disks(&replicas);
+        self.is_stepwise &= !self.has_left_disks;
         let is_new = |replica: &Replica| !self.tried.contains(&replica.address());
         // Decoding from a new shard also needs the shards that were tried.
         let has_new_shard = replicas
@@ -468,9 +481,12 @@ impl PieceStream {
     /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when
     /// nothing is left to read.
     async fn next_source(&mut self) -> Result<Option<Source>, ReadError> {
-        let Some(range) = self.resume() else {
+        let Some(mut range) = self.resume() else {
             return Ok(None);
         };
+        if self.is_stepwise {
+            range.end = self.decoder.chunk_end();
+        }
         self.reader.hedges.iter().for_each(HedgeBudget::deposit);
         let mut gets = Vec::new();
         while !gets.is_empty() || self.send_next(&range, &mut gets) {
@@ -517,7 +533,9 @@ impl PieceStream {
         let Some(replica) = self.untried.pop() else {
             return false;
         };
-        self.tried.push(replica.address());
+        if !self.tried.contains(&replica.address()) {
+            self.tried.push(replica.address());
+        }
         gets.push(self.reader.get(self.piece.blob, replica, range));
         true
     }
@@ -525,6 +543,13 @@ impl PieceStream {
     /// Providers return a 500 for one request in a few hundred and expect a retry. One replica per piece is
     /// therefore retried, after the others, unless its backend is throttling or known to be down.
     fn note_refusal(&mut self, replica: Replica, error: ReplicaError, waited: Duration) {
+        if self
+            .suspended
+            .take_if(|address| *address == replica.address())
+            .is_some()
+        {
+            return self.note_interruption(replica, error);
+        }
         let may_pass =
             matches!(&error, ReplicaError::Backend(error) if matches!(error.kind(), ErrorKind::Unavailable));
         self.note_failure(&replica, error);
@@ -545,11 +570,15 @@ impl PieceStream {
         if !source.may_have_idled {
             return self.note_refusal(source.replica, error, source.asked.elapsed());
         }
+        self.note_interruption(source.replica, error);
+    }
+
+    fn note_interruption(&mut self, replica: Replica, error: ReplicaError) {
         let may_pass = matches!(&error, ReplicaError::Backend(error) if error.class() == Class::Retry);
-        self.note_failure(&source.replica, error);
+        self.note_failure(&replica, error);
         if may_pass && self.reopenings < REOPENINGS {
             self.reopenings += 1;
-            self.untried.insert(0, source.replica);
+            self.untried.insert(0, replica);
         }
     }
 

@@ -4,11 +4,12 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node_backend::{Backend, BackendKey, Body, BodyWriter, Taken};
+use node_backend::{Backend, BackendKey, Body, BodyWriter};
 use raft_types::checksum::Crc64;
 
 use super::checked::CheckedBody;
 use super::destination::Destination;
+use super::loan::WriteMemory;
 use super::put_task::PutTask;
 
 /// The stored bytes of a blob, from its start.
@@ -67,6 +68,14 @@ impl Replay {
         }
     }
 
+    /// Frees the buffer, as an overflow does.
+    pub(super) fn discard(&mut self) {
+        if let Self::Streamed { pieces, capacity, .. } = self {
+            *capacity = None;
+            pieces.clear();
+        }
+    }
+
     /// Sets the checksum against which the stream's puts are verified.
     pub(super) fn set_checksum(&self, crc: Crc64) {
         if let Self::Streamed { checksum, .. } = self {
@@ -78,7 +87,7 @@ impl Replay {
     pub(super) fn start(
         &self,
         destination: Destination,
-        memory: Arc<Taken>,
+        memory: Arc<WriteMemory>,
     ) -> (PutTask, Option<BodyWriter>) {
         match self {
             Self::Whole(bytes, crc) => {
@@ -88,7 +97,14 @@ impl Replay {
                 (PutTask::start(destination, memory, put), None)
             }
             Self::Stored(backend, key, crc) => {
-                let body = copied(Arc::clone(backend), key.clone(), destination.attempt.stored, *crc);
+                let length = destination.attempt.stored;
+                let body = copied(
+                    Arc::clone(backend),
+                    key.clone(),
+                    length,
+                    *crc,
+                    memory.is_at_floor(),
+                );
                 let checksum = OnceLock::from(*crc);
                 let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), None)
@@ -103,8 +119,13 @@ impl Replay {
     }
 }
 
-fn copied(backend: Arc<dyn Backend>, key: BackendKey, length: u64, crc: Crc64) -> Body {
-    let opened = stream::once(async move { CheckedBody::open_stored(&*backend, key, length, crc).await });
+fn copied(backend: Arc<dyn Backend>, key: BackendKey, length: u64, crc: Crc64, is_stepwise: bool) -> Body {
+    let opened = stream::once(async move {
+        if is_stepwise {
+            return Ok(CheckedBody::stepwise(backend, key, length, crc));
+        }
+        CheckedBody::open_stored(&*backend, key, length, crc).await
+    });
     let pieces = opened.map_ok(|body| {
         stream::try_unfold(body, |mut body| async move {
             body.next().await.map(|piece| piece.map(|piece| (piece, body)))

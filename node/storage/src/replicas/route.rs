@@ -71,6 +71,8 @@ pub struct Route {
     retryable: Vec<BackendId>,
     /// Bytes of a streamed blob that are kept for a retry or failover.
     pub(crate) replay_bytes: u64,
+    /// Whether they are kept only while the write has its loan.
+    pub(crate) is_replay_borrowed: bool,
     pub(crate) compression: Option<CompressionSettings>,
     strategy: RoutingStrategy,
     replication: ReplicationSettings,
@@ -215,6 +217,7 @@ impl Route {
             excluded: Vec::new(),
             retryable: Vec::new(),
             replay_bytes: 0,
+            is_replay_borrowed: false,
             compression,
             strategy: policy.routing,
             replication,
@@ -426,6 +429,12 @@ impl Route {
         if !self.is_disk(failed) {
             self.retryable.push(failed.id);
         }
+    }
+
+    /// Whether no replica can go to a provider.
+    pub(crate) fn has_only_disks(&self) -> bool {
+        self.backends
+            .are_disks(self.active().map(|candidate| candidate.backend))
     }
 
     /// Whether a write may be retried at some backend.

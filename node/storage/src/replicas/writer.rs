@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use api_s3::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
-use bytes::{Buf, Bytes, BytesMut};
-use node_backend::{Taken, budget};
+use bytes::{Bytes, BytesMut};
+use node_backend::budget;
 use node_common::CipherTime;
 use node_crypto::compression::FrameIndex;
 use node_crypto::footer::{
@@ -23,6 +23,7 @@ use super::attempts::Attempts;
 use super::destination::BeginError;
 use super::epoch::Epochs;
 use super::fanout::{FanOut, Finished};
+use super::loan::WriteMemory;
 use super::replay::Replay;
 use super::route::Route;
 use crate::telemetry::sealing::{SealingFailure, SealingOperation};
@@ -32,7 +33,10 @@ use crate::telemetry::sealing::{SealingFailure, SealingOperation};
 const IN_MEMORY: u64 = 256 * 1024;
 
 /// Memory that a streamed body uses before sealing: the connection buffer and the data queued for or being hashed.
-const UNSEALED: u64 = (128 + 512) * 1024;
+const UNSEALED: u64 = RECEIVED + 512 * 1024;
+
+/// The longest piece that a connection delivers.
+const RECEIVED: u64 = 128 * 1024;
 
 /// Size of a streamed blob's replay buffer for failover, in addition to what a put buffers before it sends anything.
 /// Large enough to cover a refused connection or a rejected request.
@@ -136,11 +140,19 @@ impl BlobWriter {
     pub(crate) fn memory_for(&self, length: u64, copies: usize) -> u64 {
         let copies = copies as u64;
         if self.is_sealed_in_memory(length) {
-            // A growing buffer can allocate up to twice its length.
-            return 2 * length * copies;
+            // The plaintext that is being hashed, and the sealed bytes, which the replicas share.
+            return 2 * length;
         }
         let chunk = self.chunk.bytes() as u64;
         UNSEALED + 2 * chunk + copies * budget::streamed_put(chunk)
+    }
+
+    /// The part of [`memory_for`](Self::memory_for) with which a write to disks can finish: one received piece, the
+    /// chunk being sealed, and three that the replicas share. `None` for a body that is sealed in memory.
+    pub(crate) fn floor(&self, length: u64) -> Option<u64> {
+        // The encoder batches smaller chunks.
+        let sealed = (self.chunk.bytes() as u64).max(64 << 10);
+        (!self.is_sealed_in_memory(length)).then_some(RECEIVED + 4 * sealed)
     }
 
     /// The additional memory needed to fail over to another backend on `route`.
@@ -175,7 +187,7 @@ impl BlobWriter {
         length <= IN_MEMORY.min(self.blob_bytes)
     }
 
-    /// Reads and verifies `body`, and stores it on the backends of `route`. `memory` is a grant for the sum of
+    /// Reads and verifies `body`, and stores it on the backends of `route`. `memory` reserves or borrows the sum of
     /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory). It is released when the last put
     /// that may hold the body's bytes ends, which can be long after the request.
     ///
@@ -187,7 +199,7 @@ impl BlobWriter {
         mut body: B,
         encryption: &Encryption,
         mut route: Route,
-        memory: Arc<Taken>,
+        memory: Arc<WriteMemory>,
     ) -> Result<WrittenBody, WriteError> {
         let length = body.length();
         let replay = route.replay_bytes;
@@ -243,7 +255,7 @@ impl BlobWriter {
                 continue;
             }
             // The last blob's footer describes the whole body, so it is written only after the body is verified.
-            if !rest.is_empty() || body.next().await?.is_some() {
+            if !rest.is_empty() || one.fanout.receive(&mut body).await?.is_some() {
                 return Err(WriteError::Body(BodyError::TooLong));
             }
             let digests = body.finish().await?;
@@ -327,7 +339,11 @@ impl OneBlob<'_> {
     async fn fill<B: VerifiedBody>(&mut self, body: &mut B, rest: &mut Bytes) -> Result<(), WriteError> {
         let mut missing = self.size;
         while missing > 0 {
-            let mut piece = next_piece(body, rest, missing).await?;
+            if rest.is_empty() {
+                *rest = self.fanout.receive(body).await?.ok_or(BodyError::Incomplete)?;
+            }
+            let take = usize::try_from(missing).unwrap_or(usize::MAX).min(rest.len());
+            let mut piece = rest.split_to(take);
             missing -= piece.len() as u64;
             while let Some(sealed) = self
                 .cipher_time
@@ -401,19 +417,6 @@ fn body_results(digests: &Digests) -> BodyResults {
         etag: hex::encode(digests.md5),
         checksums: digests.checksum.iter().filter_map(footer_checksum).collect(),
     }
-}
-
-/// Returns up to `missing` bytes of plaintext and keeps any excess in `rest`.
-async fn next_piece<B: VerifiedBody>(
-    body: &mut B,
-    rest: &mut Bytes,
-    missing: u64,
-) -> Result<Bytes, BodyError> {
-    if !rest.has_remaining() {
-        *rest = body.next().await?.ok_or(BodyError::Incomplete)?;
-    }
-    let take = usize::try_from(missing).unwrap_or(usize::MAX).min(rest.len());
-    Ok(rest.split_to(take))
 }
 
 /// The frame description stored in a blob's row.

@@ -16,6 +16,8 @@ pub(super) struct Digesting {
     md5: Hashing,
     sha256: Option<Hashing>,
     checksum: Option<Summing>,
+    /// If not, each piece is hashed before the next is read.
+    pub(super) reads_ahead: bool,
 }
 
 /// What was computed.
@@ -63,6 +65,7 @@ impl Digesting {
             (Needed::No, _) => None,
         };
         Self {
+            reads_ahead: true,
             md5: hashing(Engine::md5()),
             sha256,
             checksum,
@@ -71,8 +74,13 @@ impl Digesting {
 
     /// Waits until another piece may be added. This applies backpressure if the network is faster than MD5.
     pub(super) fn poll_ready(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
+        let reads_ahead = self.reads_ahead;
         for hashing in self.hashings() {
-            ready!(hashing.poll_ready(pool, cx))?;
+            match hashing {
+                Hashing::Beside(lane) if reads_ahead => ready!(lane.poll_ready(pool, cx))?,
+                Hashing::Beside(lane) => ready!(lane.poll_idle(pool, cx))?,
+                Hashing::Inline(_) | Hashing::Done(_) => {}
+            }
         }
         Poll::Ready(Ok(()))
     }
@@ -136,13 +144,6 @@ pub(super) enum Needed {
 }
 
 impl Hashing {
-    fn poll_ready(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
-        match self {
-            Self::Beside(lane) => lane.poll_ready(pool, cx),
-            Self::Inline(_) | Self::Done(_) => Poll::Ready(Ok(())),
-        }
-    }
-
     fn add(&mut self, piece: &Bytes, pool: &HashPool) {
         match self {
             Self::Inline(Some(engine)) => engine.update(piece),

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf as _, Bytes};
 use parking_lot::Mutex;
@@ -92,15 +92,19 @@ impl Lane {
 
     /// Hashes what is left and ends.
     pub(super) fn poll_finish(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<Hash, Lost>> {
+        ready!(self.poll_idle(pool, cx))?;
+        let engine = self.0.state.lock().engine.take();
+        Poll::Ready(engine.map(Engine::finish).ok_or(Lost))
+    }
+
+    /// Waits until every piece is hashed.
+    pub(super) fn poll_idle(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
         let mut state = self.0.state.lock();
         if state.is_lost() {
             return Poll::Ready(Err(Lost));
         }
-        if !state.is_at_work
-            && state.waiting.is_empty()
-            && let Some(engine) = state.engine.take()
-        {
-            return Poll::Ready(Ok(engine.finish()));
+        if !state.is_at_work && state.waiting.is_empty() {
+            return Poll::Ready(Ok(()));
         }
         state.wait(cx);
         self.ask(state, pool);

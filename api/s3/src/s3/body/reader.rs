@@ -329,6 +329,11 @@ where
         }
     }
 
+    fn allow_read_ahead(&mut self, is_allowed: bool) {
+        let digesting = self.digesting.get_or_insert_with(|| self.expected.digesting());
+        digesting.reads_ahead = is_allowed;
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         poll_fn(|cx| self.poll_next(cx)).await
     }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use api_s3::port::{BodyError, Error, StoredObject};
 use futures_util::{FutureExt, StreamExt};
 use node_backend::fault::{Fault, When};
-use node_backend::{BodyMemory, Operation};
+use node_backend::{BodyMemory, ErrorKind, Operation};
 
 use crate::objects::BodyBudget;
-use crate::testing::{Feeder, Options, TestBody, World, bytes, conditions, until};
+use crate::testing::{Feeder, Options, TestBody, World, bytes, collect, conditions, until};
 
 /// Longer than anything here takes.
 const PATIENT: Duration = Duration::from_secs(30);
@@ -20,6 +20,9 @@ type Put = tokio::task::JoinHandle<Result<StoredObject, Error>>;
 
 /// Longer than what is sealed in memory.
 const LONG: usize = 1 << 20;
+
+const UPLOAD_FLOOR: u64 = 384 << 10;
+const DOWNLOAD_FLOOR: u64 = 128 << 10;
 
 async fn world_with(memory: u64, wait: Duration) -> (World, BodyBudget) {
     let budget = BodyBudget::new(BodyMemory::new(memory)).waiting(wait);
@@ -40,7 +43,7 @@ async fn need_of(length: usize) -> u64 {
 
 /// A world in which three uploads have stalled, which is all that their user may have of the memory.
 async fn world_with_stalled_uploads() -> (World, BodyBudget, Vec<(Feeder, Put)>) {
-    let need = need_of(LONG).await;
+    let need = UPLOAD_FLOOR;
     let (world, budget) = world_with(4 * need, IMPATIENT).await;
     let mut stalled = Vec::new();
     for n in 0..3 {
@@ -48,6 +51,7 @@ async fn world_with_stalled_uploads() -> (World, BodyBudget, Vec<(Feeder, Put)>)
         feeder.send(bytes(n, 900_000));
         let put = world.begin_put(&format!("stalled-{n}"), body, conditions()).await;
         stalled.push((feeder, put));
+        until_in_use(&budget, stalled.len() as u64 * need).await;
     }
     world.until_under_way(3).await;
     assert_eq!(budget.in_use(), 3 * need);
@@ -79,6 +83,7 @@ async fn sec_42_uploads_that_stall_hold_what_is_counted_and_the_next_is_told_to_
     let (feeder, body) = TestBody::fed(LONG);
     let refused = world.put_body("refused", body, conditions()).await;
     assert!(matches!(refused, Err(Error::SlowDown { .. })), "{refused:?}");
+    assert!(budget.problem().unwrap().contains("server.body_memory"));
     // Nothing was read of it, and no attempt was begun for it.
     feeder.closed().await;
     assert_eq!(world.epochs.in_flight(), 3);
@@ -112,8 +117,7 @@ async fn sec_42_uploads_that_stall_hold_what_is_counted_and_the_next_is_told_to_
 
 #[tokio::test]
 async fn sec_42_who_waits_for_memory_gets_it_as_soon_as_others_have_done() {
-    let need = need_of(LONG).await;
-    let (world, _room) = world_with(need, PATIENT).await;
+    let (world, _room) = world_with(UPLOAD_FLOOR, PATIENT).await;
     let (feeder, body) = TestBody::fed(LONG);
     let first = world.begin_put("first", body, conditions()).await;
     world.until_under_way(1).await;
@@ -198,5 +202,92 @@ async fn sec_42_answers_that_nobody_takes_use_up_the_memory_and_no_more() {
     assert!(world.open("k", 0..u64::MAX).await.is_ok());
     drop(held);
     assert_eq!(budget.in_use(), 0);
+    world.finish().await;
+}
+
+async fn until_in_use(budget: &BodyBudget, expected: u64) {
+    until("the expected use of memory", || async {
+        let held = budget.in_use();
+        (held == expected)
+            .then_some(())
+            .ok_or(format!("{held} bytes are held"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn paused_bodies_keep_their_floors_and_borrow_again() {
+    let budget = BodyBudget::new(BodyMemory::new(64 << 20));
+    let world = World::with(Options {
+        budget: budget.clone(),
+        blob_bytes: 500_000,
+        backends: 3,
+        ..Options::two_copies()
+    })
+    .await;
+    let content = bytes(1, 4 << 20);
+    world.put("k", &content).await.unwrap();
+    let mut download = world.open("k", 7..u64::MAX).await.unwrap();
+    let mut received = Vec::new();
+    // Into the second blob, so that later ones are open.
+    while received.len() < 600_000 {
+        received.extend_from_slice(&download.next().await.unwrap().unwrap());
+    }
+    let (feeder, body) = TestBody::fed(content.len());
+    feeder.send(content.slice(..100_000));
+    let upload = world.begin_put("new", body, conditions()).await;
+    until_in_use(&budget, UPLOAD_FLOOR + DOWNLOAD_FLOOR).await;
+
+    while received.len() < 3 << 20 {
+        received.extend_from_slice(&download.next().await.unwrap().unwrap());
+    }
+    assert!(budget.in_use() > UPLOAD_FLOOR + DOWNLOAD_FLOOR);
+    received.extend_from_slice(&collect(download).await.unwrap());
+    assert!(received == content[7..]);
+    for piece in content[100_000..].chunks(100_000) {
+        feeder.send(piece.to_vec());
+    }
+    drop(feeder);
+    upload.await.unwrap().unwrap();
+    assert!(world.get("new").await.unwrap() == content);
+    until_in_use(&budget, 0).await;
+    assert_eq!(budget.problem(), None);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_upload_at_its_floor_fails_over_by_copying() {
+    let world = World::with(Options {
+        budget: BodyBudget::new(BodyMemory::new(2 * UPLOAD_FLOOR)),
+        backends: 3,
+        ..Options::two_copies()
+    })
+    .await;
+    world.put("first", &bytes(0, 1)).await.unwrap();
+    let script = &world.backends[0].script;
+    let refusal = script.on(Operation::Put, When::First(1), Fault::Unsent);
+    let content = bytes(1, LONG);
+    world.put("k", &content).await.unwrap();
+    assert_eq!(script.fired(refusal), 1);
+    assert!(world.backends[2].memory.stored_bytes() > 1 << 20);
+    assert!(world.get("k").await.unwrap() == content);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn only_disks_get_a_request_per_chunk() {
+    let (world, _budget) = world_with(2 * UPLOAD_FLOOR, PATIENT).await;
+    let content = bytes(1, LONG);
+    world.put("k", &content).await.unwrap();
+    let script = &world.backends[0].script;
+    for is_provider in [false, true] {
+        world.change_policy(|policy| policy.backends[0].is_provider = is_provider);
+        let download = world.open("k", 0..u64::MAX).await.unwrap();
+        let failure = Fault::FailBefore(|| ErrorKind::Unavailable);
+        let rule = script.on(Operation::Get, When::First(2), failure);
+        assert!(collect(download).await.unwrap() == content);
+        assert_eq!(script.fired(rule), if is_provider { 0 } else { 2 });
+        script.end(rule);
+    }
     world.finish().await;
 }

@@ -1,0 +1,107 @@
+//! A download that reads ahead only while it has a loan (ADR 73).
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use api_s3::port::Error;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use super::Reading;
+use crate::replicas::Loan;
+
+/// Without a loan, the connection gets slices of this size. It queues 16 at most, which span two default chunks.
+const FLOOR_SLICE: usize = 4 << 10;
+
+/// Interval between checks of a download that has no loan or is waiting for a disk.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Download {
+    reading: Reading,
+    loan: Loan,
+    /// Verified bytes that the connection has not taken.
+    unsent: Bytes,
+    /// The length of the piece that it took last.
+    sent: usize,
+    left: u64,
+}
+
+/// The `length` bytes of `reading`.
+pub(super) fn start(reading: Reading, loan: Loan, length: u64) -> BoxStream<'static, Result<Bytes, Error>> {
+    let download = Arc::new(Mutex::new(Download {
+        reading,
+        loan,
+        unsent: Bytes::new(),
+        sent: 0,
+        left: length,
+    }));
+    tokio::spawn(watch(Arc::downgrade(&download)));
+    let pieces = stream::try_unfold(Some(download), |download| async move {
+        let Some(download) = download else {
+            return Ok(None);
+        };
+        let mut locked = download.lock().await;
+        let next = locked.next().await;
+        // The loan ends with the last piece.
+        let rest = (locked.left > 0).then(|| Arc::clone(&download));
+        next.map(|piece| piece.map(|piece| (piece, rest)))
+    });
+    pieces.boxed()
+}
+
+/// Recalls the loan from a task of its own, because a blocked connection does not poll its body.
+async fn watch(download: Weak<Mutex<Download>>) {
+    let check = |download: Arc<Mutex<Download>>| {
+        let mut idle = download.try_lock().ok()?;
+        idle.recall_if_due()
+    };
+    let mut wait = CHECK_INTERVAL;
+    while download.strong_count() > 0 {
+        sleep(wait).await;
+        wait = download.upgrade().and_then(check).unwrap_or(CHECK_INTERVAL);
+    }
+}
+
+impl Download {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        self.loan.end_wait(self.sent);
+        let has_loan = self.loan.is_held();
+        if self.unsent.is_empty() {
+            self.reading.is_stepwise = !has_loan;
+            let Some(bytes) = self.reading.next().await? else {
+                return Ok(None);
+            };
+            self.unsent = bytes;
+        }
+        let limit = if has_loan { usize::MAX } else { FLOOR_SLICE };
+        self.sent = self.unsent.len().min(limit);
+        self.left = self.left.saturating_sub(self.sent as u64);
+        self.loan.begin_wait();
+        Ok(Some(self.unsent.split_to(self.sent)))
+    }
+
+    /// Returns how long the loan may still be held, if it is.
+    fn recall_if_due(&mut self) -> Option<Duration> {
+        let left = self.loan.time_left()?;
+        if !left.is_zero() {
+            return Some(left);
+        }
+        let Reading {
+            source,
+            current,
+            ahead,
+            pieces,
+            ..
+        } = &mut self.reading;
+        if let Some(current) = current {
+            current.set_stepwise(true);
+        }
+        while let Some(opened) = ahead.pop_back_if(|opened| source.reader.can_step(&opened.piece)) {
+            pieces.push_front(opened.piece);
+        }
+        self.loan.repay();
+        None
+    }
+}
