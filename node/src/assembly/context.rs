@@ -7,6 +7,7 @@ use node_cluster::settings::agreement::Agreement;
 use node_config::{ClusterSettings, NodeConfig};
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::metadata::Metadata;
+use node_storage::objects::BodyBudget;
 use node_storage::replicas::Backends;
 use raft_types::records::Identity;
 
@@ -23,4 +24,6 @@ pub(super) struct Context<'a> {
     pub(super) backends: Arc<Backends>,
     pub(super) local_status: Arc<LocalNodeStatus>,
     pub(super) memory: BodyMemory,
+    /// Divides `memory` among requests.
+    pub(super) budget: BodyBudget,
 }

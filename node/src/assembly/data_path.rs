@@ -16,7 +16,7 @@ use node_server::lifecycle::AssembleError;
 use node_storage::jobs::{JobParts, JobTimes, LocalNodeStatus};
 use node_storage::keys::{BucketKeys, MasterKeys};
 use node_storage::metadata::Metadata;
-use node_storage::objects::{Access, BodyBudget, Gateway, GatewayParts, Granted, ObjectLimits};
+use node_storage::objects::{Access, Gateway, GatewayParts, Granted, ObjectLimits};
 use node_storage::replicas::{BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ReadCache};
 use raft_machine::queries;
 use raft_types::Incarnation;
@@ -106,7 +106,7 @@ impl Context<'_> {
             writer: BlobWriter::new(Arc::clone(&epochs), chunk),
             reader: Arc::clone(&reader),
             keys: Arc::clone(&keys),
-            budget: BodyBudget::new(self.memory.clone()),
+            budget: self.budget.clone(),
             bodies: bodies.clone(),
             cluster: self.identity.cluster,
             incarnation: self.identity.incarnation.counter,

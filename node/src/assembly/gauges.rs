@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node_backend::BodyMemory;
 use node_server::telemetry::names;
-use node_storage::jobs::JobId;
+use node_storage::jobs::{JobId, LocalNodeStatus};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
+use node_storage::objects::BodyBudget;
 use node_storage::replicas::Backends;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
@@ -27,7 +27,8 @@ pub(super) struct GaugeParts {
     pub(super) metadata: Metadata,
     pub(super) keys: Arc<BucketKeys>,
     pub(super) backends: Arc<Backends>,
-    pub(super) memory: BodyMemory,
+    pub(super) budget: BodyBudget,
+    pub(super) local_status: Arc<LocalNodeStatus>,
 }
 
 /// Sets the gauges until it is dropped.
@@ -40,7 +41,8 @@ impl Gauges {
             metadata,
             keys,
             backends,
-            memory,
+            budget,
+            local_status,
         } = parts;
         Self(tokio::spawn(async move {
             let mut drains = HashMap::new();
@@ -62,7 +64,8 @@ impl Gauges {
                     let usable = if backends.takes_writes(name) { 1.0 } else { 0.0 };
                     metrics::gauge!(names::BACKEND_USABLE, "backend" => name.to_string()).set(usable);
                 }
-                metrics::gauge!(names::BODY_MEMORY).set(memory.in_use() as f64);
+                metrics::gauge!(names::BODY_MEMORY).set(budget.in_use() as f64);
+                local_status.set_problem("body memory", budget.problem());
                 metrics::gauge!(names::ENCRYPTION_KEYS_LOCKED).set(keys.locked() as f64);
                 node_storage::jobs::next_tick(INTERVAL).await;
             }

@@ -4,6 +4,7 @@
 //! fails, startup ends with an error that names the step, and everything already started is stopped.
 
 mod backends;
+mod body_memory;
 mod components;
 mod context;
 mod data_path;

@@ -115,7 +115,8 @@ impl Context<'_> {
             metadata: self.metadata.clone(),
             keys: Arc::clone(&data.keys),
             backends: Arc::clone(&self.backends),
-            memory: self.memory.clone(),
+            budget: self.budget.clone(),
+            local_status: Arc::clone(&self.local_status),
         })
     }
 

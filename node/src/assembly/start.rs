@@ -19,7 +19,7 @@ use node_console::Console;
 use node_server::http::bind;
 use node_server::lifecycle::{Assemble, AssembleError, Assembled, Failure};
 use node_storage::jobs::{Jobs, LocalNodeStatus, Schedule, SharedSettingsStatus};
-use node_storage::objects::Gateway;
+use node_storage::objects::{BodyBudget, Gateway};
 use node_storage::replicas::Backends;
 use raft::Admission;
 use tokio::sync::watch;
@@ -173,6 +173,7 @@ impl Startup<'_> {
             Agreed::Own => self.own,
             Agreed::Others(others) => others,
         };
+        let memory = BodyMemory::new(super::body_memory::size(self.local));
         let context = Context {
             local: self.local,
             own: self.own,
@@ -182,7 +183,8 @@ impl Startup<'_> {
             agreement,
             backends: Arc::clone(&self.backends),
             local_status: Arc::new(self.local_status()),
-            memory: BodyMemory::new(self.local.server.body_memory),
+            budget: BodyBudget::new(memory.clone()),
+            memory,
         };
         Box::pin(self.start_components(context, observer)).await
     }

@@ -42,8 +42,9 @@ section! {
         /// Maximum number of open connections. Additional connections wait until one closes.
         pub max_connections: usize = key(Form::Count(1, 1_000_000)).default("4096").local();
         /// Memory budget for all request and response bodies in flight. When it is exhausted, requests wait and
-        /// fail with 503 SlowDown after 5 s. One user can take at most three quarters of it. A streaming body takes
-        /// about 1.5 MiB regardless of its size and speed; a small body takes its own length.
+        /// fail with 503 SlowDown after 5 s. One user can take at most three quarters of it. A slow upload to disks
+        /// takes 384 KiB, a slow download 128 KiB, and other bodies up to about 4 MiB. If unset, a node that stores
+        /// objects raises it to half of the machine's or cgroup's memory, up to 1 GiB.
         pub body_memory: u64 = key(Form::Size(16 << 20, 1 << 40)).default("256MiB").local();
         /// Ask a second replica when the first is slower than usual. Adds at most 5 % to the GETs sent to backends.
         pub hedged_reads: bool = key(Form::Flag).default("true").local();

@@ -14,6 +14,8 @@ pub struct NodeSettings {
     pub header_v2: bool,
     /// `server.iam_api`.
     pub iam_api: bool,
+    /// Whether the file sets `server.body_memory`.
+    pub has_body_memory: bool,
     /// `metadata.block_cache_size`.
     pub block_cache_size: usize,
     /// `cluster.max_round_trip`; `None` without a `cluster` section.
@@ -33,6 +35,7 @@ impl NodeSettings {
         Self {
             header_v2: root.server.header_v2.value(),
             iam_api: root.server.iam_api.value(),
+            has_body_memory: root.server.body_memory.is_given(),
             block_cache_size: root.metadata.block_cache_size.value(),
             max_round_trip: root.cluster.max_round_trip.checked().copied(),
             digest_interval: root.cluster.digest_interval.checked().copied(),
