@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 
-use super::{CheckRequest, ExaminedPage, Origin, PeerCheck, Removal, Replica, ReplicaAttributes, Report, Role};
+use super::{
+    CheckRequest, ExaminedPage, Origin, PeerCheck, Removal, Replica, ReplicaAttributes, Report, Role,
+};
 use crate::codec::{choice, record};
 use crate::digest::Digest;
 use crate::ids::VersionId;

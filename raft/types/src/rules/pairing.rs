@@ -29,7 +29,7 @@ impl Table {
             | Self::BucketDocuments
             | Self::Documents
             | Self::WebsiteHosts => InPair::Catalog,
-            Self::Current | Self::Versions => InPair::Queue,
+            Self::Current | Self::Versions | Self::PublicIds | Self::PublicIndex => InPair::Queue,
             Self::Cluster
             | Self::Revisions
             | Self::BucketNames

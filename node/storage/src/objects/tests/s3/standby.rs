@@ -5,8 +5,8 @@ use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketLock, MetadataPair, Retention, RetentionMode};
 use raft_types::replication::{
-CheckRequest,    ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal, Replica,
-    ReplicaAttributes, ReplicationChange, Report, Revisions,
+    CheckRequest, ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal,
+    Replica, ReplicaAttributes, ReplicationChange, Report, Revisions,
 };
 use raft_types::{ClusterId, ETag, MillisUtc, Record, VersionId};
 
