@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::Stream;
+use raft_trace::timings::Timer;
 use tokio::sync::mpsc;
 
 /// Maximum number of pieces that a [`BodyWriter`] may be ahead of the backend. One being written, one ready and two in
@@ -25,6 +26,8 @@ pub struct Body {
     taken: u64,
     progress: Option<Progress>,
     source: Source,
+    /// The backend's timer. It stops while the client or a slower replica holds up the body.
+    pub(crate) timer: Timer,
 }
 
 enum Source {
@@ -109,6 +112,7 @@ impl Body {
             taken: 0,
             progress: None,
             source,
+            timer: Timer::default(),
         }
     }
 
@@ -163,6 +167,7 @@ impl Body {
 
     /// Reports that the backend has stopped waiting for the next piece. Any further delay counts against the backend.
     pub(crate) fn stop_waiting(&self) {
+        self.timer.set_running(true);
         if let Some(progress) = &self.progress {
             progress.0.starved.store(false, Ordering::Relaxed);
         }
@@ -178,6 +183,7 @@ impl Body {
 
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         let piece = self.poll_source(cx);
+        self.timer.set_running(piece.is_ready());
         if let Some(progress) = &self.progress {
             progress.0.starved.store(piece.is_pending(), Ordering::Relaxed);
         }

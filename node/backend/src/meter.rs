@@ -40,8 +40,9 @@ pub fn housekeeping<F: Future>(work: F) -> impl Future<Output = F::Output> {
     HOUSEKEEPING.scope((), work)
 }
 
-/// Charges `work` like the calling task, also if it is spawned.
+/// Charges and times `work` like the calling task, also if it is spawned.
 pub fn charged_as_caller<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let work = raft_trace::timings::Timings::current().scope(work);
     if HOUSEKEEPING.try_with(|()| ()).is_ok() {
         Either::Left(housekeeping(work))
     } else {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use metrics::{Counter, Histogram};
 use raft_time::Age as _;
+use raft_trace::timings::{Cause, Timer, Timings};
 use raft_trace::{Instrument, Span};
 use raft_types::BackendName;
 
@@ -67,6 +68,7 @@ struct Running {
     operation: Operation,
     finished: bool,
     span: Span,
+    timer: Timer,
 }
 
 /// A get's body stream, instrumented to count its bytes and outcome.
@@ -95,12 +97,23 @@ impl<B: Backend> Observe<B> {
         &self.inner
     }
 
+    fn timer(&self) -> Timer {
+        Timings::current().timer(|| Cause::Backend(self.meters.backend.to_string()))
+    }
+
     /// Awaits the response and records its latency. The caller records the outcome.
-    async fn timed<T>(&self, operation: Operation, reply: Reply<'_, T>) -> (Running, Result<T>) {
+    async fn timed<T>(
+        &self,
+        operation: Operation,
+        timer: Timer,
+        reply: Reply<'_, T>,
+    ) -> (Running, Result<T>) {
+        timer.set_running(true);
         let running = Running {
             meters: Arc::clone(&self.meters),
             operation,
             finished: false,
+            timer,
             span: raft_trace::span!(
                 "backend",
                 otel.name = format!("backend.{}", operation.label()),
@@ -110,12 +123,13 @@ impl<B: Backend> Observe<B> {
         };
         let started = raft_time::monotonic();
         let answer = reply.instrument(running.span.clone()).await;
+        running.timer.set_running(false);
         self.meters.took(operation, started);
         (running, answer)
     }
 
     async fn whole<T>(&self, operation: Operation, reply: Reply<'_, T>) -> Result<T> {
-        let (running, answer) = self.timed(operation, reply).await;
+        let (running, answer) = self.timed(operation, self.timer(), reply).await;
         running.finish(answer.as_ref().err().map(|error| error.kind()));
         answer
     }
@@ -190,6 +204,7 @@ impl Running {
             self.finished = true;
             self.meters.count(self.operation, failed);
             if let Some(kind) = failed {
+                self.timer.count(|spent| spent.errors += 1);
                 raft_trace::fail(&self.span, kind.label());
             }
         }
@@ -209,10 +224,12 @@ impl Stream for Measured {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let next = self.stream.as_mut().poll_next(cx);
+        self.running.timer.set_running(next.is_pending());
         match &next {
             Poll::Ready(Some(Ok(piece))) => {
                 let length = piece.len() as u64;
                 self.running.meters.read(length);
+                self.running.timer.count(|spent| spent.bytes += length);
                 self.remaining = self.remaining.saturating_sub(length);
                 // The reader has what it wanted and does not come back to see the end.
                 if self.remaining == 0 {
@@ -248,11 +265,15 @@ impl<B: Backend> Backend for Observe<B> {
         self.inner.capabilities()
     }
 
-    fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
+    fn put<'a>(&'a self, key: &'a BackendKey, mut body: Body, options: PutOptions) -> Reply<'a, Stored> {
         Box::pin(async move {
-            let stored = self
-                .whole(Operation::Put, self.inner.put(key, body, options))
-                .await?;
+            let timer = self.timer();
+            body.timer = timer.clone();
+            let reply = self.inner.put(key, body, options);
+            let (mut running, answer) = self.timed(Operation::Put, timer, reply).await;
+            running.finish_once(answer.as_ref().err().map(|error| error.kind()));
+            let stored = answer?;
+            running.timer.count(|spent| spent.bytes += stored.size);
             self.meters.stored(stored.size);
             Ok(stored)
         })
@@ -260,7 +281,8 @@ impl<B: Backend> Backend for Observe<B> {
 
     fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download> {
         Box::pin(async move {
-            let (running, answer) = self.timed(Operation::Get, self.inner.get(key, options)).await;
+            let reply = self.inner.get(key, options);
+            let (running, answer) = self.timed(Operation::Get, self.timer(), reply).await;
             let Download { head, body } = match answer {
                 Ok(download) => download,
                 Err(error) => {
@@ -270,6 +292,7 @@ impl<B: Backend> Backend for Observe<B> {
             };
             if body.as_memory().is_some() {
                 self.meters.read(body.length());
+                running.timer.count(|spent| spent.bytes += body.length());
                 running.finish(None);
                 return Ok(Download { head, body });
             }

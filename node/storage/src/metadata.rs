@@ -22,6 +22,7 @@ use raft::{
 };
 use raft_machine::Fault;
 use raft_time::Age as _;
+use raft_trace::timings::{Cause, wait_for};
 use raft_trace::{Instrument, Span};
 use raft_types::SessionId;
 use raft_types::current::{Command, Outcome};
@@ -155,6 +156,7 @@ impl Metadata {
         let Barrier { round, guard, stale } = barrier;
         let guard = Arc::new(guard);
         let _span = raft_trace::span!("raft.read_barrier");
+        let _timer = wait_for(Cause::Raft);
         // Without this shortcut every degraded read would first wait for its barrier to time out.
         if stale.is_some()
             && self.quorum.lock().is_lost
@@ -244,6 +246,7 @@ impl Metadata {
 
     /// Executes a command exactly once.
     pub async fn execute(&self, command: Command) -> Result<Outcome, ExecuteError> {
+        let _timer = wait_for(Cause::Raft);
         let span = commit_span(&command);
         self.session().submit(command).instrument(span).await
     }

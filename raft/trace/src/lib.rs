@@ -4,6 +4,9 @@
 //! child only inside one. Work that is not sampled therefore allocates nothing. `node_server::telemetry` exports the
 //! spans.
 
+#[doc(hidden)]
+pub mod timings;
+
 use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use raft_trace::timings::{Cause, Timer, wait_for};
 
 use super::auth::PayloadMode;
 use super::code::ErrorCode;
@@ -18,6 +19,7 @@ pub(crate) struct Tracked<B> {
     body: B,
     /// None when there is nothing to read, as with most requests.
     progress: Option<Arc<Progress>>,
+    client: Option<Timer>,
 }
 
 /// A request body and its verification mode.
@@ -47,6 +49,7 @@ impl<B: Body> Tracked<B> {
             Self {
                 body,
                 progress: progress.clone(),
+                client: None,
             },
             progress,
         )
@@ -91,7 +94,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Tracked<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = self.get_mut();
-        let frame = ready!(Pin::new(&mut this.body).poll_frame(context));
+        let polled = Pin::new(&mut this.body).poll_frame(context);
+        let client = this.client.get_or_insert_with(|| wait_for(Cause::Client));
+        client.set_running(polled.is_pending());
+        let frame = ready!(polled);
         if let Some(progress) = &this.progress {
             if let Some(Ok(frame)) = &frame {
                 let bytes = frame.data_ref().map_or(0, Bytes::len);

@@ -9,6 +9,7 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use raft_time::Age as _;
 use raft_trace::Span;
+use raft_trace::timings::{Cause, Timer, Timings};
 
 use super::code::ErrorCode;
 use super::error::S3Error;
@@ -25,6 +26,12 @@ pub trait RequestObserver: Send + Sync + 'static {
     /// Called instead of [`finished`](Self::finished), inside the request's span.
     fn finished_with(&self, record: &RequestRecord, _details: &RequestDetails) {
         self.finished(record);
+    }
+
+    /// Called when a request begins. If the result records its waits, also when more is known about it.
+    #[doc(hidden)]
+    fn progressed(&self, _record: &RequestRecord, _details: &RequestDetails) -> Timings {
+        Timings::default()
     }
 }
 
@@ -174,6 +181,9 @@ pub(crate) struct Watch {
     record: RequestRecord,
     details: RequestDetails,
     span: Span,
+    timings: Timings,
+    /// Runs from each piece of the response until the connection takes the next.
+    client: Timer,
     body: Option<Arc<Progress>>,
     started: Instant,
     first_byte: Option<Duration>,
@@ -212,9 +222,30 @@ impl Watch {
                 ..RequestDetails::default()
             },
             span: raft_trace::current(),
+            timings: Timings::default(),
+            client: Timer::default(),
             body,
             started: raft_time::monotonic(),
             first_byte: None,
+        }
+    }
+
+    /// Starts to record waits, if the observer wants them.
+    pub(crate) fn start_timings(&mut self) -> Timings {
+        self.timings = self.observer.progressed(&self.record, &self.details);
+        self.client = self.timings.clone().timer(|| Cause::Client);
+        self.timings.clone()
+    }
+
+    /// Ends the wait for the client.
+    pub(crate) fn resume_timings(&self) -> Timings {
+        self.client.set_running(false);
+        self.timings.clone()
+    }
+
+    pub(crate) fn report_progress(&self) {
+        if self.client.is_recording() {
+            self.observer.progressed(&self.record, &self.details);
         }
     }
 
@@ -226,6 +257,7 @@ impl Watch {
     pub(crate) fn set_operation(&mut self, operation: current::Operation) {
         self.record.operation = Some(operation.released());
         self.details.operation = Some(operation);
+        self.report_progress();
     }
 
     pub(crate) fn set_sts_action(&mut self, action: &'static str) {
@@ -256,6 +288,7 @@ impl Watch {
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.first_byte.get_or_insert_with(|| self.started.age());
         self.record.bytes_out += bytes as u64;
+        self.client.set_running(true);
     }
 
     /// The response is complete.

@@ -160,7 +160,8 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, port::Error>>> {
         let this = self.get_mut();
-        let (bytes, error) = match ready!(this.content.poll_next(context)) {
+        let timings = this.watch.as_ref().map(Watch::resume_timings).unwrap_or_default();
+        let (bytes, error) = match ready!(timings.sync_scope(|| this.content.poll_next(context))) {
             None => {
                 this.end();
                 return Poll::Ready(None);

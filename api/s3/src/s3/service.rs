@@ -175,10 +175,12 @@ impl<G: ObjectGateway> S3Service<G> {
         let named = parts.extensions.get::<RequestId>().copied();
         let id = named.unwrap_or_else(|| self.inner.ids.next());
         let mut watch = Watch::new(Arc::clone(&self.inner.observer), id, &parts, progress);
+        let timings = watch.start_timings();
         // A panic fails only this request. Its state is discarded and its connection closed.
         let mut extra = HeaderMap::new();
         let answering =
-            AssertUnwindSafe(self.inner.answer(&parts, body, &mut watch, &mut extra)).catch_unwind();
+            AssertUnwindSafe(timings.scope(self.inner.answer(&parts, body, &mut watch, &mut extra)))
+                .catch_unwind();
         let outcome = match answering.await {
             Ok(outcome) => outcome
                 .map_err(|error| misdirected::explain(&parts, error, self.inner.config.domain.is_some())),
@@ -297,6 +299,8 @@ impl<G: ObjectGateway> Inner<G> {
             record.access_key = Some(Arc::clone(caller.access_key()));
             record.user = Some(Arc::clone(caller.user()));
         }
+        watch.report_progress();
+        let record = watch.record();
         self.gateway.admit(&caller)?;
         extra.extend(
             self.gateway

@@ -146,6 +146,7 @@ impl UserBudget {
         if let Some(taken) = self.memory.try_take(bytes) {
             return Ok(taken);
         }
+        let _timer = raft_trace::timings::wait_for(raft_trace::timings::Cause::Memory);
         timeout(self.wait, self.memory.take(bytes)).await.map_err(|_| {
             *self.last_refusal.lock() = Some(Instant::now());
             tracing::debug!(bytes, "request rejected: the body memory budget is exhausted");

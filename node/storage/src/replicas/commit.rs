@@ -3,6 +3,7 @@
 use futures_util::future::BoxFuture;
 use raft::ExecuteError;
 use raft_trace::Instrument;
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::current::{Command, Outcome};
 use tokio::sync::oneshot;
 
@@ -32,6 +33,7 @@ pub(super) async fn commit_then(
 ) -> Result<Outcome, ExecuteError> {
     let session = metadata.session();
     let (answer, answered) = oneshot::channel();
+    let _timer = wait_for(Cause::Raft);
     let span = commit_span(&command);
     tokio::spawn(async move {
         let named = Named(tickets);

@@ -7,6 +7,7 @@ use api_s3::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
 use raft::ExecuteError;
+use raft_trace::timings::Timings;
 use raft_types::commands::{AddUsage, UsageEntry};
 use raft_types::current::{Command, Outcome};
 use raft_types::limits::USAGE_ENTRIES;
@@ -30,6 +31,10 @@ pub struct ClientUsage {
 struct Counting(Arc<ClientUsage>, Arc<dyn RequestObserver>);
 
 impl RequestObserver for Counting {
+    fn progressed(&self, record: &RequestRecord, details: &RequestDetails) -> Timings {
+        self.1.progressed(record, details)
+    }
+
     fn finished(&self, record: &RequestRecord) {
         self.0.count(record);
         self.1.finished(record);

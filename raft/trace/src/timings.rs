@@ -1,0 +1,166 @@
+//! What a request waits for, and for how long. Unless an operator watches, nothing here allocates or reads a clock.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::futures::TaskLocalFuture;
+use tokio::time::Instant;
+
+tokio::task_local! {
+    static CURRENT: Timings;
+}
+
+/// What a request can wait for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    Raft,
+    Memory,
+    Client,
+    Backend(String),
+}
+
+/// A request's totals for one cause.
+#[derive(Clone, Debug, Default)]
+pub struct Spent {
+    /// Overlapping waits count once.
+    pub time: Duration,
+    pub calls: u64,
+    pub errors: u64,
+    pub bytes: u64,
+    /// Timers that are running now.
+    running: u32,
+    updated: Option<Instant>,
+}
+
+impl Spent {
+    fn advance(&mut self) {
+        let now = Instant::now();
+        if let Some(updated) = self.updated.replace(now).filter(|_| self.running > 0) {
+            self.time += now - updated;
+        }
+    }
+}
+
+type Ledger = Arc<Mutex<BTreeMap<Cause, Spent>>>;
+
+/// The waits of one request. The default records nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Timings(Option<Ledger>);
+
+impl Timings {
+    pub fn recording() -> Self {
+        Self(Some(Arc::default()))
+    }
+
+    /// Those of the request that this task works for.
+    pub fn current() -> Self {
+        CURRENT.try_with(Self::clone).unwrap_or_default()
+    }
+
+    pub fn scope<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
+        CURRENT.scope(self, work)
+    }
+
+    pub fn sync_scope<T>(self, step: impl FnOnce() -> T) -> T {
+        CURRENT.sync_scope(self, step)
+    }
+
+    /// Counts a call, and returns its stopped timer.
+    pub fn timer(self, cause: impl FnOnce() -> Cause) -> Timer {
+        let call = self.0.map(|ledger| Call {
+            ledger,
+            cause: cause(),
+            is_running: AtomicBool::new(false),
+        });
+        let timer = Timer(call.map(Arc::new));
+        timer.count(|spent| spent.calls += 1);
+        timer
+    }
+
+    /// The totals so far, including unfinished waits.
+    pub fn totals(&self) -> BTreeMap<Cause, Spent> {
+        let totals = self.0.as_ref().map(|ledger| ledger.lock().clone());
+        let mut totals = totals.unwrap_or_default();
+        totals.values_mut().for_each(Spent::advance);
+        totals
+    }
+}
+
+/// Starts a timer for the current request.
+#[must_use]
+pub fn wait_for(cause: Cause) -> Timer {
+    let timer = Timings::current().timer(|| cause);
+    timer.set_running(true);
+    timer
+}
+
+/// Times one call. It stops when its last clone is dropped.
+#[derive(Clone, Debug, Default)]
+pub struct Timer(Option<Arc<Call>>);
+
+impl Timer {
+    pub fn is_recording(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub fn set_running(&self, is_running: bool) {
+        if let Some(call) = &self.0 {
+            call.set_running(is_running);
+        }
+    }
+
+    pub fn count(&self, add: impl FnOnce(&mut Spent)) {
+        if let Some(call) = &self.0 {
+            add(call.ledger.lock().entry(call.cause.clone()).or_default());
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Call {
+    ledger: Ledger,
+    cause: Cause,
+    is_running: AtomicBool,
+}
+
+impl Call {
+    fn set_running(&self, is_running: bool) {
+        if let Some(spent) = self.ledger.lock().get_mut(&self.cause) {
+            spent.advance();
+            spent.running -= u32::from(self.is_running.swap(is_running, Ordering::Relaxed));
+            spent.running += u32::from(is_running);
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.set_running(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn overlaps_count_once_and_pauses_not_at_all() {
+        let second = Duration::from_secs(1);
+        assert!(!wait_for(Cause::Raft).is_recording());
+        let timings = Timings::recording();
+        let [one, other] = timings
+            .clone()
+            .sync_scope(|| [Cause::Raft, Cause::Raft].map(wait_for));
+        tokio::time::advance(second).await;
+        drop(one);
+        other.set_running(false);
+        tokio::time::advance(second).await;
+        other.set_running(true);
+        tokio::time::advance(second).await;
+        let spent = &timings.totals()[&Cause::Raft];
+        assert_eq!((spent.time, spent.calls, spent.running), (2 * second, 2, 1));
+    }
+}
