@@ -43,6 +43,7 @@ pub const PROTO_FILES: &[(&str, &str)] = &[
     ("buckets.proto", include_str!("../../proto/buckets.proto")),
     ("classes.proto", include_str!("../../proto/classes.proto")),
     ("cluster.proto", include_str!("../../proto/cluster.proto")),
+    ("diagnosis.proto", include_str!("../../proto/diagnosis.proto")),
     ("disks.proto", include_str!("../../proto/disks.proto")),
     ("explain.proto", include_str!("../../proto/explain.proto")),
     ("history.proto", include_str!("../../proto/history.proto")),

@@ -9,6 +9,25 @@
 
 include!("wire/holdfast.admin.v1.topics.rs");
 
+impl RequestTotal {
+    #[doc(hidden)]
+    pub fn named(kind: &str, name: &str) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn include(&mut self, other: &Self) {
+        self.requests += other.requests;
+        self.errors += other.errors;
+        self.bytes += other.bytes;
+        self.time_us += other.time_us;
+    }
+}
+
 /// Omits the secret.
 impl std::fmt::Debug for NewAccessKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

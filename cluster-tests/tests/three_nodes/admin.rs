@@ -151,7 +151,7 @@ fn a_command_line_that_names_no_node_is_wrong() {
 }
 
 /// The arguments that lead to a node over the network with the certificate of `name`.
-fn over_the_network(cluster: &Cluster, node: usize, name: &str) -> Vec<String> {
+pub(crate) fn over_the_network(cluster: &Cluster, node: usize, name: &str) -> Vec<String> {
     way(cluster.admin_address(node), &cluster.pki(), name)
 }
 
@@ -171,12 +171,12 @@ fn way(address: SocketAddr, folder: &Path, name: &str) -> Vec<String> {
     ]
 }
 
-fn ask(way: &[String], arguments: &[&str]) -> Said {
+pub(crate) fn ask(way: &[String], arguments: &[&str]) -> Said {
     let way: Vec<_> = way.iter().map(String::as_str).collect();
     harmless(admin(&[way.as_slice(), arguments].concat()))
 }
 
-fn issue(folder: &Path, arguments: &[&str]) {
+pub(crate) fn issue(folder: &Path, arguments: &[&str]) {
     pki(folder, &[&["issue"], arguments].concat());
 }
 

@@ -8,6 +8,7 @@
 )]
 
 mod admin;
+mod diagnosis;
 mod fast_restart;
 mod first_writes;
 mod golden_clusters;

@@ -7,6 +7,7 @@ use api_admin::port::{Error, Problem};
 use raft::MetadataHandle;
 
 use crate::service::AdminService;
+use crate::watchers::Watchers;
 
 /// Serves admin requests once the node has started. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,7 @@ pub struct Administrator {
     pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
     pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
+    pub watchers: Arc<Watchers>,
     /// Updated by the startup steps.
     pub startup_revocations: Arc<parking_lot::Mutex<StartupRevocations>>,
 }

@@ -1,9 +1,11 @@
-//! Asks another node about its problems and directories. This bypasses the Raft thread, which a hung disk can block.
+//! Asks another node about its problems, directories and requests. This bypasses the Raft thread, which a hung disk
+//! can block.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api_admin::port::Problem;
+use api_admin::proto::RequestWatch;
 use node_cluster::enrollment::channel::{receive, send};
 use node_cluster::enrollment::directory;
 use node_cluster::enrollment::directory::Directory;
@@ -23,9 +25,12 @@ const DIRECTORY_LIMIT: Duration = Duration::from_secs(15);
 
 /// The variant names are the protocol.
 #[derive(Serialize, Deserialize)]
-enum Request {
+pub(crate) enum Request {
     Problems,
     Directory(PathBuf),
+    /// With the name of the admin.
+    Watch(String, Box<RequestWatch>),
+    Support,
 }
 
 impl Administrator {
@@ -35,6 +40,8 @@ impl Administrator {
             match receive(&mut io).await? {
                 Request::Problems => send(&mut io, &self.problems_of(own.as_str())).await,
                 Request::Directory(path) => send(&mut io, &directory::inspect(&path).await).await,
+                Request::Watch(admin, watch) => send(&mut io, &self.watchers.poll(&admin, *watch)).await,
+                Request::Support => send(&mut io, &self.support_report()).await,
             }
         };
         if let Ok(Err(error)) = timeout(DIRECTORY_LIMIT, serve).await {
@@ -55,7 +62,11 @@ impl Administrator {
 }
 
 impl AdminService {
-    async fn ask<T: DeserializeOwned>(&self, node: &NodeName, request: Request) -> Result<T, AssembleError> {
+    pub(crate) async fn ask<T: DeserializeOwned>(
+        &self,
+        node: &NodeName,
+        request: Request,
+    ) -> Result<T, AssembleError> {
         let mut io = Box::pin(self.access.dial(INSPECT_PROTOCOL, node)).await?.io;
         send(&mut io, &request).await?;
         receive(&mut io).await

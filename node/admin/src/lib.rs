@@ -40,6 +40,7 @@ pub mod buckets;
 mod census;
 mod classes;
 mod cluster;
+mod diagnosis;
 mod drain_capacity;
 mod drains;
 mod entities;
@@ -65,6 +66,7 @@ mod placement;
 mod probe;
 mod quarantine;
 mod rebuild;
+mod reflection;
 mod replacement;
 mod replication;
 pub mod roles;
@@ -84,6 +86,7 @@ mod transfers;
 mod upgrade;
 mod usage;
 pub mod users;
+pub mod watchers;
 #[doc(hidden)]
 pub mod websites;
 

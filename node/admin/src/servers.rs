@@ -8,6 +8,7 @@ use api_admin::proto::accounts_server::AccountsServer;
 use api_admin::proto::buckets_server::BucketsServer;
 use api_admin::proto::classes_server::ClassesServer;
 use api_admin::proto::cluster_server::ClusterServer;
+use api_admin::proto::diagnosis_server::DiagnosisServer;
 use api_admin::proto::directory_server::DirectoryServer;
 use api_admin::proto::disks_server::DisksServer;
 use api_admin::proto::explain_server::ExplainServer;
@@ -46,13 +47,14 @@ use crate::http_api::HttpApi;
 /// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// `Admin` and one service per topic, behind the role check.
+/// `Admin`, reflection and one service per topic, behind the role check.
 pub(crate) fn services(administrator: &Administrator) -> Routes {
-    let topics = Routes::default()
+    let topics = crate::reflection::routes()
         .add_service(AccountsServer::new(administrator.clone()))
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(ClassesServer::new(administrator.clone()))
         .add_service(ClusterServer::new(administrator.clone()))
+        .add_service(DiagnosisServer::new(administrator.clone()))
         .add_service(DirectoryServer::new(administrator.clone()))
         .add_service(DisksServer::new(administrator.clone()))
         .add_service(ExplainServer::new(administrator.clone()))

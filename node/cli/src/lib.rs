@@ -45,6 +45,7 @@ mod settings;
 mod show;
 mod sign_on;
 mod status;
+mod support_bundle;
 mod table;
 mod targets;
 mod teams;
@@ -53,6 +54,7 @@ mod tree;
 mod upgrade;
 mod usage;
 mod users;
+mod watch;
 mod websites;
 
 use std::io;

@@ -4,17 +4,22 @@ use std::io::{self, Write};
 
 /// Writes a line to standard output.
 pub fn write_line(text: &str) -> io::Result<()> {
+    match try_write_line(text) {
+        // A broken pipe only means that the reader has stopped reading.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Also fails on a broken pipe, so that endless output can stop.
+pub(crate) fn try_write_line(text: &str) -> io::Result<()> {
     #[cfg(feature = "testing")]
     if let Some(output) = CAPTURED.take() {
         CAPTURED.set(Some(output + text + "\n"));
         return Ok(());
     }
     let mut out = io::stdout().lock();
-    match writeln!(out, "{text}").and_then(|()| out.flush()) {
-        // A broken pipe only means that the reader has stopped reading.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-        _ => Ok(()),
-    }
+    writeln!(out, "{text}").and_then(|()| out.flush())
 }
 
 #[cfg(feature = "testing")]

@@ -227,6 +227,8 @@ impl Startup<'_> {
         );
         attach.access.work_queue.get_or_init(|| jobs.work_queue());
         let oidc = Arc::new(node_identity::oidc::Providers::default());
+        let shows_keys = context.local.request_labels.object_keys;
+        let observer = self.administrator.watchers.observing(observer, shows_keys);
         let s3 = context.s3_service(&data, observer, Arc::clone(&oidc));
         context.wait_until_active().await?;
 

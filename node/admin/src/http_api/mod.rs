@@ -17,6 +17,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use rpc::Caller;
+pub(crate) use rpc::DESCRIPTORS;
 #[cfg(test)]
 pub(crate) use rpc::all_methods;
 use serde_json::{Value, json};

@@ -21,7 +21,7 @@ use crate::roles::{AdminCall, Http};
 /// The compression flag and length before a gRPC message.
 const FRAME_HEADER: usize = 5;
 
-static DESCRIPTORS: LazyLock<Result<DescriptorPool, Status>> = LazyLock::new(|| {
+pub(crate) static DESCRIPTORS: LazyLock<Result<DescriptorPool, Status>> = LazyLock::new(|| {
     let mut pool = DescriptorPool::new();
     for (name, source) in api_admin::PROTO_FILES {
         let file = File::from_source(name, source).map_err(internal)?;

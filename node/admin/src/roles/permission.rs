@@ -18,6 +18,8 @@ const UNCONFIRMED: &str = "the cluster currently has no leader that this node ca
     certificate is revoked; retry, or run the command on the node";
 /// How long a diagnostic call waits for this node to catch up with revocations.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
+/// The calls beyond a viewer's that a certificate can make without a quorum.
+const DIAGNOSTIC: &[&str] = &["GetSupportReport", "ListLogLines", "SetLogLevel", "WatchRequests"];
 
 /// When access keys and sign-on sessions have a permission of their role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,10 +129,10 @@ impl Permission {
         Ok(())
     }
 
-    /// This node may have missed a revocation. Without a quorum, it admits only calls that change nothing and return
-    /// no secret.
+    /// This node may have missed a revocation. Without a quorum, it admits only calls that change nothing stored and
+    /// return no secret.
     async fn check_after_barrier(self, admin: &AdminCaller, node: &Administrator) -> Result<(), Error> {
-        let is_diagnostic = self.role == AdminRole::Viewer || self.name == "ListLogLines";
+        let is_diagnostic = self.role == AdminRole::Viewer || DIAGNOSTIC.contains(&self.name);
         if is_diagnostic && node.service().is_err() {
             return Ok(());
         }

@@ -109,6 +109,13 @@ calls! {
     RenewAdminCertificate: Admin,    UnlessProtected, Withheld;
     FindLocks:             Operator, Always,          Served;
 
+    // diagnosis.proto
+    WatchRequests:         Operator, Always,          Served;
+    GetSupportReport:      Operator, Always,          Served;
+
+    // gRPC reflection. An open stream outlasts a revocation, but shows only the published `.proto` files.
+    ServerReflectionInfo:  Viewer,   Always,          Withheld;
+
     // disks.proto
     AddDisk:               Admin,    UnlessProtected, Served;
     RemoveDisk:            Admin,    UnlessProtected, Served;

@@ -55,6 +55,10 @@ fn every_call_has_exactly_one_row() {
         }
     }
     for call in AdminCall::ALL {
+        if *call == AdminCall::ServerReflectionInfo {
+            // tonic-reflection defines it.
+            continue;
+        }
         let name = call.permission().name;
         let count = methods.iter().filter(|method| method.name() == name).count();
         assert_eq!(count, 1, "exactly one service must have the call {name}");

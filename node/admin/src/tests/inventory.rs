@@ -117,13 +117,16 @@ async fn a_starting_node_refuses_revoked_names() {
 async fn without_a_quorum_certificates_can_only_diagnose() {
     let (world, cut_off) = cluster().await;
     let ann = AdminCaller::new("ann", AdminRole::Admin, CredentialKind::Certificate, None);
-    authorize(&cut_off, &ann, AdminCall::SetLogLevel).await.unwrap();
+    authorize(&cut_off, &ann, AdminCall::ControlJob).await.unwrap();
     world.shutdown().await;
     for node in [cut_off, Administrator::default()] {
         for (call, expected) in [
             (AdminCall::GetStatus, None),
             (AdminCall::ListLogLines, None),
-            (AdminCall::SetLogLevel, Some(tonic::Code::Unavailable)),
+            (AdminCall::SetLogLevel, None),
+            (AdminCall::WatchRequests, None),
+            (AdminCall::GetSupportReport, None),
+            (AdminCall::ControlJob, Some(tonic::Code::Unavailable)),
             (AdminCall::GetRecoveryKit, Some(tonic::Code::Unavailable)),
         ] {
             let refusal = authorize(&node, &ann, call).await.err();

@@ -4,6 +4,7 @@ mod accounts;
 mod buckets;
 mod classes;
 mod confirm_time;
+mod diagnosis;
 mod draining;
 mod explain;
 mod history;

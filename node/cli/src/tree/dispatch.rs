@@ -86,6 +86,11 @@ impl ClusterCommand {
             Self::Upgrade(arguments) => arguments.at(&mut open().await?, form).await?,
             Self::Incidents(arguments) => arguments.at(&mut open().await?, form).await?,
             Self::ConfirmTime(arguments) => arguments.at(&open().await?, form).await?,
+            Self::Trace(arguments) => Box::pin(arguments.at(&open().await?, false, form)).await?,
+            Self::Top(arguments) => Box::pin(arguments.at(&open().await?, true, form)).await?,
+            Self::SupportBundle { file } => {
+                Box::pin(crate::support_bundle::write(&mut open().await?, &file, timeout)).await?;
+            }
             Self::LogLevel { level } => {
                 let mut client = LoggingClient::new(open().await?.channel());
                 let current = match level {

@@ -22,6 +22,7 @@ use crate::quarantine::QuarantineArgs;
 use crate::rebuild::RebuildArgs;
 use crate::settings::SettingsCommand;
 use crate::upgrade::UpgradeArgs;
+use crate::watch::WatchArgs;
 use crate::{classes, disks, explain, history, keys, machines, placement, sign_on, transfers, usage, users};
 
 #[derive(Subcommand)]
@@ -36,7 +37,7 @@ pub(crate) enum AnySpelling {
 pub(crate) enum AdminCommand {
     /// Show cluster health, node status and open problems.
     Status,
-    /// Manage nodes, settings, upgrades and admin connections.
+    /// Manage nodes, settings, upgrades and admin connections, and trace requests.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Manage disks and providers, and show their usage.
@@ -87,6 +88,15 @@ pub(crate) enum ClusterCommand {
     /// Confirm that the nodes' clocks are right, so that expiry follows them after a long downtime or a wrong clock.
     /// Shows what would expire first.
     ConfirmTime(ConfirmTimeArgs),
+    /// Stream the S3 requests of all nodes, with the time spent in Raft and on each backend.
+    Trace(Box<WatchArgs>),
+    /// Show the busiest users, buckets and backends, and the oldest unfinished requests.
+    Top(Box<WatchArgs>),
+    /// Write status, jobs, settings and each node's metrics and recent events to a file, without secrets.
+    SupportBundle {
+        /// The JSON file to create.
+        file: PathBuf,
+    },
     /// Show or change the log level of the node that this command connects to. A change lasts until that node's next
     /// reload or restart.
     LogLevel {

@@ -1,5 +1,6 @@
 //! Prometheus metrics recorder.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use metrics::Unit;
@@ -11,6 +12,15 @@ use super::process;
 /// How often recorded values are folded into their histograms. Between two of these every value
 /// takes eight bytes, so this bounds memory when nobody asks for metrics.
 pub(crate) const UPKEEP: Duration = Duration::from_secs(5);
+
+/// Process-wide, like the recorder itself.
+static INSTALLED: OnceLock<Metrics> = OnceLock::new();
+
+/// The metrics of the process as text; empty if it records none.
+#[doc(hidden)]
+pub fn rendered_metrics() -> String {
+    INSTALLED.get().map(Metrics::render).unwrap_or_default()
+}
 
 /// The metrics of the process. Cheap to clone.
 #[derive(Clone)]
@@ -37,7 +47,7 @@ impl Metrics {
         }
         process::introduce();
         start_at_zero();
-        Ok(Self(handle))
+        Ok(INSTALLED.get_or_init(|| Self(handle)).clone())
     }
 
     /// Metrics that nothing is recorded in.

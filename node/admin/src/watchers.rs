@@ -1,0 +1,285 @@
+//! Collects this node's S3 requests for the operators who run `trace` or `top`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use api_admin::proto::{NodeRequests, RequestTotal, RequestWatch, TracedRequest};
+use api_s3::port::RequestId;
+use api_s3::port::current::Operation;
+use api_s3::s3::{Ending, RequestDetails, RequestObserver, RequestRecord};
+use node_common::audit;
+use parking_lot::{Mutex, MutexGuard};
+use prost::Message;
+use raft::{Clock, SystemClock};
+use raft_trace::timings::{Cause, Timings};
+use tokio::time::Instant;
+
+const LEASE: Duration = Duration::from_secs(10);
+const MAX_WATCHERS: usize = 8;
+/// Below the size limit of a message between nodes.
+const QUEUE_BYTES: usize = 3 << 20;
+/// Per kind and poll.
+const MAX_NAMES: usize = 1000;
+const OLDEST_LISTED: usize = 10;
+
+/// The watches on this node.
+#[derive(Debug, Default)]
+pub struct Watchers {
+    /// All that a request reads while there is no watch. Written under the lock.
+    is_active: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// By caller and id, so that one caller cannot drain another's watch.
+    watchers: BTreeMap<(String, u64), Watcher>,
+    unfinished: HashMap<RequestId, Unfinished>,
+}
+
+#[derive(Debug)]
+struct Unfinished {
+    request: TracedRequest,
+    started: Instant,
+    timings: Timings,
+}
+
+#[derive(Debug)]
+struct Watcher {
+    watch: RequestWatch,
+    polled: Instant,
+    collected: NodeRequests,
+    queued_bytes: usize,
+    /// By kind and name.
+    totals: BTreeMap<String, BTreeMap<String, RequestTotal>>,
+}
+
+impl Watchers {
+    /// An observer that feeds the watches and passes each request on to `next`.
+    pub fn observing(
+        self: &Arc<Self>,
+        next: Arc<dyn RequestObserver>,
+        shows_keys: bool,
+    ) -> Arc<dyn RequestObserver> {
+        Arc::new(Observer {
+            watchers: Arc::clone(self),
+            next,
+            shows_keys,
+        })
+    }
+
+    /// Ends expired watches, and returns the state if any remain.
+    fn active(&self) -> Option<MutexGuard<'_, State>> {
+        if !self.is_active.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut state = self.state.lock();
+        state
+            .watchers
+            .retain(|_, watcher| watcher.polled.elapsed() < LEASE);
+        if state.watchers.is_empty() {
+            *state = State::default();
+            self.is_active.store(false, Ordering::Relaxed);
+            return None;
+        }
+        Some(state)
+    }
+
+    /// Starts or renews a watch, and takes what it has collected.
+    pub(crate) fn poll(&self, admin: &str, watch: RequestWatch) -> NodeRequests {
+        let mut state = self.active().unwrap_or_else(|| self.state.lock());
+        let id = (admin.to_owned(), watch.id);
+        let mut response = NodeRequests::default();
+        if let Some(watcher) = state.watchers.remove(&id) {
+            response = watcher.collected;
+            response.totals = watcher
+                .totals
+                .into_values()
+                .flat_map(BTreeMap::into_values)
+                .collect();
+        } else if state.watchers.len() >= MAX_WATCHERS {
+            response.error = Some(format!(
+                "it already has {MAX_WATCHERS} watches; stop another `trace` or `top`"
+            ));
+            return response;
+        } else {
+            audit!(INFO, "admin.watch", %admin, "admin started to watch requests");
+            response.is_new = true;
+        }
+        if watch.summarize {
+            response.requests = state.oldest(&watch);
+        }
+        if !watch.is_last {
+            let watcher = Watcher {
+                watch,
+                polled: Instant::now(),
+                collected: NodeRequests::default(),
+                queued_bytes: 0,
+                totals: BTreeMap::new(),
+            };
+            state.watchers.insert(id, watcher);
+            self.is_active.store(true, Ordering::Relaxed);
+        }
+        response
+    }
+}
+
+impl State {
+    fn oldest(&self, watch: &RequestWatch) -> Vec<TracedRequest> {
+        let mut all: Vec<_> = self.unfinished.values().collect();
+        all.sort_by_key(|entry| entry.started);
+        let requests = all.into_iter().map(|entry| {
+            let mut request = entry.request.clone();
+            request.at_ms = SystemClock.now().0;
+            request.duration_us = entry.started.elapsed().as_micros() as u64;
+            request.waits = waits(&entry.timings);
+            request
+        });
+        requests
+            .filter(|request| matches(watch, request))
+            .take(OLDEST_LISTED)
+            .collect()
+    }
+}
+
+impl Watcher {
+    fn enqueue(&mut self, request: &TracedRequest) {
+        // An upper bound of its JSON, with field names and escapes.
+        self.queued_bytes += 256 + 64 * request.waits.len() + 6 * request.encoded_len();
+        if self.queued_bytes > QUEUE_BYTES {
+            self.collected.dropped += 1;
+        } else {
+            self.collected.requests.push(request.clone());
+        }
+    }
+
+    fn summarize(&mut self, request: &TracedRequest) {
+        let mut own = RequestTotal::default();
+        own.requests = 1;
+        own.errors = u64::from(request.error.is_some());
+        own.bytes = request.bytes_in + request.bytes_out;
+        own.time_us = request.duration_us;
+        for (kind, name) in [("user", &request.user), ("bucket", &request.bucket)] {
+            self.add(kind, name.as_deref().unwrap_or("(none)"), &own);
+        }
+        for wait in request.waits.iter().filter(|wait| wait.kind == "backend") {
+            self.add(&wait.kind, &wait.name, wait);
+        }
+    }
+
+    fn add(&mut self, kind: &str, name: &str, amounts: &RequestTotal) {
+        let names = self.totals.entry(kind.to_owned()).or_default();
+        let fits = names.len() < MAX_NAMES || names.contains_key(name);
+        let name = if fits { name } else { "(other)" };
+        let total = names.entry(name.to_owned());
+        total
+            .or_insert_with(|| RequestTotal::named(kind, name))
+            .include(amounts);
+    }
+}
+
+fn matches(watch: &RequestWatch, request: &TracedRequest) -> bool {
+    let key = request.key.as_deref().unwrap_or_default();
+    let is_operation = |name: &str| name.eq_ignore_ascii_case(&request.operation);
+    (watch.user.is_none() || watch.user == request.user)
+        && (watch.bucket.is_none() || watch.bucket == request.bucket)
+        && key.starts_with(watch.prefix.as_deref().unwrap_or_default())
+        && watch.operation.as_deref().is_none_or(is_operation)
+        && (!watch.only_errors || request.error.is_some())
+        && request.duration_us >= watch.min_duration_us
+}
+
+/// Longest first.
+fn waits(timings: &Timings) -> Vec<RequestTotal> {
+    let mut waits = Vec::new();
+    for (cause, spent) in timings.totals() {
+        let mut wait = match cause {
+            Cause::Raft => RequestTotal::named("raft", ""),
+            Cause::Memory => RequestTotal::named("memory", ""),
+            Cause::Client => RequestTotal::named("client", ""),
+            Cause::Backend(name) => RequestTotal::named("backend", &name),
+        };
+        wait.requests = spent.calls;
+        wait.errors = spent.errors;
+        wait.bytes = spent.bytes;
+        wait.time_us = spent.time.as_micros() as u64;
+        waits.push(wait);
+    }
+    waits.sort_by_key(|wait| Reverse(wait.time_us));
+    waits
+}
+
+struct Observer {
+    watchers: Arc<Watchers>,
+    next: Arc<dyn RequestObserver>,
+    shows_keys: bool,
+}
+
+impl Observer {
+    /// Takes no header, query or claimed access key, because they can hold secrets.
+    fn describe(&self, record: &RequestRecord, details: &RequestDetails) -> TracedRequest {
+        let operation = details.operation.or(record.operation.map(Operation::from));
+        let operation = operation.map(Operation::name).or(details.sts_action);
+        let key = record.key.as_ref().filter(|_| self.shows_keys);
+        let mut request = TracedRequest::default();
+        request.request_id = record.id.to_string();
+        request.at_ms = SystemClock.now().0;
+        request.operation = operation.unwrap_or("unknown").to_owned();
+        request.client = details.client.map(|client| client.to_string());
+        request.user = record.user.as_deref().map(str::to_owned);
+        request.bucket = record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned());
+        request.key = key.map(|key| key.as_str().to_owned());
+        request.status = record.status.map(|status| u32::from(status.as_u16()));
+        request.bytes_in = record.bytes_in;
+        request.bytes_out = record.bytes_out;
+        request.duration_us = record.duration.as_micros() as u64;
+        request
+    }
+}
+
+impl RequestObserver for Observer {
+    fn progressed(&self, record: &RequestRecord, details: &RequestDetails) -> Timings {
+        let Some(mut state) = self.watchers.active() else {
+            return Timings::default();
+        };
+        let entry = state.unfinished.entry(record.id).or_insert_with(|| Unfinished {
+            request: TracedRequest::default(),
+            started: Instant::now(),
+            timings: Timings::recording(),
+        });
+        entry.request = self.describe(record, details);
+        entry.timings.clone()
+    }
+
+    fn finished(&self, record: &RequestRecord) {
+        self.finished_with(record, &RequestDetails::default());
+    }
+
+    fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
+        self.next.finished_with(record, details);
+        let Some(mut state) = self.watchers.active() else {
+            return;
+        };
+        let mut request = self.describe(record, details);
+        let aborted = (record.ending == Ending::Aborted).then_some("Aborted");
+        request.error = record
+            .error
+            .map(|error| error.name())
+            .or(aborted)
+            .map(str::to_owned);
+        if let Some(entry) = state.unfinished.remove(&record.id) {
+            request.waits = waits(&entry.timings);
+        }
+        let watchers = state.watchers.values_mut();
+        for watcher in watchers.filter(|watcher| matches(&watcher.watch, &request)) {
+            if watcher.watch.summarize {
+                watcher.summarize(&request);
+            } else {
+                watcher.enqueue(&request);
+            }
+        }
+    }
+}
