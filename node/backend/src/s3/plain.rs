@@ -151,6 +151,11 @@ impl PlainStore for S3Backend {
 
     fn put<'a>(&'a self, key: &'a str, head: &'a Head, body: ReadBody) -> Reply<'a, ()> {
         Box::pin(async move {
+            if key.starts_with('/') && !self.options.endpoint.canonical().starts_with("s3.amazonaws.com") {
+                let reason =
+                    "the store may drop its leading slash, and replace another object; rename the key";
+                return Err(self.error(ErrorKind::invalid(reason), Operation::Put));
+            }
             let version = NewVersion {
                 details: head.clone().into(),
                 ..NewVersion::default()

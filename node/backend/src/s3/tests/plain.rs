@@ -414,3 +414,14 @@ async fn only_a_peer_gets_dot_segments() {
     }
     assert!(rig.seen().pop().unwrap().uri.path().ends_with("/a/./b"));
 }
+
+#[tokio::test]
+async fn a_leading_slash_is_not_exported() {
+    let rig = Rig::new().await;
+    rig.when(|_| true, Treatment::Answer(200, String::new()));
+    let head = plain::Head::default();
+    for (key, is_sent) in [("/k", false), ("k", true)] {
+        let body = ReadBody::from_bytes(Bytes::new());
+        assert_eq!(rig.plain().put(key, &head, body).await.is_ok(), is_sent);
+    }
+}
