@@ -163,13 +163,17 @@ pub(super) async fn save(context: &ConsoleContext<'_>, bucket: &BucketName) -> R
         return Err(Problem::invalid("Choose at least one event."));
     }
     events.sort();
-    let rule = NotificationRule {
+    let mut rule = NotificationRule {
         arn: format!("arn:aws:sqs:::{}", plain("target", form.get("destination"))?),
         events,
         prefix: plain("prefix", form.get("prefix"))?,
         suffix: plain("suffix", form.get("suffix"))?,
         ..NotificationRule::default()
     };
+    // The form's filters are literal, and only MinIO's spelling takes `+` and `%` that way.
+    if rule.check_new_filter().is_err() {
+        rule.arn = format!("arn:minio:sqs::{}:webhook", rule.target());
+    }
     apply(context, bucket, &add_or_replace(form, rule)?).await?;
     Ok(Done::message("Notification rule saved."))
 }

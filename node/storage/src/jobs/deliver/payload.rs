@@ -4,8 +4,8 @@ use api_s3::documents::notification::NotificationRules;
 use api_s3::port::feed::event_names;
 use api_s3::s3::event_record;
 use raft::View;
-use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
+use raft_machine::{Fault, public_ids};
 use raft_types::feed::{FeedEvent, FeedEventKind};
 use raft_types::records::BucketRecord;
 use raft_types::reserved::is_reserved;
@@ -47,7 +47,9 @@ impl Worker {
 
     /// Adds nothing if the event's version is gone, or if reading it needs a customer's key.
     fn add_metadata(&self, view: &View, event: &FeedEvent, fields: &mut Value) -> Result<(), Fault> {
-        let Lookup::Object(object) = queries::lookup(view, self.bucket, &event.key, event.version.as_ref())?
+        let resolve = |name| public_ids::resolve(view, self.bucket, &event.key, name);
+        let position = event.version.map(resolve).transpose()?;
+        let Lookup::Object(object) = queries::lookup(view, self.bucket, &event.key, position.as_ref())?
         else {
             return Ok(());
         };

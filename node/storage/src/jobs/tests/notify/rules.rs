@@ -1,11 +1,13 @@
 //! Delivery to the targets of notification rules.
 
 use api_s3::documents::notification::{NotificationRule, NotificationRules};
+use api_s3::port::Versioning;
 use raft_machine::{feed, queries};
 use raft_types::BucketId;
 use raft_types::current::{Command, DocumentKind};
 use raft_types::document::PutDocument;
 use raft_types::feed::FeedChange;
+use raft_types::replication::ReplicationChange;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -183,5 +185,19 @@ async fn metadata_is_never_that_of_a_later_write() {
         assert_eq!(object["contentType"].is_string(), has_metadata);
         assert_eq!(object["userMetadata"].is_object(), has_metadata);
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn metadata_is_found_by_a_public_id() {
+    let world = world_with(Vec::new()).await;
+    let receiver = target(&world, "minio").await;
+    set_rules(&world, &[("minio", "")]).await;
+    world.set_versioning(Versioning::Enabled).await;
+    let promote = Command::replication(bucket(&world), ReplicationChange::Promote);
+    world.metadata.execute(promote).await.unwrap();
+    write(&world, "k", 1).await;
+    deliver(&world, &["minio"]).await;
+    assert!(receiver.accepted()[0]["Records"][0]["s3"]["object"]["contentType"].is_string());
     world.finish().await;
 }
