@@ -308,3 +308,12 @@ impl Link {
             .collect())
     }
 }
+
+/// When a version was written. A lifecycle marker's origin has the time of the version beneath it.
+pub(super) fn written_at(listed: &ListedVersion) -> MillisUtc {
+    let replica = &listed.replica;
+    match replica.etag {
+        Some(_) => replica.origin.time,
+        None => replica.origin.time.max(replica.modified),
+    }
+}

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::Link;
-use super::listing::{Content, Histories, Local, Remote, content_of};
+use super::listing::{Content, Histories, Local, Remote, content_of, written_at};
 use super::plain::is_folder;
 
 impl Link {
@@ -84,7 +84,7 @@ impl Link {
         let wrote_it = local.tracked.received.is_some()
             && origin.cluster == first.cluster
             && origin.version >= first.version
-            && origin.time >= first.time;
+            && written_at(&local.listed) >= first.time;
         wrote_it || (local.tracked.remote.is_some() && self.is_same_peer())
     }
 

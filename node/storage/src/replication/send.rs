@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_s3::documents::replication::ReplicationRule;
 use node_backend::plain::{NewVersion, Part};
 use raft_machine::{Fault, ReadTables, named_keys, queries, replication};
+use raft_types::current::Feature;
 use raft_types::named_key::{DEFAULT_KEY, NamedKeyState};
 use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
@@ -284,12 +285,14 @@ pub(super) async fn new_version(
     // Another store has its own name for its default key.
     let own_key = kms_key.filter(|name| is_peer || *name != DEFAULT_KEY);
     let replica_key = kms_key.and(rule.replica_key()).or(own_key);
+    // A standby can refuse the encryption or the class, so a pair states them only once its upgrade is finalized.
+    let keeps_form = is_peer && queries::has_feature(item.view.tables(), Feature::PublicVersionIds)?;
     let encryption = match kms_key {
         Some(_) => Some("aws:kms"),
-        None if is_peer && export::is_encrypted(&item.view, link.bucket, object)? => Some("AES256"),
+        None if keeps_form && export::is_encrypted(&item.view, link.bucket, object)? => Some("AES256"),
         None => None,
     };
-    let own_class = object.storage_class.as_deref().filter(|_| is_peer);
+    let own_class = object.storage_class.as_deref().filter(|_| keeps_form);
     let headers = [
         ("x-amz-storage-class", rule.storage_class().or(own_class)),
         ("x-amz-server-side-encryption", encryption),

@@ -10,12 +10,16 @@ use raft_types::records::{MetadataPair, VersionName};
 use raft_types::replication::{Kind, ListedVersion};
 use raft_types::{MillisUtc, ObjectKey};
 
-use super::listing::{Histories, Local, Remote, Walk, content_of};
+use super::listing::{Histories, Local, Remote, Walk, content_of, written_at};
 use super::{Error, Link};
 use crate::comparisons::Stored;
 use crate::objects::{export, peer_checks};
 
 const MAX_DIFFERENCES: u64 = 100;
+/// Pending rows that are searched for a key's removal.
+const MAX_SEARCHED: usize = 1000;
+const HIDDEN: &str = "a delete marker that was removed here hides it at the destination; \
+                      copy it onto itself while this site is the primary";
 
 /// Counts of versions and delete markers.
 #[derive(Debug, Default)]
@@ -67,6 +71,11 @@ impl Verification {
     }
 }
 
+/// Whether it is an object, and the destination shows its key as deleted.
+fn is_hidden(local: &Local, key: &Histories) -> bool {
+    local.listed.replica.etag.is_some() && key.there.last().is_some_and(|top| top.content.is_none())
+}
+
 impl Link {
     /// Compares the keys after `after` for about `time`. It reads no content.
     pub async fn verify(&self, after: Option<ObjectKey>, time: Duration) -> Result<Verification, Error> {
@@ -101,11 +110,16 @@ impl Link {
             }
         }
         for (index, local) in key.here.iter().enumerate() {
-            match local
-                .pending
-                .as_ref()
-                .map(|row| (row.failure.as_deref(), row.since))
-            {
+            let mut queued = local.pending.clone();
+            if queued.is_none() && index + 1 == key.here.len() && is_hidden(local, key) {
+                // A row above a key's newest version is a removal.
+                let rows = replication::pending(view, self.bucket, Some(local.listed.version), MAX_SEARCHED)?;
+                queued = rows
+                    .into_iter()
+                    .map(|(_, row)| row)
+                    .find(|row| row.key == key.key);
+            }
+            match queued.as_ref().map(|row| (row.failure.as_deref(), row.since)) {
                 Some((Some(failure), _)) => result.add(&local.listed, Kind::Failed, failure),
                 Some((None, since)) => {
                     result.pending += 1;
@@ -137,7 +151,7 @@ impl Link {
         let is_earlier = origin.version.incarnation < self.goal.incarnation.counter;
         let kind = match remote.finding {
             _ if is_ours && !is_earlier && origin.version.index > view.applied_index() => return,
-            _ if is_ours && is_earlier && origin.time >= self.recovered => Kind::Forgotten,
+            _ if is_ours && is_earlier && written_at(listed) >= self.recovered => Kind::Forgotten,
             Some(Kind::Unsent) => Kind::Unsent,
             _ => Kind::OnlyThere,
         };
@@ -173,6 +187,13 @@ impl Link {
             return Ok(found(kind));
         }
         if is_newest && top.is_some_and(|top| top.id != replica.id) {
+            let origin = top.and_then(|top| Some(top.listed.as_ref()?.replica.origin));
+            let own = replication::first_origin(view, MillisUtc(0))?;
+            let was_removed =
+                origin.is_some_and(|top| top.cluster == own.cluster && top.version >= own.version);
+            if was_removed && is_hidden(local, key) {
+                return Ok(Some((Kind::Missing, HIDDEN)));
+            }
             return Ok(found(Kind::Superseded));
         }
         let what = self.different_attribute(local, replica).await?;

@@ -55,7 +55,7 @@ pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Ve
     let mut received = Vec::new();
     for (&TrackedKey { bucket, version }, row) in &tracked {
         let own = replication::written_here(tables, version, row.origin.time)?;
-        let is_removal = row.origin != own.origin
+        let is_removal = row.origin.hashed() != own.origin.hashed()
             && row.received.is_none()
             && pending.contains_key(&PendingKey { bucket, version })
             && sites.contains_key(&SiteKey { bucket });

@@ -2,6 +2,9 @@
 
 use api_s3::documents::replication::ReplicationRules;
 use raft_machine::{queries, replication};
+use raft_types::commands::{DeleteObjects, DeleteTarget};
+use raft_types::current::Command;
+use raft_types::records::VersionName;
 use raft_types::replication::{Finding, Kind, ReplicationChange, Role};
 
 use super::Source;
@@ -134,5 +137,33 @@ async fn switch_needs_a_clean_comparison_after_the_demotion() {
     })
     .await;
     job.stop().await;
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn undone_delete_is_pending_and_then_missing_if_the_marker_stays() {
+    let source = Source::new().await;
+    source.change(ReplicationChange::Promote).await;
+    source.write("a", &[1, 0]).await;
+    let listed = replication::list(&source.world.metadata.local(), source.bucket, None)
+        .unwrap()
+        .versions;
+    source.there.state.lock().role = Some(Role::Standby);
+    source.there.state.lock().listed.clone_from(&listed);
+    source.step().await;
+    let undo = DeleteObjects {
+        bucket: source.bucket,
+        targets: vec![DeleteTarget {
+            key: listed[0].key.clone(),
+            version: Some(VersionName::Id(listed[0].version)),
+            conditions: None,
+        }],
+        owner: None,
+    };
+    source.execute(Command::DeleteObjects(undo)).await;
+    let found = source.verify().await;
+    assert_eq!((found.pending, found.different), (1, 0));
+    source.step().await;
+    assert_eq!(source.verify().await.counts[&Kind::Missing], 1);
     source.world.shutdown().await;
 }
