@@ -1,41 +1,32 @@
 //! One run of the node and of its peers, each on a runtime of its own.
 
+mod jobs;
+mod requests;
+
 use std::cell::Cell;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_s3::s3::{RequestObserver, RequestRecord, S3Service};
-use base64::prelude::{BASE64_STANDARD, Engine};
-use bytes::Bytes;
-use cluster_tests_kit::sigv4::{self, Signer};
 use futures_util::FutureExt;
-use http::{HeaderMap, Request};
-use http_body_util::{BodyExt, Full};
-use node_cluster::backup::position::Position;
 use node_config::{Config, Loader};
 use node_server::lifecycle::Lifecycle;
-use node_storage::jobs::{Schedule, SteppedJob};
+use node_storage::jobs::Schedule;
 use node_storage::objects::Gateway;
 use raft::{Clock, FakeClock, View};
 use raft_types::current::{Command, Outcome};
-use sha2::{Digest, Sha256};
 use tokio::task::JoinHandle;
 
+pub(super) use self::jobs::STEP_PAUSE;
+pub(super) use self::requests::{Response, elements};
 use super::link::Link;
 use super::sim::{self, Host};
 use crate::assembly::{NodeAssembly, RunningNode};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
-/// The pause between the steps of a job that a command waits for.
-pub(super) const STEP_PAUSE: Duration = Duration::from_millis(20);
-/// How long the test waits in place of a step, when jobs run on their timers.
-const JOB_TIME: Duration = Duration::from_secs(1);
-/// Longer than the default `backup.log_interval`.
-const BACKUP_TIME: Duration = Duration::from_secs(35);
 
 type Started = Result<(S3Service<Gateway>, Arc<RunningNode>), String>;
 
@@ -60,14 +51,6 @@ struct Member {
     s3: S3Service<Gateway>,
     running: Arc<RunningNode>,
     runtime: Host,
-}
-
-#[derive(Debug)]
-pub(super) struct Response {
-    /// 500 if the body breaks off.
-    pub(super) status: u16,
-    pub(super) headers: HeaderMap,
-    pub(super) body: Bytes,
 }
 
 struct Unobserved;
@@ -155,21 +138,6 @@ impl Slot {
 }
 
 impl Member {
-    fn jobs(&self) -> Vec<SteppedJob> {
-        self.running
-            .parts
-            .lock()
-            .as_ref()
-            .unwrap()
-            .jobs
-            .stepped()
-            .to_vec()
-    }
-
-    fn job(&self, name: &str) -> SteppedJob {
-        self.jobs().into_iter().find(|job| job.name == name).unwrap()
-    }
-
     /// Applies everything that is committed.
     fn catch_up(&self) -> View {
         sim::wait(PATIENCE, POLL, || {
@@ -366,48 +334,6 @@ impl Node {
         self.own().catch_up()
     }
 
-    pub(super) fn jobs(&self) -> Vec<SteppedJob> {
-        self.own().jobs()
-    }
-
-    pub(super) fn run_job(&self, name: &str) {
-        if is_timed() {
-            sim::sleep(JOB_TIME);
-            return;
-        }
-        for member in self.members() {
-            if name == "report" {
-                member.catch_up();
-            }
-            member.runtime.block_on(member.job(name).step());
-        }
-    }
-
-    /// Steps a job on every simulated member while `command` runs.
-    pub(super) fn run_job_during<T>(&self, name: &str, command: impl FnOnce() -> T) -> T {
-        if is_timed() {
-            return command();
-        }
-        let is_done = Arc::new(AtomicBool::new(false));
-        let repeat = |member: &Member| {
-            let job = member.job(name);
-            let is_done = Arc::clone(&is_done);
-            member.runtime.spawn(async move {
-                while !is_done.load(Ordering::Relaxed) {
-                    job.step().await;
-                    tokio::time::sleep(STEP_PAUSE).await;
-                }
-            })
-        };
-        let tasks: Vec<_> = self.members().map(repeat).collect();
-        let result = command();
-        is_done.store(true, Ordering::Relaxed);
-        for task in tasks {
-            sim::finish(task);
-        }
-        result
-    }
-
     pub(super) fn with_keys<T>(&self, call: impl AsyncFnOnce(&node_storage::keys::BucketKeys) -> T) -> T {
         let own = self.own();
         own.catch_up();
@@ -433,129 +359,6 @@ impl Node {
         let Member { runtime, s3, .. } = self.own();
         runtime.spawn(Arc::clone(link).serve(listener, s3.clone()));
     }
-
-    pub(super) fn back_up(&self) {
-        self.try_back_up().unwrap();
-    }
-
-    pub(super) fn try_back_up(&self) -> Result<(), node_server::lifecycle::AssembleError> {
-        if is_timed() {
-            sim::sleep(BACKUP_TIME);
-            return Ok(());
-        }
-        for member in self.members() {
-            let shipper = member
-                .running
-                .parts
-                .lock()
-                .as_ref()
-                .unwrap()
-                .shipper
-                .clone()
-                .unwrap();
-            member.runtime.block_on(Box::pin(shipper.step()))?;
-            while member.runtime.block_on(shipper.is_scrubbing()) {
-                member.runtime.block_on(Box::pin(shipper.step()))?;
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn set_backup_position(&self, position: &Position) {
-        let member = self.own();
-        member
-            .runtime
-            .block_on(position.save(&member.running.metadata))
-            .unwrap();
-    }
-
-    pub(super) fn end_epoch(&self) {
-        for member in self.members() {
-            member.running.epochs.rotate();
-        }
-    }
-
-    /// `line` is a method and a target.
-    pub(super) fn send(
-        &self,
-        key: (&str, &str),
-        line: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Response {
-        self.handle(signed(key, line, headers, body))
-    }
-
-    /// Starts a request on one member, unless that is down. A kill cancels the task, and leaves the outcome unknown.
-    pub(super) fn begin(
-        &self,
-        index: usize,
-        key: (&str, &str),
-        line: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Option<JoinHandle<Response>> {
-        let member = self.slots.get(index)?.member()?;
-        let request = signed(key, line, headers, body);
-        Some(member.runtime.spawn(respond(member.s3.clone(), request)))
-    }
-
-    pub(super) fn handle(&self, request: Request<Full<Bytes>>) -> Response {
-        self.requests.update(|count| count + 1);
-        let turn = self.requests.get() % self.members().count().max(1);
-        let member = self.members().nth(turn).expect("a node is up");
-        member.runtime.block_on(respond(member.s3.clone(), request))
-    }
-}
-
-fn signed(
-    (key, secret): (&str, &str),
-    line: &str,
-    headers: &[(&str, &str)],
-    body: &[u8],
-) -> Request<Full<Bytes>> {
-    let (method, target) = line.split_once(' ').unwrap();
-    let mut headers = sigv4::headers(headers);
-    headers.insert("host", "localhost".parse().unwrap());
-    headers.insert("content-length", body.len().into());
-    let is_whole_put = method == "PUT" && !body.is_empty() && !target.contains("uploadId");
-    if is_whole_put || target.ends_with("?delete=") {
-        headers.insert(
-            "x-amz-checksum-sha256",
-            BASE64_STANDARD.encode(Sha256::digest(body)).parse().unwrap(),
-        );
-    }
-    Signer::new(key, secret, "us-east-1", jiff::Timestamp::now()).sign(
-        method,
-        target,
-        &mut headers,
-        "UNSIGNED-PAYLOAD",
-    );
-    let connection = api_s3::port::Connection {
-        address: None,
-        is_https: true,
-    };
-    let request = Request::builder()
-        .method(method)
-        .uri(target)
-        .extension(connection);
-    let mut request = request.body(Full::new(Bytes::copy_from_slice(body))).unwrap();
-    *request.headers_mut() = headers;
-    request
-}
-
-async fn respond(s3: S3Service<Gateway>, request: Request<Full<Bytes>>) -> Response {
-    let line = format!("{} {}", request.method(), request.uri().path());
-    let (head, body) = Box::pin(s3.handle(request)).await.into_parts();
-    let body = body.collect().await;
-    let response = Response {
-        status: if body.is_ok() { head.status.as_u16() } else { 500 },
-        headers: head.headers,
-        body: body.map(|body| body.to_bytes()).unwrap_or_default(),
-    };
-    let version = ["etag", "x-amz-version-id"].map(|name| response.header(name));
-    sim::trace(&format!("{line}: {} {version:?}", response.status));
-    response
 }
 
 impl Drop for Node {
@@ -576,30 +379,4 @@ impl Drop for Node {
             self.kill(index);
         }
     }
-}
-
-impl Response {
-    #[track_caller]
-    pub(super) fn ok(self) -> Self {
-        assert!(self.status < 300, "{} {}", self.status, self.text());
-        self
-    }
-
-    pub(super) fn text(&self) -> &str {
-        std::str::from_utf8(&self.body).unwrap()
-    }
-
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        Some(self.headers.get(name)?.to_str().unwrap())
-    }
-}
-
-/// The contents of the XML elements with this name.
-pub(super) fn elements(text: &str, name: &str) -> Vec<String> {
-    let end = format!("</{name}>");
-    let start = format!("<{name}>");
-    text.split(&start)
-        .skip(1)
-        .map(|rest| rest.split_once(&end).unwrap().0.to_owned())
-        .collect()
 }
