@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -299,8 +300,13 @@ impl World {
         )
     }
 
+    /// Runs a command that must exit with 0. Only `status` may report problems.
     pub(super) fn admin(&mut self, words: &str) -> Value {
-        let output = crate::cli::captured::run(&self.admin_line(words)).unwrap();
+        let (code, output) = crate::cli::captured::run_with_code(&self.admin_line(words)).unwrap();
+        assert!(
+            code == ExitCode::SUCCESS || words == "status",
+            "{words}: {output}"
+        );
         serde_json::from_str(&output).unwrap_or_default()
     }
 

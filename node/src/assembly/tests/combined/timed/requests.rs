@@ -1,5 +1,6 @@
 //! Clients and operators that time out and retry, and the report of a broken promise.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -192,7 +193,17 @@ pub(super) fn status(world: &mut World) -> Option<Value> {
         "holdfast admin --json --data-dir {} status",
         world.own_path("data", node).display()
     );
-    let status: Value = serde_json::from_str(&crate::cli::captured::run(&line).ok()?).unwrap();
+    let (code, output) = crate::cli::captured::run_with_code(&line).ok()?;
+    let status: Value = serde_json::from_str(&output).unwrap();
+    let is_clean = status["leader"].is_string() && status["problems"].as_array().unwrap().is_empty();
+    if is_clean != (code == ExitCode::SUCCESS) {
+        fail(
+            world,
+            3,
+            "the exit code of status contradicts its report",
+            &output,
+        );
+    }
     status["leader"].is_string().then_some(status)
 }
 
