@@ -17,7 +17,7 @@ use super::world::{DAY, OWNER, World};
 
 pub(super) const NAMED: u64 = 1 << 36;
 pub(super) const KMS: (&str, &str) = ("x-amz-server-side-encryption", "aws:kms");
-const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+pub(super) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
 /// A new key with one object, which the model does not know.
 struct Tenant {

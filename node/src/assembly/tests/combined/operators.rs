@@ -134,20 +134,28 @@ pub(super) fn expose_keys(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// Drops the old keys as soon as the node calls that safe.
-pub(super) fn rotate_master_key(world: &mut World) -> Option<()> {
+pub(super) fn configure_new_master_key(world: &mut World) {
     world
         .old_master_keys
         .push(world.config["encryption"]["master_key"].take());
     world.config["encryption"]["master_key"] = json!(world.new_master_key());
     world.config["encryption"]["previous_keys"] = json!(world.old_master_keys);
     world.reload();
+}
+
+/// Drops the old keys as soon as the node calls that safe.
+pub(super) fn rotate_master_key(world: &mut World) -> Option<()> {
+    configure_new_master_key(world);
     for job in ["master-keys", "report", "master-rotation", "keyring"].repeat(3) {
         world.node().run_job(job);
     }
     if world.rng.bool() {
         world.settle();
     }
+    drop_master_keys_if_safe(world)
+}
+
+pub(super) fn drop_master_keys_if_safe(world: &mut World) -> Option<()> {
     let keys = world.admin("keys list");
     let (_, old) = keys["master_keys"].as_array()?.split_last()?;
     if keys["rotation"].is_null() && old.iter().all(|key| key["safe_to_drop"] == true) {

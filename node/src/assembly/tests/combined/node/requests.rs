@@ -42,8 +42,16 @@ impl Node {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Option<JoinHandle<Response>> {
+        self.begin_request(index, signed(key, line, headers, body))
+    }
+
+    pub(crate) fn begin_anonymous_get(&self, index: usize, target: &str) -> Option<JoinHandle<Response>> {
+        let request = Request::get(target).header("host", "localhost");
+        self.begin_request(index, request.body(Full::new(Bytes::new())).unwrap())
+    }
+
+    fn begin_request(&self, index: usize, request: Request<Full<Bytes>>) -> Option<JoinHandle<Response>> {
         let member = self.slots.get(index)?.member()?;
-        let request = signed(key, line, headers, body);
         Some(member.runtime.spawn(respond(member.s3.clone(), request)))
     }
 

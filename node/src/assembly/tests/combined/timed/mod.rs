@@ -3,9 +3,12 @@
 //! The seed picks a [world](worlds). The oracle knows the true time and the true faults, and checks the five
 //! [`promises`]. An action that does not apply to its world returns `None`.
 
+mod access;
 mod churn;
 pub(super) mod disks;
 mod faults;
+mod keys;
+mod lifecycle;
 mod oracle;
 mod pressure;
 mod promises;
@@ -53,8 +56,13 @@ pub(super) const ACTIONS: &[Action] = actions! {
     2 tasks::return_to_snapshot,
     3 tasks::undelete_objects,
     3 tasks::undelete_bucket,
-    1 tasks::rotate_keys,
-    1 tasks::disable_user,
+    1 keys::rotate_keys,
+    1 keys::use_named_key,
+    1 keys::rotate_master_key,
+    1 access::disable_user,
+    1 access::grant_and_revoke,
+    2 lifecycle::set_expiry_rule,
+    2 tasks::restore_backup,
     1 tasks::drain_backend,
     2 sites::cut_site_link,
     2 sites::switch_sites,
@@ -69,6 +77,8 @@ pub(super) const REACHABLE: &[&str] = &[
     "kept version read",
     "lock enforced",
     "privacy checked",
+    "revocation checked",
+    "object expired",
     "node failure survived",
     "backend failure survived",
     "history evicted",
@@ -83,6 +93,9 @@ pub(super) struct Timed {
     stores: Vec<worlds::Store>,
     faults: Vec<faults::Fault>,
     oracle: oracle::Oracle,
+    revoked: Vec<access::User>,
+    /// The targets that a lifecycle rule must delete.
+    expiring: Vec<String>,
     /// The latest responses, for the report of a failure.
     responses: VecDeque<String>,
     /// Set once the buckets exist.
@@ -104,7 +117,12 @@ pub(super) fn after_action(world: &mut World) {
     faults::supervise(world);
     promises::check_writes(world);
     promises::check_sample(world);
+    access::check_revoked(world);
     promises::check_budgets(world);
+    if world.timed.faults.is_empty() {
+        // A restart or a new leader resets the counts.
+        world.record_jobs();
+    }
 }
 
 pub(super) fn finish(world: &mut World) {

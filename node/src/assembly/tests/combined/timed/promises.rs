@@ -6,17 +6,16 @@
 //! 4. With a quorum and a backend with free or reclaimable space, a retrying client's writes succeed.
 //! 5. After the faults, the cluster returns to full redundancy and a clean status, and goes quiet.
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
 use raft_machine::invariants::World as Rows;
 
 use super::super::audit::check_invariants;
 use super::super::world::{DAY, World};
 use super::super::{sim, standby};
 use super::faults::{Fault, Impairment, can_write, end_faults, inject, serving_nodes, sound_stores};
+use super::lifecycle::{check_expiry, has_expired_all};
 use super::requests::{
-    PATIENCE, admin, compare, fail, problems, read, retry, send, status, status_for, write_small,
+    PATIENCE, admin, anonymous_status, compare, fail, problems, read, retry, send, status, status_for,
+    write_small,
 };
 use super::sites::check_second_site;
 use super::time::pass;
@@ -73,13 +72,14 @@ fn check_object(world: &mut World, target: &str) {
 }
 
 pub(super) fn is_public(world: &mut World, target: &str) -> bool {
-    sim::reach("privacy checked");
-    if status_for(world, STRANGER, &format!("GET {target}")) == Some(200) {
-        return true;
+    let statuses = [
+        status_for(world, STRANGER, &format!("GET {target}")),
+        anonymous_status(world, target),
+    ];
+    if statuses == [Some(403); 2] {
+        sim::reach("privacy checked");
     }
-    let request = Request::get(target).header("host", "localhost");
-    let anonymous = request.body(Full::new(Bytes::new())).unwrap();
-    serving_nodes(world).len() == world.timed.shape.nodes && world.node().handle(anonymous).status == 200
+    statuses.contains(&Some(200))
 }
 
 /// How many failures of a `node` or `backend` status promises to survive, if any.
@@ -125,6 +125,7 @@ pub(super) fn test_survival(world: &mut World) -> Option<()> {
         inject(world, fault);
     }
     read_everything(world, 2);
+    check_writes(world);
     sim::reach(&format!("{kind} failure survived"));
     end_faults(world)
 }
@@ -187,7 +188,11 @@ pub(super) fn check_recovery(world: &mut World) {
         run_remedies(world);
         pass(world, DAY);
         sim::sleep(SECOND * 3);
-        if day >= 2 && storage_defect(world).is_none() && budgeted_egress(world) < EGRESS_BUDGET - MIB {
+        if day >= 2
+            && has_expired_all(world)
+            && storage_defect(world).is_none()
+            && budgeted_egress(world) < EGRESS_BUDGET - MIB
+        {
             break;
         }
     }
@@ -202,6 +207,7 @@ pub(super) fn check_recovery(world: &mut World) {
     if let Some((check, detail)) = storage_defect(world) {
         fail(world, 5, check, &detail);
     }
+    check_expiry(world);
     check_quiet(world);
     for target in world.timed.oracle.current_targets() {
         check_object(world, &target);

@@ -103,6 +103,16 @@ pub(super) fn status_for(world: &mut World, key: (&str, &str), line: &str) -> Op
     Some(pending.finish(world)?.status)
 }
 
+/// The status of an unsigned GET.
+pub(super) fn anonymous_status(world: &mut World, target: &str) -> Option<u16> {
+    let node = any_node(world)?;
+    let pending = Pending {
+        label: format!("anonymous GET {target} at {}", NAMES[node]),
+        task: world.node().begin_anonymous_get(node, target),
+    };
+    Some(pending.finish(world)?.status)
+}
+
 /// Retries a change that must succeed, and that the oracle does not follow.
 pub(super) fn insist(world: &mut World, line: &str, headers: Headers<'_>, body: &[u8]) -> Response {
     let mut attempts = 0;

@@ -10,13 +10,11 @@ use super::super::node::elements;
 use super::super::world::{DAY, World};
 use super::SECOND;
 use super::churn::put_and_read;
-use super::faults::{can_write, end_faults};
+use super::faults::{await_service, can_write, end_faults};
 use super::promises::{is_public, read_everything, run_remedies};
-use super::requests::{
-    PATIENCE, admin, fail, insist, read, require, retry, send, status_for, write, write_small,
-};
+use super::requests::{PATIENCE, admin, fail, insist, read, require, retry, send, write, write_small};
 use super::time::{after, mark, timestamp};
-use super::worlds::{GUARDED, KEPT_DAYS, PLAIN};
+use super::worlds::{GUARDED, KEPT_DAYS};
 
 const VERSIONING: &[u8] = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const WEBSITE: &[u8] = b"<WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix></IndexDocument></WebsiteConfiguration>";
@@ -168,33 +166,6 @@ pub(super) fn undelete_bucket(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// The rewrapping goes on during later actions, whose reads check it.
-pub(super) fn rotate_keys(world: &mut World) -> Option<()> {
-    (world.timed.shape.encrypts && can_write(world)).then_some(())?;
-    admin(world, "keys rotate --all --detach").ok()?;
-    put_and_read(world)
-}
-
-pub(super) fn disable_user(world: &mut World) -> Option<()> {
-    can_write(world).then_some(())?;
-    let user = world.new_name("user");
-    admin(world, &format!("users create {user} --buckets {PLAIN}")).ok()?;
-    let created = admin(world, &format!("access-keys create {user}")).ok()?;
-    let key = (
-        created["access_key_id"].as_str().unwrap(),
-        created["secret_access_key"].as_str().unwrap(),
-    );
-    let line = format!("GET /{PLAIN}");
-    if status_for(world, key, &line) == Some(403) {
-        fail(world, 3, "a new key is refused", &user);
-    }
-    admin(world, &format!("users disable {user}")).ok()?;
-    if status_for(world, key, &line) == Some(200) {
-        fail(world, 3, "a disabled user is served", &user);
-    }
-    Some(())
-}
-
 /// Empties a backend while clients write, and puts it back into use.
 pub(super) fn drain_backend(world: &mut World) -> Option<()> {
     let shape = world.timed.shape;
@@ -224,5 +195,26 @@ pub(super) fn drain_backend(world: &mut World) -> Option<()> {
     }
     read_everything(world, 3);
     require(world, &format!("backends cancel {name}"));
+    Some(())
+}
+
+/// Every node loses its metadata after a clean stop, so the automatic backup must have every change.
+pub(super) fn restore_backup(world: &mut World) -> Option<()> {
+    let shape = world.timed.shape;
+    // Full backends may refuse the last backup, and no node counts what an offline command downloads.
+    (!shape.is_tight && !shape.has_budget && !shape.has_second_site).then_some(())?;
+    end_faults(world);
+    put_and_read(world);
+    world.node().back_up();
+    world.lose_metadata();
+    if let Err(report) = world.offline("restore") {
+        // `fail` needs a node.
+        panic!("promise 1: the backup cannot be restored\nin {shape:?}\n{report}");
+    }
+    world.start();
+    await_service(world);
+    read_everything(world, 3);
+    require(world, "jobs held --resume --yes");
+    world.end_quarantines();
     Some(())
 }
