@@ -300,13 +300,11 @@ impl World {
         )
     }
 
-    /// Runs a command that must exit with 0. Only `status` may report problems.
+    /// Runs a command that must exit with 0. Only `status` and `object verify` may report problems.
     pub(super) fn admin(&mut self, words: &str) -> Value {
         let (code, output) = crate::cli::captured::run_with_code(&self.admin_line(words)).unwrap();
-        assert!(
-            code == ExitCode::SUCCESS || words == "status",
-            "{words}: {output}"
-        );
+        let is_report = words == "status" || words.starts_with("object verify");
+        assert!(code == ExitCode::SUCCESS || is_report, "{words}: {output}");
         serde_json::from_str(&output).unwrap_or_default()
     }
 
