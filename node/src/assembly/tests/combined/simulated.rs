@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::cluster::THREE_NODES;
 use super::history::History;
 use super::sim;
-use super::timed::TIMED;
+use super::timed::{TIMED, seed_for_all_tasks};
 use super::world::{OWNER, SECRET, World};
 
 fn check_replay(history: History) {
@@ -51,4 +51,15 @@ fn a_timed_history_keeps_the_promises() {
 #[test]
 fn slow_a_timed_history_replays_exactly() {
     check_replay(History::generate(TIMED + 1));
+}
+
+#[test]
+fn slow_operators_keep_the_promises() {
+    let steps = "grant_and_revoke use_named_key set_expiry_rule rotate_master_key restore_backup";
+    for nodes in [1, 3] {
+        let report = History::parse(seed_for_all_tasks(nodes), steps).simulate();
+        for step in steps.split(' ') {
+            assert!(report.reached.contains(&format!("action {step}")), "{step}");
+        }
+    }
 }

@@ -104,6 +104,19 @@ pub(super) struct Timed {
     mirrored: Option<String>,
 }
 
+/// The first seed whose world allows restores and every kind of key.
+pub(super) fn seed_for_all_tasks(nodes: usize) -> u64 {
+    let fits = |seed: &u64| {
+        let shape = worlds::Shape::pick(&mut fastrand::Rng::with_seed(*seed));
+        shape.nodes == nodes
+            && shape.encrypts
+            && !shape.is_tight
+            && !shape.has_budget
+            && !shape.has_second_site
+    };
+    (TIMED..2 * TIMED).find(fits).unwrap()
+}
+
 /// Turns the base configuration into the world of the seed.
 pub(super) fn configure(world: &mut World) {
     worlds::configure(world);

@@ -59,7 +59,7 @@ pub(super) struct Store {
 }
 
 impl Shape {
-    fn pick(rng: &mut Rng) -> Self {
+    pub(super) fn pick(rng: &mut Rng) -> Self {
         let nodes: usize = rng.choice([1, 1, 1, 3, 3, 3, 3, 5]).unwrap();
         let layouts = [
             (nodes, 0),
