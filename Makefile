@@ -252,4 +252,4 @@ bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls) ## Build and run t
 .PHONY: bench-run
 BENCH_BINARY ?= $(CARGO_TARGET_DIR)/release/holdfast
 bench-run: ## Run the benchmarks on the binaries that are already built
-	$(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(BENCH_BINARY)" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)
+	ulimit -n "$$(ulimit -Hn)"; $(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(BENCH_BINARY)" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)

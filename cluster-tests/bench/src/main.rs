@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::cluster::{Row, Server};
+use crate::cluster::{PeerRun, Row, Server};
 use crate::suite::{Part, Plan};
 
 /// Benchmark Holdfast against its baselines.
@@ -36,14 +36,9 @@ struct Arguments {
 enum Command {
     /// Run the single-node and three-node benchmarks, measuring nginx in the same run.
     Suite(Box<SuiteArguments>),
-    /// One sample of MinIO or SeaweedFS, which the suite runs in a network namespace.
+    /// One round of MinIO or SeaweedFS, which the suite runs in a network namespace.
     #[command(hide = true)]
-    PeerSample {
-        server: Server,
-        row: Row,
-        folder: PathBuf,
-        seconds: u64,
-    },
+    PeerSample(PeerRun),
 }
 
 #[derive(Args)]
@@ -51,7 +46,7 @@ struct SuiteArguments {
     /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
     #[arg(long)]
     holdfast: PathBuf,
-    /// An earlier holdfast binary, which minio, peers and counts measure too.
+    /// An earlier holdfast binary, which minio, speed, peers and counts measure too.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The binary that measures metadata size, from the same build.
@@ -78,10 +73,10 @@ struct SuiteArguments {
     /// Number of buckets that the buckets benchmark creates.
     #[arg(long, default_value_t = 50_000)]
     buckets: usize,
-    /// Run only these rows of the peers benchmark (comma-separated).
+    /// Run only these rows of the peers and speed benchmarks (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Row::value_variants().to_vec())]
     rows: Vec<Row>,
-    /// Run only these servers in the peers benchmark (comma-separated).
+    /// Run only these servers in the peers benchmark (comma-separated). Without minio, speed omits it too.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Server::value_variants().to_vec())]
     servers: Vec<Server>,
     /// Size in MiB of a large body sent to a provider or erasure-coded, and of the total data moved by repair, drain
@@ -96,12 +91,7 @@ struct SuiteArguments {
 fn main() -> ExitCode {
     match Arguments::parse().command {
         Command::Suite(arguments) => run_suite(*arguments),
-        Command::PeerSample {
-            server,
-            row,
-            folder,
-            seconds,
-        } => match cluster::peer_sample(server, row, &folder, seconds) {
+        Command::PeerSample(run) => match run.print_samples() {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
                 eprintln!("{error}");

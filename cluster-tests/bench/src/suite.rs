@@ -52,6 +52,10 @@ pub(crate) enum Part {
     Console,
     /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
     Minio,
+    /// The speed targets: three nodes beside MinIO with SSE-S3 and the raw disk. Needs user namespaces.
+    Speed,
+    /// 1,000 uploads and 2,000 downloads at 16 KiB/s on one of three nodes: failures, memory and a small GET's p99.
+    SlowClients,
     /// The cluster that `holdfast init` sets up, compared with MinIO and SeaweedFS. Needs user namespaces.
     #[value(alias = "minio-cluster")]
     Peers,
@@ -136,7 +140,7 @@ pub(crate) struct Plan {
     pub(crate) objects: usize,
     /// Buckets that [`Part::Buckets`] creates.
     pub(crate) buckets: usize,
-    /// The rows of [`Part::Peers`].
+    /// The rows of [`Part::Peers`] and [`Part::Speed`].
     pub(crate) rows: Vec<Row>,
     /// The columns of [`Part::Peers`].
     pub(crate) servers: Vec<Server>,

@@ -18,11 +18,13 @@ pub(super) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const PORTS: [u16; 3] = [9001, 9002, 9003];
 /// Succeeds once the other two nodes form a write quorum, so no round starts with a drive offline.
 const HEALTH: &str = "/minio/health/cluster?maintenance=true";
+/// A name and 32 bytes in Base64, for the built-in KMS.
+const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const START_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Returns one node's address and the processes. Needs a private network namespace that has [`ADDRESS`].
-pub(super) fn start(folder: &Path) -> Result<(SocketAddr, Vec<Process>), SuiteError> {
+pub(super) fn start(folder: &Path, has_kms: bool) -> Result<(SocketAddr, Vec<Process>), SuiteError> {
     let program = programs::find("minio").ok_or(SuiteError::NoMinio)?;
     let log = folder.join("minio.log");
     let addresses = PORTS.map(|port| SocketAddr::from((ADDRESS, port)));
@@ -39,6 +41,9 @@ pub(super) fn start(folder: &Path) -> Result<(SocketAddr, Vec<Process>), SuiteEr
             // Allows drives on the root file system.
             ("MINIO_CI_CD", "1"),
         ]);
+        if has_kms {
+            command.env("MINIO_KMS_SECRET_KEY", KMS_KEY);
+        }
         servers.push(Process::spawn(&mut command, &log)?);
     }
     let is_healthy = |address: SocketAddr| status_of(address, HEALTH) == Some(200);

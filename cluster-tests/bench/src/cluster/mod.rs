@@ -14,13 +14,16 @@ mod minio_cluster;
 mod nodes;
 mod peers;
 mod providers;
+mod raw_disk;
 mod restore_drill;
 mod savings;
 mod scale;
 mod seaweed_cluster;
 mod sites;
+mod slow_clients;
 mod slow_disk;
 mod small_objects;
+mod speed;
 mod store;
 mod workloads;
 
@@ -38,7 +41,7 @@ use crate::suite::{
     noise, object, write_files,
 };
 use nodes::Nodes;
-pub(crate) use peers::{Row, Server, peer_sample};
+pub(crate) use peers::{PeerRun, Row, Server};
 
 /// The name that clients call every node by: a signature holds it, and so one request fits all of them.
 const HOST: &str = "holdfast.test";
@@ -52,6 +55,12 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     let wanted = |part| plan.parts.contains(&part);
     if wanted(Part::Minio) {
         minio::measure(plan, report)?;
+    }
+    if wanted(Part::Speed) {
+        speed::measure(plan, report)?;
+    }
+    if wanted(Part::SlowClients) {
+        slow_clients::measure(plan, report)?;
     }
     if wanted(Part::Peers) {
         peers::measure(plan, report)?;

@@ -3,20 +3,22 @@
 //!
 //! A copy of this program measures MinIO and SeaweedFS in a new network namespace, where their fixed ports are free.
 
-use std::net::TcpListener;
-use std::path::Path;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 use cluster_tests_kit::wait;
 use cluster_tests_provider::BUCKET;
 
 use super::init_cluster::InitCluster;
 use super::minio_cluster::{self, ADDRESS};
+use super::store::request;
 use super::workloads::{self, CONCURRENT_PUTS, Column, Sample, Workload};
 use super::{head, seaweed_cluster, send_all, signer};
+use crate::presign::Presigner;
 use crate::report::{Goal, Report};
 use crate::servers::output;
 use crate::suite::{KIB_4, MIB, Plan, SuiteError};
@@ -25,6 +27,8 @@ use crate::suite::{KIB_4, MIB, Plan, SuiteError};
 const MIN_SECONDS: u64 = 10;
 /// Peak memory of a Holdfast node, in MiB.
 const MEMORY: Goal = Goal::Under(256.0);
+const SSE_S3: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+    <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 
 /// A column of the table.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -45,7 +49,7 @@ impl Server {
 }
 
 /// A row of the table.
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Row {
     #[value(name = "get-4k")]
     SmallGets,
@@ -64,7 +68,7 @@ pub(crate) enum Row {
 }
 
 impl Row {
-    fn workload(self) -> Workload {
+    pub(super) fn workload(self) -> Workload {
         match self {
             Self::SmallGets => Workload::new("GET", KIB_4, 32),
             Self::SmallPuts => CONCURRENT_PUTS,
@@ -142,67 +146,130 @@ fn report_goals(plan: &Plan, columns: &[Column], report: &mut Report) {
 }
 
 fn take_sample(plan: &Plan, server: Server, binary: &Path, row: Row) -> Result<Sample, SuiteError> {
-    // Otherwise this sample's syncs would pay for deleting the previous one's data.
-    output(Command::new("sync").arg("--file-system").arg(&plan.disk))?;
+    sync(&plan.disk)?;
     let seconds = plan.seconds.max(MIN_SECONDS);
-    if server != Server::Holdfast {
-        return sample_in_namespace(&plan.disk, server, row, seconds);
+    let mut samples = if server == Server::Holdfast {
+        sample_holdfast(binary, &plan.disk, &[row], seconds)?
+    } else {
+        let run = PeerRun {
+            server,
+            folder: plan.disk.join("peer"),
+            seconds,
+            rows: vec![row],
+            sse_s3: false,
+        };
+        run.in_namespace()?
+    };
+    Ok(samples.remove(0))
+}
+
+/// Keeps the next sample's syncs from paying for deleting the previous one's data.
+pub(super) fn sync(disk: &Path) -> Result<(), SuiteError> {
+    output(Command::new("sync").arg("--file-system").arg(disk))?;
+    Ok(())
+}
+
+/// One sample per row, all from one new cluster.
+pub(super) fn sample_holdfast(
+    binary: &Path,
+    disk: &Path,
+    rows: &[Row],
+    seconds: u64,
+) -> Result<Vec<Sample>, SuiteError> {
+    let cluster = InitCluster::start(binary, disk)?;
+    let pids = cluster.pids();
+    let mut samples = Vec::new();
+    for row in rows {
+        let leader = cluster.leader()?.address;
+        samples.push(row.workload().run(seconds, leader, &cluster.signer, &pids)?);
     }
-    let cluster = InitCluster::start(binary, &plan.disk)?;
-    let leader = cluster.leader()?.address;
-    let sample = row
-        .workload()
-        .run(seconds, leader, &cluster.signer, &cluster.pids())?;
     cluster.remove()?;
-    Ok(sample)
+    Ok(samples)
 }
 
-fn sample_in_namespace(disk: &Path, server: Server, row: Row, seconds: u64) -> Result<Sample, SuiteError> {
-    let folder = std::path::absolute(disk.join("peer"))?;
-    let script = format!("ip link set lo up && ip address add {ADDRESS}/32 dev lo && exec \"$@\"");
-    let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--net", "sh", "-c", &script, "sh"]);
-    command.arg(std::env::current_exe()?).arg("peer-sample");
-    for value in [server.to_possible_value(), row.to_possible_value()]
-        .into_iter()
-        .flatten()
-    {
-        command.arg(value.get_name());
-    }
-    command.arg(&folder).arg(seconds.to_string());
-    let printed = output(&mut command)?;
-    fs::remove_dir_all(&folder)?;
-    Ok(serde_json::from_slice(&printed).map_err(io::Error::other)?)
+/// One sample per row, all from one new cluster of MinIO or SeaweedFS.
+#[derive(Args)]
+pub(crate) struct PeerRun {
+    /// The server to measure.
+    pub(super) server: Server,
+    /// The directory for its data.
+    pub(super) folder: PathBuf,
+    /// The duration of each sample.
+    pub(super) seconds: u64,
+    /// The workloads, in order.
+    pub(super) rows: Vec<Row>,
+    /// Make SSE-S3 the default of MinIO's bucket.
+    #[arg(long = "sse-s3")]
+    pub(super) sse_s3: bool,
 }
 
-/// The part that runs inside the namespace. Prints its sample as JSON.
-pub(crate) fn peer_sample(server: Server, row: Row, folder: &Path, seconds: u64) -> Result<(), SuiteError> {
-    // Fails outside the namespace, before any connection is made.
-    drop(TcpListener::bind((ADDRESS, 0))?);
-    fs::create_dir_all(folder)?;
-    let (address, processes) = match server {
-        Server::Minio => minio_cluster::start(folder)?,
-        Server::Seaweedfs => seaweed_cluster::start(folder)?,
-        Server::Holdfast => return Err(io::Error::other("expected minio or seaweedfs").into()),
-    };
-    let signer = signer();
-    let create = head(&signer, "PUT", &format!("/{BUCKET}"), 0);
-    send_all("create the bucket", address, vec![create], Vec::new())?;
-    // SeaweedFS creates no volume in its first 15 s, and writes fail or wait until then.
-    let first_write = || {
-        let put = head(&signer, "PUT", &format!("/{BUCKET}/first"), KIB_4);
-        send_all("write the first object", address, vec![put], vec![0; KIB_4])
-    };
-    if wait::blocking(Duration::from_secs(60), Duration::from_millis(200), || {
-        first_write().ok()
-    })
-    .is_none()
-    {
-        first_write()?;
+impl PeerRun {
+    pub(super) fn in_namespace(&self) -> Result<Vec<Sample>, SuiteError> {
+        let folder = std::path::absolute(&self.folder)?;
+        let script = format!("ip link set lo up && ip address add {ADDRESS}/32 dev lo && exec \"$@\"");
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--net", "sh", "-c", &script, "sh"]);
+        command.arg(std::env::current_exe()?).arg("peer-sample");
+        command.args(argument(&self.server));
+        command.arg(&folder).arg(self.seconds.to_string());
+        command.args(self.rows.iter().filter_map(argument));
+        command.args(self.sse_s3.then_some("--sse-s3"));
+        let printed = output(&mut command)?;
+        fs::remove_dir_all(&folder)?;
+        Ok(serde_json::from_slice(&printed).map_err(io::Error::other)?)
     }
-    let pids: Vec<u32> = processes.iter().map(|process| process.0.id()).collect();
-    let sample = row.workload().run(seconds, address, &signer, &pids)?;
-    Ok(serde_json::to_writer(io::stdout(), &sample).map_err(io::Error::other)?)
+
+    /// The part that runs inside the namespace. Prints JSON.
+    pub(crate) fn print_samples(&self) -> Result<(), SuiteError> {
+        // Fails outside the namespace, before any connection is made.
+        drop(TcpListener::bind((ADDRESS, 0))?);
+        fs::create_dir_all(&self.folder)?;
+        let (address, processes) = match self.server {
+            Server::Minio => minio_cluster::start(&self.folder, self.sse_s3)?,
+            Server::Seaweedfs => seaweed_cluster::start(&self.folder)?,
+            Server::Holdfast => return Err(io::Error::other("expected minio or seaweedfs").into()),
+        };
+        let signer = signer();
+        let create = head(&signer, "PUT", &format!("/{BUCKET}"), 0);
+        send_all("create the bucket", address, vec![create], Vec::new())?;
+        // SeaweedFS creates no volume in its first 15 s, and writes fail or wait until then.
+        let first_write = || {
+            let put = head(&signer, "PUT", &format!("/{BUCKET}/first"), KIB_4);
+            send_all("write the first object", address, vec![put], vec![0; KIB_4])
+        };
+        if wait::blocking(Duration::from_secs(60), Duration::from_millis(200), || {
+            first_write().ok()
+        })
+        .is_none()
+        {
+            first_write()?;
+        }
+        if self.sse_s3 {
+            enable_sse_s3(address, &signer)?;
+        }
+        let pids: Vec<u32> = processes.iter().map(|process| process.0.id()).collect();
+        let mut samples = Vec::new();
+        for row in &self.rows {
+            samples.push(row.workload().run(self.seconds, address, &signer, &pids)?);
+        }
+        Ok(serde_json::to_writer(io::stdout(), &samples).map_err(io::Error::other)?)
+    }
+}
+
+fn argument(value: &impl ValueEnum) -> Option<String> {
+    Some(value.to_possible_value()?.get_name().to_owned())
+}
+
+/// Sets the bucket's default, and checks that it applies. MinIO's automatic encryption would use SSE-KMS, which skips MD5.
+fn enable_sse_s3(address: SocketAddr, signer: &Presigner) -> Result<(), SuiteError> {
+    let configuration = signer.target("PUT", &format!("/{BUCKET}"), &[("encryption", "")]);
+    request(address, "PUT", &configuration, SSE_S3)?;
+    let object = signer.target("PUT", &format!("/{BUCKET}/encrypted"), &[]);
+    let response = request(address, "PUT", &object, "text")?.to_ascii_lowercase();
+    if !String::from_utf8_lossy(&response).contains("x-amz-server-side-encryption: aes256") {
+        return Err(SuiteError::Invalid("MinIO does not apply SSE-S3".to_owned()));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Buckets of numbered objects, and the requests and commands that act on them.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
@@ -170,23 +170,32 @@ impl Store<'_> {
         self.cluster.signer.target("GET", &format!("/{bucket}"), &query)
     }
 
-    /// The head and body of a successful response.
     fn request(&self, method: &str, target: &str, body: &str) -> Result<Vec<u8>, SuiteError> {
-        let mut stream = TcpStream::connect(self.cluster.nodes[0].address)?;
-        stream.set_read_timeout(Some(READ_TIMEOUT))?;
-        let length = body.len();
-        let request = format!(
-            "{method} {target} HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-        );
-        stream.write_all(request.as_bytes())?;
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response)?;
-        if !response.starts_with(b"HTTP/1.1 200") {
-            return Err(SuiteError::Invalid(format!(
-                "a {method} returned {}",
-                String::from_utf8_lossy(&response)
-            )));
-        }
-        Ok(response)
+        request(self.cluster.nodes[0].address, method, target, body)
     }
+}
+
+/// The head and body of a successful response.
+pub(super) fn request(
+    address: SocketAddr,
+    method: &str,
+    target: &str,
+    body: &str,
+) -> Result<Vec<u8>, SuiteError> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(READ_TIMEOUT))?;
+    let length = body.len();
+    let request = format!(
+        "{method} {target} HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+    );
+    stream.write_all(request.as_bytes())?;
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response)?;
+    if !response.starts_with(b"HTTP/1.1 200") {
+        return Err(SuiteError::Invalid(format!(
+            "a {method} returned {}",
+            String::from_utf8_lossy(&response)
+        )));
+    }
+    Ok(response)
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{head, load};
 use crate::cpu::{self, CpuClock};
-use crate::load::{Outcome, Until};
+use crate::load::{Load, Outcome, Until};
 use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, Table, median};
 use crate::suite::{KIB_4, MIB, SuiteError, checked, noise};
@@ -77,25 +77,22 @@ impl Workload {
             "write the first object",
             requests("PUT", 1, Until::AllSent).run()?,
         )?;
+        let mut first_read = None;
         let keys = if method == "GET" {
             let count = (READ_BYTES / size).clamp(MIN_READ_OBJECTS, MAX_READ_OBJECTS);
             checked("write objects", requests("PUT", count, Until::AllSent).run()?)?;
-            checked("warm the caches", requests("GET", count, Until::AllSent).run()?)?;
+            let reads = requests("GET", count, Until::AllSent);
+            first_read = Some(Box::new(Sample::take("warm the caches", reads, pids)?));
             count
         } else {
             seconds as usize * KEYS_PER_SECOND / size.div_ceil(MIB)
         };
         let round = requests(method, keys, Until::Elapsed(Duration::from_secs(seconds)));
-        let clock = CpuClock::of(pids.to_vec());
-        let outcome = checked("measure", round.run()?)?;
-        if method == "PUT" && outcome.ok > keys as u64 {
+        let sample = Sample::take("measure", round, pids)?;
+        if method == "PUT" && sample.outcome.ok > keys as u64 {
             return Err(SuiteError::Invalid(format!("{self} used up its {keys} keys")));
         }
-        Ok(Sample {
-            cpu_us_per_request: clock.elapsed_seconds() * 1e6 / outcome.ok as f64,
-            peak_mebibytes: cpu::peak_mebibytes(pids),
-            outcome,
-        })
+        Ok(Sample { first_read, ..sample })
     }
 }
 
@@ -115,9 +112,24 @@ impl fmt::Display for Workload {
 pub(super) struct Sample {
     pub(super) outcome: Outcome,
     /// Summed over the nodes; zero if no process was measured.
-    cpu_us_per_request: f64,
+    pub(super) cpu_us_per_request: f64,
     /// Of the largest process, including the preparation of the round.
     peak_mebibytes: f64,
+    /// The first GET of each object after its PUT, which precedes the round.
+    pub(super) first_read: Option<Box<Sample>>,
+}
+
+impl Sample {
+    fn take(step: &'static str, requests: Load, pids: &[u32]) -> Result<Self, SuiteError> {
+        let clock = CpuClock::of(pids.to_vec());
+        let outcome = checked(step, requests.run()?)?;
+        Ok(Self {
+            cpu_us_per_request: clock.elapsed_seconds() * 1e6 / outcome.ok as f64,
+            peak_mebibytes: cpu::peak_mebibytes(pids),
+            first_read: None,
+            outcome,
+        })
+    }
 }
 
 /// The measurements of one setup.
