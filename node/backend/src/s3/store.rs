@@ -127,7 +127,9 @@ impl S3Backend {
                 let size = bytes.len() as u64;
                 let sent = hasher.finish().map_err(failed)?;
                 let checksum = (proof == Proof::Header).then_some(sent.crc);
-                let receipt = self.put_whole(key, bytes, options.mode, checksum).await?;
+                let receipt = self
+                    .put_hashed(key, bytes, options.mode, checksum, sent.md5)
+                    .await?;
                 (size, sent, receipt)
             }
             Content::Streamed(mut body) => {
@@ -163,11 +165,24 @@ impl S3Backend {
         mode: PutMode,
         checksum: Option<Crc64>,
     ) -> Result<HeaderMap> {
+        self.put_hashed(key, body, mode, checksum, None).await
+    }
+
+    /// `md5` is the body's, if it has been computed already.
+    async fn put_hashed(
+        &self,
+        key: &BackendKey,
+        body: Bytes,
+        mode: PutMode,
+        checksum: Option<Crc64>,
+        md5: Option<[u8; 16]>,
+    ) -> Result<HeaderMap> {
         let checksum = checksum.map(encoded);
         // Buckets with Object Lock refuse a put that has neither.
         let md5 = checksum
             .is_none()
-            .then(|| aws_smithy_types::base64::encode(Md5::digest(&body)));
+            .then(|| md5.unwrap_or_else(|| Md5::digest(&body).into()))
+            .map(aws_smithy_types::base64::encode);
         let headers = &[
             ("content-md5", md5.as_deref()),
             ("content-type", Some("application/octet-stream")),
