@@ -45,7 +45,7 @@ pub trait Aead: Sized + Send + Sync {
     ) -> Result<(), Error>;
 }
 
-/// AES-256-GCM of AWS-LC; uses VAES where the processor has it.
+/// AES-256-GCM of AWS-LC; uses VAES only on processors with AVX-512.
 pub struct AwsLc(LessSafeKey);
 
 impl Aead for AwsLc {

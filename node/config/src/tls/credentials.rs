@@ -12,7 +12,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
-use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
+use rustls::{CertificateError, CipherSuite, ClientConfig, Error, RootCertStore, ServerConfig};
 
 use super::PEER_HOST;
 use super::expiry::Expiry;
@@ -44,8 +44,14 @@ pub struct Trust {
 }
 
 /// One for all: it is nothing but a table of algorithms.
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    // Every remote replica passes through this cipher twice, and AES-128 has 10 rounds instead of 14.
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
+});
 
 /// [`PEER_HOST`] as TLS takes it.
 pub fn peer_server() -> Result<ServerName<'static>, Error> {
@@ -309,5 +315,17 @@ impl PeerTls {
     /// What the next connection gets.
     pub fn current(&self) -> Arc<Credentials> {
         self.0.current()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CipherSuite, PROVIDER};
+
+    #[test]
+    fn peers_prefer_aes_128_and_accept_aes_256() {
+        let suites: Vec<_> = PROVIDER.cipher_suites.iter().map(|suite| suite.suite()).collect();
+        assert_eq!(suites[0], CipherSuite::TLS13_AES_128_GCM_SHA256);
+        assert!(suites.contains(&CipherSuite::TLS13_AES_256_GCM_SHA384));
     }
 }
