@@ -163,7 +163,6 @@ impl<'a> FanOut<'a> {
         if let Some(replay) = &mut self.replay {
             replay.push(piece);
         }
-        self.limit_replay();
         let slice = if self.memory.is_at_floor() {
             FLOOR_SLICE
         } else {
@@ -184,6 +183,8 @@ impl<'a> FanOut<'a> {
             } else if let Some(behind) = self.find(Intake::Behind) {
                 self.catch_up(behind, slice).await?;
             } else {
+                // Not earlier: the first piece reveals the puts that were refused.
+                self.limit_replay();
                 return Ok(());
             }
         }

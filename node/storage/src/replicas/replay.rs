@@ -68,9 +68,11 @@ impl Replay {
         }
     }
 
-    /// Frees the buffer, as an overflow does.
+    /// Frees the buffer, as an overflow does. An empty one stays usable.
     pub(super) fn discard(&mut self) {
-        if let Self::Streamed { pieces, capacity, .. } = self {
+        if let Self::Streamed { pieces, capacity, .. } = self
+            && !pieces.is_empty()
+        {
             *capacity = None;
             pieces.clear();
         }

@@ -265,11 +265,30 @@ async fn an_upload_at_its_floor_fails_over_by_copying() {
     .await;
     world.put("first", &bytes(0, 1)).await.unwrap();
     let script = &world.backends[0].script;
-    let refusal = script.on(Operation::Put, When::First(1), Fault::Unsent);
+    let failure = Fault::FailAfter(|| ErrorKind::Unavailable);
+    let rule = script.on(Operation::Put, When::First(1), failure);
     let content = bytes(1, LONG);
     world.put("k", &content).await.unwrap();
-    assert_eq!(script.fired(refusal), 1);
+    assert_eq!(script.fired(rule), 1);
     assert!(world.backends[2].memory.stored_bytes() > 1 << 20);
+    assert!(world.get("k").await.unwrap() == content);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_upload_at_its_floor_replaces_all_disks_that_refuse_it() {
+    let world = World::with(Options {
+        budget: BodyBudget::new(BodyMemory::new(2 * UPLOAD_FLOOR)),
+        backends: 4,
+        ..Options::two_copies()
+    })
+    .await;
+    world.put("first", &bytes(0, 1)).await.unwrap();
+    for backend in &world.backends[..2] {
+        backend.script.on(Operation::Put, When::First(1), Fault::Unsent);
+    }
+    let content = bytes(1, LONG);
+    world.put("k", &content).await.unwrap();
     assert!(world.get("k").await.unwrap() == content);
     world.finish().await;
 }
