@@ -197,15 +197,17 @@ impl Backends {
         self.policy.load_full()
     }
 
-    /// Whether requests to these backends are free of charge. One that is not attached gets none.
+    /// Whether these backends are disks without a monthly budget. One that is not attached gets no requests.
     pub(super) fn are_disks(&self, ids: impl Iterator<Item = BackendId>) -> bool {
         let policy = self.policy();
         ids.filter_map(|id| self.get(id)).all(|attached| {
             let name = &**attached.backend.name();
-            policy
-                .backends
-                .iter()
-                .any(|listed| listed.name == *name && !listed.is_provider)
+            let usage = policy.budgets.get(name);
+            usage.is_none_or(|usage| usage.budgets.is_empty())
+                && policy
+                    .backends
+                    .iter()
+                    .any(|listed| listed.name == *name && !listed.is_provider)
         })
     }
 

@@ -299,13 +299,16 @@ async fn only_disks_get_a_request_per_chunk() {
     let content = bytes(1, LONG);
     world.put("k", &content).await.unwrap();
     let script = &world.backends[0].script;
-    for is_provider in [false, true] {
+    for (is_provider, has_budget, failures) in [(false, false, 2), (true, false, 0), (false, true, 0)] {
+        if has_budget {
+            world.limit_egress(0, 1 << 30);
+        }
         world.change_policy(|policy| policy.backends[0].is_provider = is_provider);
         let download = world.open("k", 0..u64::MAX).await.unwrap();
         let failure = Fault::FailBefore(|| ErrorKind::Unavailable);
         let rule = script.on(Operation::Get, When::First(2), failure);
         assert!(collect(download).await.unwrap() == content);
-        assert_eq!(script.fired(rule), if is_provider { 0 } else { 2 });
+        assert_eq!(script.fired(rule), failures);
         script.end(rule);
     }
     world.finish().await;
