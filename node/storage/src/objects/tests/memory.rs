@@ -8,6 +8,7 @@ use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, ErrorKind, Operation};
 
 use crate::objects::BodyBudget;
+use crate::replicas::DiskFault;
 use crate::testing::{Feeder, Options, TestBody, World, bytes, collect, conditions, until};
 
 /// Longer than anything here takes.
@@ -311,5 +312,31 @@ async fn only_disks_get_a_request_per_chunk() {
         assert_eq!(script.fired(rule), failures);
         script.end(rule);
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_download_at_its_floor_leaves_a_slow_disk() {
+    let world = World::with(Options {
+        budget: BodyBudget::new(BodyMemory::new(2 * UPLOAD_FLOOR)),
+        ..Options::two_copies()
+    })
+    .await;
+    let content = bytes(1, LONG);
+    world.put("k", &content).await.unwrap();
+    let mark = |index: usize, fault: Option<DiskFault>| {
+        let disk = world.attached.get(world.backends[index].id).unwrap();
+        disk.condition.set_fault(fault);
+    };
+    mark(1, Some(DiskFault::Slow));
+    let download = world.open("k", 0..u64::MAX).await.unwrap();
+    mark(1, None);
+    mark(0, Some(DiskFault::Slow));
+    let script = &world.backends[0].script;
+    let failure = Fault::FailBefore(|| ErrorKind::Unavailable);
+    let second_get = script.on(Operation::Get, When::Nth(2), failure);
+    assert!(collect(download).await.unwrap() == content);
+    assert_eq!(script.fired(second_get), 0);
+    script.end(second_get);
     world.finish().await;
 }

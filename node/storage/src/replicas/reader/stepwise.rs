@@ -26,13 +26,19 @@ impl PieceStream {
         self.end_step();
     }
 
-    /// Closes the source of a stepwise read. The next get goes to the same replica, and resumes at the next chunk.
+    /// Closes the source of a stepwise read. The next chunk comes from the same replica, unless its disk is avoided.
     pub(super) fn end_step(&mut self) {
         if self.is_stepwise
             && let Some(source) = self.source.take()
         {
             self.suspended = Some(source.replica.address());
-            self.untried.push(source.replica);
+            let leaves = self.reader.backends.is_avoided(source.replica.backend)
+                && self
+                    .untried
+                    .last()
+                    .is_some_and(|other| self.reader.is_healthy(other));
+            let place = if leaves { 0 } else { self.untried.len() };
+            self.untried.insert(place, source.replica);
         }
     }
 }
