@@ -18,7 +18,11 @@ use crate::network::wire::StateChecksum;
 /// States are also compared this long after a node has started.
 const AFTER_BOOT: Duration = Duration::from_secs(60);
 
-/// Appends the entries while this node leads.
+/// The scan pauses after this many rows, which leaves most of a core and of the disk to requests.
+const ROWS_PER_PAUSE: u32 = 10_000;
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Appends the entries while this node leads. A single node only looks for damage, and needs no entry.
 pub(super) async fn request(handle: MetadataHandle) {
     let shared = handle.shared();
     let mut last = raft_time::monotonic();
@@ -32,7 +36,9 @@ pub(super) async fn request(handle: MetadataHandle) {
         }
         last = raft_time::monotonic();
         checked_boot = Some(boot);
-        if shared.leads_with_quorum() && shared.has_peers() {
+        if !shared.has_peers() {
+            shared.state.set_checkpoint_view();
+        } else if shared.leads_with_quorum() {
             let entry = Proposal(CommandBatch::default().to_bytes());
             // After a failure, the next interval is the retry.
             let _ = shared.raft.client_write_ff(entry, None).await;
@@ -51,7 +57,16 @@ pub(super) async fn compute(handle: MetadataHandle) {
         };
         let index = view.applied_index();
         let running = Arc::downgrade(&running);
-        let scan = raft_time::spawn_blocking(move || view.checksum(|| running.strong_count() > 0));
+        let mut rows = 0;
+        let goes_on = move || {
+            rows = (rows + 1) % ROWS_PER_PAUSE;
+            // The simulator runs blocking work on its only thread.
+            if rows == 0 && raft_time::host::simulator().is_none() {
+                std::thread::sleep(PAUSE);
+            }
+            running.strong_count() > 0
+        };
+        let scan = raft_time::spawn_blocking(move || view.checksum(goes_on));
         match scan.await {
             Ok(Ok(Some(value))) => shared.health.known.lock().checksum = Some(StateChecksum { index, value }),
             Ok(Err(error)) => tracing::error!(%error, "cannot checksum the metadata"),

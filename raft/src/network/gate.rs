@@ -33,7 +33,7 @@ const GROUP: u32 = 0;
 pub(crate) struct Gate {
     membership: Membership,
     own: RaftId,
-    state: Arc<StateStore>,
+    pub(crate) state: Arc<StateStore>,
     /// Whether a peer has said that this node was removed.
     removed: watch::Sender<bool>,
 }

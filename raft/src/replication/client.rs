@@ -250,7 +250,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             .map_err(|failed| StreamingError::Unreachable(failed.unreachable()))?;
         // Outlives the sender's handle, even if the transfer is cancelled.
         let _release = BackgroundRelease::new(snapshot.snapshot.clone());
-        let sending = snapshot_sender::send(link, header, vote, snapshot.snapshot);
+        let sending = snapshot_sender::send(link, header, vote, snapshot.snapshot, self.gate.clone());
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => match sent {

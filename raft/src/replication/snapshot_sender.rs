@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::consensus::Vote;
+use crate::network::gate::Gate;
 use crate::network::links::Link;
 use crate::network::wire::{Header, Malformed, OfferSnapshotRequest, SnapshotPiece, vote};
 use crate::network::{CallFailed, within};
@@ -35,6 +36,7 @@ pub(super) async fn send(
     header: Header,
     leader: Vote,
     snapshot: SnapshotHandle,
+    gate: Option<Arc<Gate>>,
 ) -> Result<Vote, CallFailed> {
     let offer = OfferSnapshotRequest {
         header: Some(header.clone()),
@@ -47,6 +49,15 @@ pub(super) async fn send(
     }
     if answer.arrived.len() != snapshot.manifest().files.len() {
         return Err(Malformed("the file list does not match the snapshot").into());
+    }
+    // After the offer, so that an unreachable peer causes no scan.
+    let unverified = snapshot.clone();
+    let verified = raft_time::spawn_blocking(move || unverified.verify_rows()).await;
+    if let Err(damage) = verified.map_err(unreadable)? {
+        if let Some(gate) = gate {
+            gate.state.generation().note_corruption(&damage);
+        }
+        return Err(unreadable(damage));
     }
     let (pieces, taken) = mpsc::channel(PIECES_AHEAD);
     let feed = Feed {
@@ -143,6 +154,6 @@ async fn read(file: Arc<File>, offset: u64, length: u64) -> Result<Bytes, CallFa
         .map_err(unreadable)
 }
 
-fn unreadable(error: io::Error) -> CallFailed {
+fn unreadable(error: impl std::fmt::Display) -> CallFailed {
     tonic::Status::data_loss(format!("the snapshot cannot be read: {error}")).into()
 }

@@ -53,7 +53,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 }
 
 impl SnapshotStore {
-    /// Builds and publishes a snapshot of the state as it is at some moment of this call.
+    /// Builds and publishes a snapshot of the state as it is at some moment of this call. Reads only new files.
     pub(crate) fn build(&self, store: &StateStore) -> Result<SnapshotHandle, Error> {
         let started = raft_time::monotonic();
         let temporary = self.temporary()?;
@@ -84,6 +84,10 @@ impl SnapshotStore {
         });
         let handle = SnapshotHandle::new(temporary, copied?);
         handle.supersede();
+        handle.verify_rows().map_err(|damage| Error::Database {
+            path: handle.path().to_owned(),
+            message: damage.to_string(),
+        })?;
         Ok(handle)
     }
 
@@ -121,8 +125,6 @@ impl SnapshotStore {
             let file = files::describe(temporary, name, same).map_err(Error::io("read", temporary))?;
             described.push(file);
         }
-        // A checkpoint links table files unread, so the manifest would vouch for damaged ones.
-        Generation::verify(temporary).map_err(|damage| failed(damage.to_string()))?;
         Ok(Manifest::new(
             inside.identity.map(|identity| identity.cluster.0),
             inside.state.applied,

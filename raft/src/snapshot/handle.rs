@@ -6,9 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
+
 use super::files;
 use super::manifest::{FILE, MAXIMUM_LENGTH, Manifest};
 use crate::consensus::{LogId, Snapshot, SnapshotMeta};
+use crate::error::Damage;
+use crate::state::Generation;
 
 /// A snapshot's folder. A superseded one is removed when its last holder is done with it.
 #[derive(Clone)]
@@ -20,6 +24,8 @@ struct Folder {
     path: PathBuf,
     manifest: Manifest,
     superseded: AtomicBool,
+    /// Held during the scan, so that concurrent transfers share it.
+    are_rows_verified: Mutex<bool>,
 }
 
 /// How closely a snapshot is looked at.
@@ -54,6 +60,7 @@ impl SnapshotHandle {
                 path,
                 manifest,
                 superseded,
+                are_rows_verified: Mutex::new(false),
             }),
         }
     }
@@ -82,6 +89,17 @@ impl SnapshotHandle {
             if verify == Verify::Contents && files::checksum(&path)? != file.crc32c {
                 return Err(InvalidSnapshot::Contents(file.name.clone()));
             }
+        }
+        Ok(())
+    }
+
+    /// Reads every row. Required before the snapshot leaves this node, because the manifest also vouches for a file that
+    /// was already damaged. Once is enough: later damage fails the manifest's checksums.
+    pub(crate) fn verify_rows(&self) -> Result<(), Damage> {
+        let mut is_verified = self.folder.are_rows_verified.lock();
+        if !*is_verified {
+            Generation::verify(self.path())?;
+            *is_verified = true;
         }
         Ok(())
     }

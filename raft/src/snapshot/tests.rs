@@ -386,7 +386,7 @@ fn a_sent_snapshot_is_removed_on_the_blocking_pool() {
 }
 
 #[tokio::test]
-async fn a_damaged_block_is_neither_published_nor_copied() {
+async fn a_damaged_block_is_found_before_it_leaves_the_node() {
     let folder = scratch_folder();
     let store = filled(folder.path(), 2..2_000).await;
     let generation = store.state.generation();
@@ -406,11 +406,13 @@ async fn a_damaged_block_is_neither_published_nor_copied() {
     bytes[table.size / 2] ^= 1;
     fs::write(&path, bytes).unwrap();
 
-    for result in [
-        store.snapshots.copy(&store.state),
-        store.snapshots.build(&store.state),
-    ] {
-        assert!(result.unwrap_err().to_string().contains("checksum"));
-    }
+    let copied = store.snapshots.copy(&store.state);
+    assert!(copied.unwrap_err().to_string().contains("checksum"));
     assert!(published(&store).is_empty());
+
+    // Building does not scan the rows.
+    let snapshot = store.snapshots.build(&store.state).unwrap();
+    generation.note_corruption(&snapshot.verify_rows().unwrap_err());
+    assert!(generation.damage.get().unwrap().contains("checksum"));
+    assert!(snapshot.verify_rows().is_err());
 }

@@ -243,7 +243,7 @@ fn apply_entries(
             perform(store, &generation, full, std::mem::take(&mut pending))?;
         }
         if is_checkpoint {
-            *store.checkpoint_view.lock() = Some(store.view());
+            store.set_checkpoint_view();
         }
     }
     commands += pending.commands;

@@ -32,7 +32,7 @@ pub(crate) const FIRST: u64 = 1;
 pub(crate) struct Generation {
     /// Closed before the folder is removed: fields are dropped in the order of declaration.
     pub(crate) db: DB,
-    /// The first corruption that a view has found.
+    /// The first corruption that a read has found.
     pub(crate) damage: OnceLock<String>,
     pub(super) bucket_journal: Mutex<BucketJournal>,
     /// Bytes in the WAL that is being written. Held while it is written or another one is begun.
@@ -158,6 +158,15 @@ impl Generation {
             rows.next();
         }
         rows.status().map_err(failed)
+    }
+
+    /// Makes the node step down and heal if [`verify`](Self::verify) has found corruption. An I/O error may be transient.
+    pub(crate) fn note_corruption(&self, damage: &Damage) {
+        if let Damage::Database { message, .. } = damage
+            && message.starts_with("Corruption")
+        {
+            self.damage.get_or_init(|| message.clone());
+        }
     }
 
     /// Its number.

@@ -30,8 +30,8 @@ pub(crate) struct StateStore {
     /// The newest view, shared by all readers until the next write: taking a snapshot locks the
     /// database.
     newest_view: Mutex<Option<View>>,
-    /// The state exactly after the last entry without commands, until it is taken.
-    pub(super) checkpoint_view: Mutex<Option<View>>,
+    /// The state to checksum next, until it is taken.
+    checkpoint_view: Mutex<Option<View>>,
     applied: watch::Sender<u64>,
     effects: broadcast::Sender<Effect>,
     /// Channels for subscribers to a single effect.
@@ -130,6 +130,11 @@ impl StateStore {
             Some(view) => view.clone(),
             None => newest.insert(View::new(self.generation(), applied)).clone(),
         }
+    }
+
+    /// Requests a checksum of the current state.
+    pub(crate) fn set_checkpoint_view(&self) {
+        *self.checkpoint_view.lock() = Some(self.view());
     }
 
     pub(crate) fn take_checkpoint_view(&self) -> Option<View> {

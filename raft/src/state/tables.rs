@@ -73,7 +73,7 @@ impl<'a> Tables<'a> {
     }
 
     /// The CRC-64 of all rows, read past the block cache. `None` if `goes_on` ends the scan.
-    pub(super) fn checksum(&self, goes_on: impl Fn() -> bool) -> Result<Option<u64>, StorageFault> {
+    pub(super) fn checksum(&self, mut goes_on: impl FnMut() -> bool) -> Result<Option<u64>, StorageFault> {
         let mut options = self.options();
         options.fill_cache(false);
         let mut cursor = TablesCursor {

@@ -215,7 +215,7 @@ impl View {
     }
 
     /// A checksum of all rows; `None` if `goes_on` ends the scan.
-    pub(crate) fn checksum(&self, goes_on: impl Fn() -> bool) -> Result<Option<u64>, StorageFault> {
+    pub(crate) fn checksum(&self, goes_on: impl FnMut() -> bool) -> Result<Option<u64>, StorageFault> {
         self.tables().checksum(goes_on)
     }
 
