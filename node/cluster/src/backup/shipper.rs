@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use futures_util::{FutureExt, StreamExt};
 use node_common::names;
 use node_config::{BackupConfig, MetadataConfig};
@@ -24,7 +24,7 @@ use raft_time::spawn_blocking;
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use raft_types::records::Identity;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 
 use super::Backup;
 use super::archive::{FILE_BYTES, Kind, Name};
@@ -76,6 +76,14 @@ pub struct Progress {
     generation: Option<usize>,
     /// Whether this leader has tried to add missing copies.
     has_retried: bool,
+    /// The holders of each log file since the latest snapshot began.
+    log_holders: BTreeSet<BTreeSet<BackendId>>,
+}
+
+struct LogState {
+    /// Whether the log continues a snapshot without a gap.
+    is_continuous: bool,
+    is_due: bool,
 }
 
 impl Shipper {
@@ -97,16 +105,9 @@ impl Shipper {
                 format!("metadata backups are failing, and deleted data is kept until they succeed: {why}")
             });
             self.status.set_problem("metadata backup", problem);
-            let changed = self
-                .progress
-                .lock()
-                .await
-                .tail
-                .as_ref()
-                .and_then(|tail| tail.changed);
-            metrics::gauge!(names::BACKUP_LAG).set(changed.map_or(Duration::ZERO, |changed| changed.age()));
+            let progress = self.progress.lock().await;
             // The step has reported a state that cannot be read.
-            let _ = self.report(changed);
+            let _ = self.report(&progress);
         }
     }
 
@@ -120,7 +121,9 @@ impl Shipper {
         Ok(rewind.map_or(0, |rewind| rewind.position.index))
     }
 
-    fn report(&self, changed: Option<Instant>) -> Result<(), Fault> {
+    fn report(&self, progress: &Progress) -> Result<(), Fault> {
+        let changed = progress.tail.as_ref().and_then(|tail| tail.changed);
+        metrics::gauge!(names::BACKUP_LAG).set(changed.map_or(Duration::ZERO, |changed| changed.age()));
         let position = Position::read(&self.backup.metadata.local())?;
         metrics::gauge!(names::BACKUP_WRITTEN).set(Duration::from_millis(position.newest_ms()));
         let refusal = (!self.ledger.refusing().is_empty()).then(|| {
@@ -195,27 +198,10 @@ impl Shipper {
             progress.scrub = Some(scrub).filter(|scrub| !scrub.is_finished());
         }
         let mut position = Position::read(&metadata.local())?;
-        let tail = self.follow(progress, &position).await?;
-        let is_continuous = position.next > 0 && !tail.has_gap;
-        let has_waited = tail
-            .changed
-            .is_some_and(|changed| changed.age() >= self.config.log_interval);
-        let is_due = (has_waited && position.is_affordable(self.now_ms()))
-            || tail.is_full()
-            || tail.is_long(&self.log);
-        if !is_continuous {
-            tail.changed.get_or_insert_with(raft_time::monotonic);
-        } else if is_due {
-            self.write_log(progress, &mut position).await?;
-            if !position.is_short {
-                // The outage is over, and the next one starts with a short backoff.
-                position.retries = 0;
-            }
-            position.save(metadata).await?;
-        } else if !position.is_affordable(self.now_ms()) {
-            self.write_interim_if_due(&mut progress.interim, &mut position)
-                .await?;
-        }
+        let LogState {
+            is_continuous,
+            is_due,
+        } = self.write_log_if_due(progress, &mut position).await?;
 
         // A date in the future comes from a wrong clock, and must not postpone the next snapshot.
         let age = Duration::from_millis(self.now_ms().abs_diff(position.snapshot_ms));
@@ -266,6 +252,60 @@ impl Shipper {
                 )
             });
             self.status.set_problem("backup files", problem);
+        }
+        Ok(())
+    }
+
+    async fn write_log_if_due(
+        &self,
+        progress: &mut Progress,
+        position: &mut Position,
+    ) -> Result<LogState, Error> {
+        let tail = self.follow(progress, position).await?;
+        let is_continuous = position.next > 0 && !tail.has_gap;
+        let has_waited = tail
+            .changed
+            .is_some_and(|changed| changed.age() >= self.config.log_interval);
+        let is_due = (has_waited && position.is_affordable(self.now_ms()))
+            || tail.is_full()
+            || tail.is_long(&self.log);
+        if !is_continuous {
+            tail.changed.get_or_insert_with(raft_time::monotonic);
+        } else if is_due {
+            self.write_log(progress, position).await?;
+            if !position.is_short {
+                // The outage is over, and the next one starts with a short backoff.
+                position.retries = 0;
+            }
+            position.save(&self.backup.metadata).await?;
+        } else if !position.is_affordable(self.now_ms()) {
+            self.write_interim_if_due(&mut progress.interim, position).await?;
+        }
+        Ok(LogState {
+            is_continuous,
+            is_due,
+        })
+    }
+
+    /// Extends the previous backup until the new snapshot has `ended`. Never abandons a write.
+    async fn write_log_until(
+        &self,
+        mut ended: oneshot::Receiver<()>,
+        progress: &mut Progress,
+        position: &mut Position,
+    ) -> Result<(), Fault> {
+        let metadata = &self.backup.metadata;
+        let mut delay = TICK;
+        while tokio::time::timeout(delay, &mut ended).await.is_err() && metadata.leads() {
+            *position = Position::read(&metadata.local())?;
+            delay = match self.write_log_if_due(progress, position).await {
+                Ok(_) => TICK,
+                Err(error) => {
+                    tracing::warn!(error = chain(&*error), "cannot back up the log; will retry");
+                    (2 * delay).min(LONGEST_DELAY)
+                }
+            };
+            self.report(progress)?;
         }
         Ok(())
     }
@@ -325,21 +365,17 @@ impl Shipper {
             if segment.end() == segment.first {
                 break;
             }
-            self.write_segment(segment, position).await?;
+            let (name, sealed) = self
+                .seal_segment(segment, position.incarnation, Kind::Log)
+                .await?;
+            position.log_bytes += sealed.len() as u64;
+            let holders = self.put(name, sealed, position).await?;
+            position.next = segment.end();
+            progress.log_holders.insert(holders);
+            position.charge(self.spacing()?, self.now_ms());
             self.write_head(position, false).await;
             progress.tail = None;
         }
-        Ok(())
-    }
-
-    async fn write_segment(&self, segment: &LogSegment, position: &mut Position) -> Result<(), Error> {
-        let (name, sealed) = self
-            .seal_segment(segment, position.incarnation, Kind::Log)
-            .await?;
-        position.log_bytes += sealed.len() as u64;
-        self.put(name, sealed, position).await?;
-        position.next = segment.end();
-        position.charge(self.spacing()?, self.now_ms());
         Ok(())
     }
 
@@ -375,13 +411,28 @@ impl Shipper {
             .into());
         }
         progress.pruning.expect_snapshot();
-        let snapshot = self.write_snapshot().await?;
+        progress.log_holders.clear();
+        // `position` already counts this snapshot as served, so it must not be saved before that is complete.
+        let mut previous = position.clone();
+        let (running, ended) = oneshot::channel();
+        let snapshot = async move {
+            let _running = running;
+            self.write_snapshot().await
+        };
+        let log = self.write_log_until(ended, progress, &mut previous);
+        let (snapshot, log) = join(Box::pin(snapshot), Box::pin(log)).await;
+        log?;
+        let mut snapshot = snapshot?;
+        for holders in &progress.log_holders {
+            self.record_holders(Kind::Log, holders, &mut snapshot)?;
+        }
         let after_snapshot = snapshot.next;
         *position = Position {
-            next: position.next,
+            next: previous.next,
+            log_bytes: previous.log_bytes.saturating_sub(position.log_bytes),
             retries: position.retries,
             runs: position.runs,
-            affordable_ms: position.affordable_ms,
+            affordable_ms: previous.affordable_ms,
             since_ms: position.since_ms,
             pruned_until_ms: position.pruned_until_ms,
             scrubbed_ms: position.scrubbed_ms,

@@ -211,7 +211,14 @@ impl Shipper {
     }
 
     /// Writes a file of the newest backup.
-    pub(super) async fn put(&self, name: Name, bytes: Bytes, position: &mut Position) -> Result<(), Error> {
+    ///
+    /// Returns the backends that hold the file.
+    pub(super) async fn put(
+        &self,
+        name: Name,
+        bytes: Bytes,
+        position: &mut Position,
+    ) -> Result<BTreeSet<BackendId>, Error> {
         let targets = self.targets()?;
         // A target whose size limit excludes the file is not full, but cannot stand in for a full one either.
         let count = targets
@@ -228,13 +235,23 @@ impl Shipper {
         };
         self.ledger.set_refusing(refusing);
         self.ledger.add_shortfalls(shortfalls);
-        let holders = stored?;
-        position.is_short |= holders.len() < self.wanted()?;
+        let holders = stored?.into_iter().map(|(holder, _)| holder).collect();
+        self.record_holders(name.kind, &holders, position)?;
         position.written_ms = self.now_ms();
-        for (BackendId(holder), _) in holders {
+        Ok(holders)
+    }
+
+    pub(super) fn record_holders(
+        &self,
+        kind: Kind,
+        holders: &BTreeSet<BackendId>,
+        position: &mut Position,
+    ) -> Result<(), Fault> {
+        position.is_short |= holders.len() < self.wanted()?;
+        for &BackendId(holder) in holders {
             if !position.holders.contains(&holder) {
                 // The log is of no use there without its snapshot.
-                position.is_short |= name.kind == Kind::Log;
+                position.is_short |= kind == Kind::Log;
                 position.holders.push(holder);
             }
         }

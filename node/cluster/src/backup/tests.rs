@@ -2,8 +2,10 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
+use node_backend::Operation;
+use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_crypto::{ClusterSecret, SEALED_OVERHEAD};
-use node_storage::testing::{World, bytes};
+use node_storage::testing::{World, bytes, until};
 use raft_machine::queries;
 
 use super::seal::SealedPieces;
@@ -274,4 +276,56 @@ async fn c3_the_end_of_a_quarantine_deletes_what_the_restored_state_has_never_he
     );
     old.shutdown().await;
     new.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_log_is_backed_up_while_a_snapshot_is_written() {
+    let world = World::new().await;
+    let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+    let mut node = file.load().unwrap().config.node;
+    node.backup.log_interval = std::time::Duration::ZERO;
+    node.backup.interval = std::time::Duration::ZERO;
+    let shipper = shipper::Shipper {
+        backup: Backup::new(world.metadata.clone(), Arc::new(secret(1))),
+        backends: Arc::clone(&world.attached),
+        identity: world.identity.clone(),
+        status: Arc::clone(&world.local_status),
+        config: node.backup,
+        log: node.metadata,
+        progress: Default::default(),
+        ledger: Default::default(),
+    };
+    let saved = || position::Position::read(&world.metadata.local()).unwrap();
+    Box::pin(shipper.step()).await.unwrap();
+    world.put("before", &bytes(1, 100)).await.unwrap();
+    let script = &world.backends[0].script;
+    let stall = script.add(Rule {
+        operation: Some(Operation::Put),
+        key: KeyFilter::Contains(".last".to_owned()),
+        when: When::Always,
+        fault: Fault::Stall,
+    });
+    let write = async {
+        script.until_fired(stall, 1).await;
+        let before = world.metadata.applied_index();
+        world.put("during", &bytes(2, 100)).await.unwrap();
+        until("the log file", || async {
+            let next = saved().next;
+            (next > before + 1).then_some(()).ok_or(next.to_string())
+        })
+        .await;
+        let during = saved();
+        script.end(stall);
+        script.release().await;
+        during
+    };
+    let (stepped, during) = tokio::join!(Box::pin(shipper.step()), Box::pin(write));
+    stepped.unwrap();
+    let after = saved();
+    assert!(
+        after.next >= during.next && !after.is_short && !after.has_gap,
+        "{after:?}"
+    );
+    drop(shipper);
+    world.shutdown().await;
 }
