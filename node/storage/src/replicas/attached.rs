@@ -166,6 +166,8 @@ pub struct Backends {
     by_id: ArcSwap<BTreeMap<BackendId, Arc<AttachedBackend>>>,
     policy: ArcSwap<StoragePolicy>,
     pub(super) min_spread: ArcSwap<MinSpread>,
+    /// Seeds the placement of each body.
+    pub(super) routes_drawn: std::sync::atomic::AtomicU64,
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
     pub(crate) demands: Demands,

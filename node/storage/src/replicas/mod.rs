@@ -21,6 +21,7 @@ mod condition;
 mod connections;
 mod demand;
 mod destination;
+pub(crate) mod disk_weights;
 mod doubts;
 mod epoch;
 mod eviction;

@@ -5,6 +5,7 @@ mod widen;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use node_backend::backoff;
 use node_common::{CompressionSettings, MinSpread, ReplicationSettings, Shortage, names};
@@ -19,6 +20,7 @@ use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
 use super::classes::spans_domains;
 use super::destination::{BeginError, Destination};
+use super::disk_weights::{DiskOrder, DiskWeights};
 use super::epoch::Epochs;
 use super::size_limit::largest_replica;
 use super::writer::REPLAY;
@@ -75,6 +77,8 @@ pub struct Route {
     pub(crate) is_replay_borrowed: bool,
     pub(crate) compression: Option<CompressionSettings>,
     strategy: RoutingStrategy,
+    /// Replaces the order of `spread`. Drawn once, so that the blobs of a body stay together.
+    disk_order: Option<DiskOrder>,
     replication: ReplicationSettings,
     min_spread: MinSpread,
     pub(super) has_offsite_copy: bool,
@@ -161,6 +165,7 @@ impl Route {
         };
         let replication = with_factor(policy.replication, factor);
         let mut cold = Vec::new();
+        let mut local = Vec::new();
         let mut candidates = Vec::new();
         let mut over_budget = 0;
         let mut too_small = 0;
@@ -183,6 +188,7 @@ impl Route {
             }
             if policy.is_local(&row.name) {
                 favour(&mut candidate);
+                local.push(view.id);
             }
             if !backends.accepts_size(candidate.backend, largest_replica(bytes)) {
                 too_small += usize::from(candidate.state == BackendState::Active);
@@ -211,6 +217,13 @@ impl Route {
             stranded.extend((reserved > 0).then_some((view.id, reserved)));
         }
         let full_disks = survey.iter().filter(|view| view.disk_lacks(bytes));
+        let disk_order = match policy.routing {
+            RoutingStrategy::Pack => None,
+            RoutingStrategy::Spread => {
+                let seed = backends.routes_drawn.fetch_add(1, Ordering::Relaxed);
+                DiskWeights::new(&survey).draw(&candidates, &local, seed ^ (tables.applied_index() << 32))
+            }
+        };
         let route = Self {
             backends: Arc::clone(backends),
             candidates,
@@ -220,6 +233,7 @@ impl Route {
             is_replay_borrowed: false,
             compression,
             strategy: policy.routing,
+            disk_order,
             replication,
             min_spread: **backends.min_spread.load(),
             has_offsite_copy,
@@ -306,6 +320,7 @@ impl Route {
     /// object whose parts are spread over every pair of backends would be lost if any two of them failed.
     pub(crate) fn pinned_to(mut self, pinned: &[BackendId]) -> Self {
         self.strategy = RoutingStrategy::Pack;
+        self.disk_order = None;
         for candidate in &mut self.candidates {
             let Some(place) = pinned.iter().position(|id| *id == candidate.backend) else {
                 candidate.rank = candidate.rank.saturating_add(pinned.len() as u32);
@@ -526,7 +541,7 @@ impl Route {
         } else {
             Precedence::Domain
         };
-        let placement = Placement {
+        let mut placement = Placement {
             precedence,
             strategy: self.strategy,
             copies,
@@ -535,6 +550,10 @@ impl Route {
             holders,
             excluded: &self.excluded,
         };
+        if let Some(order) = &self.disk_order {
+            placement.strategy = RoutingStrategy::Pack;
+            return node_planner::place(&order.rank(&self.candidates), &placement);
+        }
         node_planner::place(&self.candidates, &placement)
     }
 

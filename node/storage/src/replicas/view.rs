@@ -173,7 +173,7 @@ impl BackendView {
         Some(self.used().saturating_add(disk.usable))
     }
 
-    fn quota_left(&self) -> Option<u64> {
+    pub(super) fn quota_left(&self) -> Option<u64> {
         self.quota.map(|quota| quota.saturating_sub(self.used()))
     }
 

@@ -161,3 +161,14 @@ async fn the_view_accounts_for_a_whole_disk() {
     assert_eq!(split.stored + split.garbage + split.backups + split.other, GIB);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn spread_does_not_send_every_write_to_an_empty_disk() {
+    let world = world(RoutingStrategy::Pack).await;
+    assert_eq!(put(&world, 64).await, [64, 0]);
+    world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
+    report(&world, &[GIB, GIB]);
+    let [_, on_empty] = put(&world, 32).await;
+    assert!((1..32).contains(&on_empty), "{on_empty}");
+    world.finish().await;
+}

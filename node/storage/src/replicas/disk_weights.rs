@@ -1,0 +1,128 @@
+//! Weighted random placement on disks, for `spread`. If the emptiest disk always came first, a new disk would receive
+//! every write and limit the cluster to its speed.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use node_planner::Candidate;
+use raft_types::BackendId;
+
+use super::view::BackendView;
+
+/// Until a disk has this many replicas, chance would fill the disks too unevenly.
+const FEW_REPLICAS: u64 = 64;
+/// How far a local disk's utilization may differ from the mean, relative to it, for the disk to come first.
+const LOCAL_TOLERANCE: f64 = 1.0 / 32.0;
+
+#[derive(Clone, Copy, Debug)]
+struct Space {
+    used: f64,
+    free: f64,
+}
+
+impl Space {
+    fn utilization(self) -> f64 {
+        self.used / (self.used + self.free)
+    }
+}
+
+/// The space of the backends that are disks.
+#[derive(Debug, Default)]
+pub(crate) struct DiskWeights(BTreeMap<BackendId, Space>);
+
+impl DiskWeights {
+    pub(crate) fn new(survey: &[BackendView]) -> Self {
+        if survey.iter().all(|view| view.counters.replicas < FEW_REPLICAS) {
+            return Self::default();
+        }
+        let disks = survey.iter().filter_map(|view| {
+            let quota_left = view.quota_left().unwrap_or(u64::MAX);
+            let free = view.disk?.usable.min(quota_left).max(1) as f64;
+            let used = view.used() as f64;
+            Some((view.id, Space { used, free }))
+        });
+        Self(disks.collect())
+    }
+
+    /// Orders the writable candidates by priority sampling, weighted by free space. `None` unless all are disks.
+    ///
+    /// `local` disks of average utilization come first, which saves sending a replica over the network.
+    pub(crate) fn draw(&self, candidates: &[Candidate], local: &[BackendId], seed: u64) -> Option<DiskOrder> {
+        let mut disks = Vec::new();
+        for candidate in candidates.iter().filter(|candidate| candidate.takes(0)) {
+            disks.push((candidate.backend, *self.0.get(&candidate.backend)?));
+        }
+        let total: f64 = disks.iter().map(|(_, space)| space.utilization()).sum();
+        let mean = total / disks.len() as f64;
+        disks.sort_by_cached_key(|(id, space)| {
+            let is_favoured =
+                local.contains(id) && (space.utilization() - mean).abs() <= mean * LOCAL_TOLERANCE;
+            let random = BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, id.0));
+            // The bits of positive floats sort like their values.
+            (!is_favoured, (random as f64 / space.free).to_bits())
+        });
+        Some(DiskOrder(disks.into_iter().map(|(id, _)| id).collect()))
+    }
+}
+
+/// The outcome of one draw.
+#[derive(Debug)]
+pub(crate) struct DiskOrder(Vec<BackendId>);
+
+impl DiskOrder {
+    /// The candidates with ranks that make `pack` follow this order. Failure domains and health still come first.
+    pub(crate) fn rank(&self, candidates: &[Candidate]) -> Vec<Candidate> {
+        let mut ranked = candidates.to_vec();
+        for candidate in &mut ranked {
+            let place = self.0.iter().position(|id| *id == candidate.backend);
+            candidate.rank = place.map_or(u32::MAX, |place| place as u32);
+        }
+        ranked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node_planner::{Domain, Placement};
+
+    use super::*;
+
+    /// How many of 1,000 writes of two replicas reach each disk of size 100. The last disk is local.
+    fn writes(used: [f64; 4], domains: [u32; 4]) -> [u32; 4] {
+        let ids = [0, 1, 2, 3].map(BackendId);
+        let spaces = used.map(|used| Space {
+            used,
+            free: 100.0 - used,
+        });
+        let weights = DiskWeights(ids.into_iter().zip(spaces).collect());
+        let candidates = ids.map(|id| Candidate {
+            domain: Domain(domains[id.0 as usize]),
+            ..Candidate::new(id)
+        });
+        let placement = Placement {
+            copies: 2,
+            ..Placement::default()
+        };
+        let mut counts = [0; 4];
+        for seed in 0..1_000 {
+            let order = weights.draw(&candidates, &ids[3..], seed).unwrap();
+            for id in node_planner::place(&order.rank(&candidates), &placement) {
+                counts[id.0 as usize] += 1;
+            }
+        }
+        counts
+    }
+
+    #[test]
+    fn a_new_disk_gets_more_writes_but_all_only_for_its_domain() {
+        let with_new = [50.0, 50.0, 50.0, 0.0];
+        let counts = writes(with_new, [0, 1, 2, 3]);
+        assert!((700..900).contains(&counts[3]), "{counts:?}");
+        assert_eq!(writes(with_new, [0, 0, 0, 3])[3], 1_000);
+    }
+
+    #[test]
+    fn a_local_disk_of_average_utilization_comes_first() {
+        assert_eq!(writes([50.0; 4], [0, 1, 2, 3])[3], 1_000);
+    }
+}
