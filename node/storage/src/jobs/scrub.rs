@@ -1,13 +1,17 @@
 //! The `scrub` job: verifies the replicas of the next batch of blobs at each interval, and wraps around at the end of
 //! the table. Damaged replicas become suspects, which `repair` replaces.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use node_backend::Operation;
 use node_backend::meter::cost;
 use node_common::{ScrubMode, names};
 use raft_types::records::{BlobRecord, ReplicaState, Resource};
 use raft_types::{BackendId, BlobId};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::allowance::Allowance;
 use super::repair::{file_of, verify_on_owner};
@@ -20,6 +24,9 @@ use crate::replicas::{Depth, Verification};
 const ID_SPACE: u128 = 1 << 112;
 /// A run makes up for at most this fraction of the period, so that its position is saved regularly.
 const LONGEST_RUN: f64 = 1.0 / 30.0;
+/// A shorter run says little about the speed of a cycle, and the next run makes up for it.
+const SHORTEST_SAMPLE: Duration = Duration::from_hours(1);
+const SUBJECT: &str = "scrub period";
 
 pub(super) struct Scrub;
 
@@ -31,9 +38,18 @@ impl Job for Scrub {
         next_tick(shared.times.repair_tick).await;
     }
 
+    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        turn.shared.local_status.set_problem(SUBJECT, None);
+        Ok(())
+    }
+
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let shared = &turn.shared;
         let settings = shared.backends.policy().maintenance.scrub;
+        let period = shared.backends.pace().settings().scrub_period;
+        if period.is_none() || settings.interval.is_none() {
+            shared.local_status.set_problem(SUBJECT, None);
+        }
         let now = shared.metadata.agreed_now();
         let Some(mut progress) = Progress::due(&shared.job_record(JobId::Scrub)?, settings.interval, now)
         else {
@@ -41,34 +57,30 @@ impl Job for Scrub {
         };
         let began = now.0;
         let elapsed = Duration::from_millis(began.saturating_sub(progress.finished_ms));
-        let period = shared
-            .backends
-            .pace()
-            .settings()
-            .scrub_period
-            .filter(|_| !progress.requested);
-        let end = period.map(|period| {
-            range_end(
-                progress.after(),
-                elapsed,
-                settings.interval.unwrap_or_default(),
-                period,
-            )
-        });
+        let period = period.filter(|_| !progress.requested);
+        let interval = settings.interval.unwrap_or_default();
+        let start = progress.after().map_or(0, position);
+        let end = period.map(|period| range_end(progress.after(), elapsed, interval, period));
         let pass = shared.begin_pass(JobId::Scrub, None);
-        let mut allowance = Allowance::new("scrub");
+        let started = Instant::now();
         loop {
             let mut blobs = next_batch(shared, &progress, settings.batch_size).await?;
             blobs.retain(|(blob, _)| end.is_none_or(|end| position(*blob) <= end));
-            for (blob, record) in &blobs {
-                if *turn.stopped.borrow() || !shared.may_run(JobId::Scrub) {
-                    return save_spending(shared, &mut allowance).await;
-                }
-                verify(shared, &pass, &mut allowance, *blob, record).await?;
+            if !verify_batch(shared, &turn.stopped, &pass, &blobs).await? {
+                return Ok(());
             }
-            save_spending(shared, &mut allowance).await?;
             let last = blobs.last().filter(|_| blobs.len() >= settings.batch_size);
             progress.set_after(last.map(|(blob, _)| *blob));
+            if let Some((period, end)) = period.zip(end) {
+                let took = started.elapsed();
+                let reached = progress.after().map_or(end.min(ID_SPACE), position);
+                if took >= period.min(SHORTEST_SAMPLE) {
+                    let covered = reached.saturating_sub(start).max(1) as f64 / ID_SPACE as f64;
+                    report_cycle(shared, took.div_duration_f64(period) / covered);
+                } else if last.is_none() {
+                    report_cycle(shared, interval.div_duration_f64(period));
+                }
+            }
             if last.is_none() || end.is_none() {
                 break;
             }
@@ -121,12 +133,63 @@ fn range_end(after: Option<BlobId>, elapsed: Duration, interval: Duration, perio
     if end < ID_SPACE { end } else { u128::MAX }
 }
 
-async fn save_spending(shared: &Shared, allowance: &mut Allowance) -> Result<(), JobError> {
+/// Shows a problem in the status if a cycle takes more than one period.
+fn report_cycle(shared: &Shared, periods: f64) {
+    let problem = (periods > 1.0).then(|| {
+        format!(
+            "scrub will miss its period: a cycle takes {periods:.1} times integrity.scrubber_period; raise that, \
+             background.share or background.bytes_per_sec"
+        )
+    });
+    shared.local_status.set_problem(SUBJECT, problem);
+}
+
+/// Reads all backends in parallel. Returns false if the job was stopped.
+async fn verify_batch(
+    shared: &Shared,
+    stopped: &watch::Receiver<bool>,
+    pass: &Pass,
+    blobs: &[(BlobId, BlobRecord)],
+) -> Result<bool, JobError> {
+    let backends: BTreeSet<_> = blobs
+        .iter()
+        .flat_map(|(_, record)| &record.replicas)
+        .map(|replica| replica.backend)
+        .collect();
+    let lanes = backends
+        .into_iter()
+        .map(|backend| verify_backend(shared, stopped, pass, blobs, backend));
+    let mut is_complete = true;
+    for lane in join_all(lanes).await {
+        is_complete &= lane?;
+    }
+    Ok(is_complete)
+}
+
+async fn verify_backend(
+    shared: &Shared,
+    stopped: &watch::Receiver<bool>,
+    pass: &Pass,
+    blobs: &[(BlobId, BlobRecord)],
+    backend: BackendId,
+) -> Result<bool, JobError> {
+    let mut allowance = Allowance::new("scrub");
+    let mut is_complete = true;
+    for (blob, record) in blobs {
+        if record.replicas.iter().all(|replica| replica.backend != backend) {
+            continue;
+        }
+        if *stopped.borrow() || !shared.may_run(JobId::Scrub) {
+            is_complete = false;
+            break;
+        }
+        verify(shared, pass, &mut allowance, *blob, record, backend).await?;
+    }
     let commands = allowance.take_commands(&shared.metadata.local())?;
     for command in commands {
         shared.compare_and_set(command).await?;
     }
-    Ok(())
+    Ok(is_complete)
 }
 
 async fn verify(
@@ -135,6 +198,7 @@ async fn verify(
     allowance: &mut Allowance,
     blob: BlobId,
     record: &BlobRecord,
+    backend: BackendId,
 ) -> Result<(), JobError> {
     let settings = shared.backends.policy().maintenance;
     let Some(content) = record.content.as_ref().filter(|_| record.is_live()) else {
@@ -143,7 +207,7 @@ async fn verify(
     for replica in record
         .replicas
         .iter()
-        .filter(|replica| replica.state != ReplicaState::Removing)
+        .filter(|replica| replica.backend == backend && replica.state != ReplicaState::Removing)
     {
         let depth = depth(shared, settings.scrub.mode, replica.backend);
         let file = file_of(content, replica);

@@ -2,10 +2,13 @@
 //!
 //! Such a transfer mostly waits for disk and log syncs, which concurrent transfers share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use node_common::ReplicationSettings;
 use node_planner::repair::Action;
+use parking_lot::Mutex;
+use raft_types::BackendId;
 use raft_types::records::BlobRecord;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -15,7 +18,7 @@ use crate::replicas::Backends;
 pub(super) const SLOT: u32 = 8;
 
 /// The largest small replica. Small replicas pass through the leader, so this bounds the load on its link.
-const SMALL_BYTES: u64 = 8 << 10;
+pub(super) const SMALL_BYTES: u64 = 8 << 10;
 
 #[derive(Clone, Debug)]
 pub(super) struct Slots(Arc<Semaphore>);
@@ -32,8 +35,36 @@ impl Slots {
     }
 }
 
-/// Whether `action` copies or verifies a small replica, and only on node disks.
-pub(super) fn is_small(backends: &Backends, action: &Action, record: &BlobRecord) -> bool {
+/// The transfer slots of each node disk, and under `None` those that the whole cluster shares.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TransferSlots {
+    concurrency: usize,
+    by_disk: Arc<Mutex<BTreeMap<Option<BackendId>, Slots>>>,
+}
+
+impl TransferSlots {
+    pub(super) fn new(concurrency: usize) -> Self {
+        Self {
+            concurrency,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of(&self, disk: Option<BackendId>) -> Slots {
+        let mut by_disk = self.by_disk.lock();
+        by_disk
+            .entry(disk)
+            .or_insert_with(|| Slots::new(self.concurrency))
+            .clone()
+    }
+}
+
+/// The disk that `action` copies to or verifies, and the bytes. `None` unless it involves only node disks.
+pub(super) fn disk_request(
+    backends: &Backends,
+    action: &Action,
+    record: &BlobRecord,
+) -> Option<(BackendId, u64)> {
     let policy = backends.policy();
     let is_disk = |backend| {
         backends.get(backend).is_some_and(|attached| {
@@ -41,14 +72,21 @@ pub(super) fn is_small(backends: &Backends, action: &Action, record: &BlobRecord
             all.any(|listed| listed.node.is_some() && listed.name == **attached.backend.name())
         })
     };
-    let mut requests = action.reads(record).into_iter().chain(action.writes(record));
-    matches!(action, Action::Step(_))
-        && requests.all(|(backend, bytes)| bytes <= SMALL_BYTES && is_disk(backend))
+    let mut requests = action.reads(record);
+    requests.extend(action.writes(record));
+    let is_on_disks =
+        matches!(action, Action::Step(_)) && requests.iter().all(|(backend, _)| is_disk(*backend));
+    requests.pop().filter(|_| is_on_disks)
 }
 
-/// The permits of a small transfer. It takes a whole slot if the operator has lowered the concurrency.
+/// Whether `concurrency` is an exact limit for the whole cluster: the operator has lowered it, or clients come first.
+pub(super) fn is_exact(concurrency: usize, share: f64, is_urgent: bool) -> bool {
+    concurrency < ReplicationSettings::default().concurrency || (share < 1.0 && !is_urgent)
+}
+
+/// The permits of a small transfer.
 pub(super) fn small_weight(concurrency: usize, share: f64, is_urgent: bool) -> u32 {
-    if concurrency < ReplicationSettings::default().concurrency || (share < 1.0 && !is_urgent) {
+    if is_exact(concurrency, share, is_urgent) {
         return SLOT;
     }
     // Urgent work never pauses, so the share limits its concurrency instead.

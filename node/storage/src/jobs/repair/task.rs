@@ -19,7 +19,7 @@ use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, limits};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::pacer::Pacer;
-use super::slots::{self, SLOT, Slots};
+use super::slots::{self, SLOT, SMALL_BYTES, TransferSlots};
 use super::transfer::{CopyError, Transfer, file_of};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::Context;
@@ -51,7 +51,7 @@ fn subject<'a>(action: &'a Action, record: &'a BlobRecord) -> Option<&'a Replica
 pub(super) struct RepairTask {
     pub(super) context: Arc<Context>,
     pub(super) pass: Arc<Pass>,
-    pub(super) transfers: Slots,
+    pub(super) transfers: TransferSlots,
     /// Limits the number of tasks. Shrinks to the weight of the task's transfers.
     pub(super) task_slot: Option<OwnedSemaphorePermit>,
     pub(super) lane: Lane,
@@ -61,6 +61,8 @@ pub(super) struct RepairTask {
     pub(super) findings: Findings,
     /// The right to move bytes. Given back before each command, so that the next transfer does not wait for the log.
     pub(super) permit: Option<OwnedSemaphorePermit>,
+    /// Whether the permit is a disk's, which does not cover providers and codecs.
+    pub(super) has_disk_permit: bool,
     /// Held while the blob is at risk.
     pub(super) urgent: Option<UrgentWorkGuard>,
     /// Cleared once work on another node has not succeeded.
@@ -118,6 +120,14 @@ impl RepairTask {
             (Err(_), _) if self.lacks_headroom => return Ok(held(Hold::Headroom)),
             (planned, _) => return Ok(Flow::Break(planned.err())),
         };
+        if let Action::Step(Step::Copy { .. }) = action
+            && moving.is_none()
+            && let Some(policy) = context.with_drawn_order(goal.policy, blob)
+            && let Ok(Some(copy @ Action::Step(Step::Copy { .. }))) =
+                next_action(goal.with_policy(&policy), &record, &pending, &self.findings)
+        {
+            action = copy;
+        }
         self.urgent = goal.is_at_risk(&record).then(|| context.urgent.begin());
         let uses_codec = !matches!(action, Action::Step(_) | Action::Remove { .. });
         let is_salvage = matches!(action, Action::Salvage { .. });
@@ -168,16 +178,22 @@ impl RepairTask {
     /// Returns whether the task had to acquire a permit. Then its plan may be outdated.
     async fn acquire_permit(&mut self, action: &Action, record: &BlobRecord) -> bool {
         let backends = &self.context.shared.backends;
-        let weight = if self.moving.is_none() && slots::is_small(backends, action, record) {
-            let share = backends.pace().current_share();
-            slots::small_weight(self.context.settings().concurrency, share, self.urgent.is_some())
-        } else {
-            SLOT
+        let concurrency = self.context.settings().concurrency;
+        let share = backends.pace().current_share();
+        let is_urgent = self.urgent.is_some();
+        let request = slots::disk_request(backends, action, record)
+            .filter(|_| self.moving.is_none() && !slots::is_exact(concurrency, share, is_urgent));
+        let weight = match request {
+            Some((_, ..=SMALL_BYTES)) => slots::small_weight(concurrency, share, is_urgent),
+            _ => SLOT,
         };
-        if self
-            .permit
-            .as_ref()
-            .is_some_and(|permit| permit.num_permits() >= weight as usize)
+        let disk = request.map(|(disk, _)| disk);
+        // Another disk's permit will do, or a task whose target keeps changing would never start.
+        if (disk.is_some() || !self.has_disk_permit)
+            && self
+                .permit
+                .as_ref()
+                .is_some_and(|permit| permit.num_permits() >= weight as usize)
         {
             return false;
         }
@@ -187,7 +203,8 @@ impl RepairTask {
         }
         // Waiting while holding a smaller permit could deadlock.
         self.permit = None;
-        self.permit = self.transfers.acquire(weight).await;
+        self.permit = self.transfers.of(disk).acquire(weight).await;
+        self.has_disk_permit = disk.is_some();
         true
     }
 

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use node_backend::meter::housekeeping;
 use node_common::ReplicationSettings;
-use node_planner::repair::{Batch, Findings, Goals, Hold, Lane, Move, Obstacle};
+use node_planner::RoutingStrategy;
+use node_planner::repair::{Batch, Findings, Goals, Hold, Lane, Move, Obstacle, Policy};
 use parking_lot::Mutex;
 use raft::StatePosition;
 use raft::View;
@@ -22,15 +23,22 @@ use super::backoff::Backoff;
 use super::claims::Claims;
 use super::goals::goals_for;
 use super::safety_stop;
-use super::slots::{SLOT, Slots};
+use super::slots::{SLOT, Slots, TransferSlots};
 use super::task::RepairTask;
 use super::urgent::UrgentWork;
 use crate::jobs::holds_drain;
 use crate::jobs::{JobId, Pass, Shared};
 use crate::replicas::BackendView;
+use crate::replicas::disk_weights::DiskWeights;
 
 /// Repair tasks per permitted transfer. The extra tasks wait for their commands, which share log syncs.
 const TASKS_PER_TRANSFER: usize = 4;
+
+/// Each node disk adds tasks for its own slots, up to this many disks. That bounds the commands in flight.
+const MOST_DISKS: usize = 16;
+
+/// So few disks are all busy during a repair, as its sources or its target.
+const FEW_DISKS: usize = 3;
 
 /// Maximum backoff for a blob, in ticks: an hour by default. Each failed try may read a gigabyte.
 const BLOB_REST: u32 = 3_600;
@@ -56,6 +64,8 @@ pub(super) struct Context {
     /// The stored size of each blob that a task is encoding or decoding.
     pub(super) converting: Mutex<BTreeMap<BlobId, u64>>,
     recent: Mutex<Option<(StatePosition, Instant, Arc<Goals>)>>,
+    /// As of the last reading of the policies.
+    disk_weights: Mutex<DiskWeights>,
     job: JobId,
     stopped: watch::Receiver<bool>,
 }
@@ -85,7 +95,23 @@ impl Context {
     }
 
     pub(super) fn policies(&self, view: &View) -> Result<Goals, Fault> {
-        self.policies_for(view, self.shared.backends.survey(view)?)
+        let survey = self.shared.backends.survey(view)?;
+        *self.disk_weights.lock() = DiskWeights::new(&survey);
+        self.policies_for(view, survey)
+    }
+
+    /// A policy that orders the disks by a draw for `blob`, so that concurrent tasks do not all copy to the emptiest.
+    pub(super) fn with_drawn_order(&self, policy: &Policy, blob: BlobId) -> Option<Policy> {
+        let writable = policy.backends.iter().filter(|candidate| candidate.takes(0));
+        if policy.strategy != RoutingStrategy::Spread || writable.count() <= FEW_DISKS {
+            return None;
+        }
+        let seed = u128::from_be_bytes(blob.0) as u64;
+        let order = self.disk_weights.lock().draw(&policy.backends, &[], seed)?;
+        let mut drawn = policy.clone();
+        drawn.strategy = RoutingStrategy::Pack;
+        drawn.backends = order.rank(&policy.backends);
+        Some(drawn)
     }
 
     /// Like [`policies`](Self::policies), but shared by the tasks that one batch of commands wakes.
@@ -136,8 +162,9 @@ pub(super) struct WorkerPool {
     claims: Claims,
     tasks: JoinSet<()>,
     task_slots: Slots,
-    transfers: Slots,
+    transfers: TransferSlots,
     concurrency: usize,
+    disks: usize,
     /// The policy at the last look.
     policy: Option<Goals>,
 }
@@ -150,6 +177,7 @@ impl WorkerPool {
             urgent: UrgentWork::default(),
             converting: Mutex::default(),
             recent: Mutex::default(),
+            disk_weights: Mutex::default(),
             targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
             blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
             job,
@@ -160,8 +188,9 @@ impl WorkerPool {
             claims: claims.clone(),
             tasks: JoinSet::new(),
             task_slots: Slots::new(0),
-            transfers: Slots::new(0),
+            transfers: TransferSlots::default(),
             concurrency: 0,
+            disks: 0,
             policy: None,
         }
     }
@@ -256,10 +285,17 @@ impl WorkerPool {
     /// Visits that are under way end under the bound with which they began.
     fn follow_settings(&mut self) {
         let concurrency = self.context.settings().concurrency.max(1);
-        if concurrency != self.concurrency {
+        let policy = self.context.shared.backends.policy();
+        let disks = policy.backends.iter().filter(|listed| listed.node.is_some());
+        let disks = match self.context.job {
+            JobId::Rebalance => 0,
+            _ => disks.count().min(MOST_DISKS),
+        };
+        if concurrency != self.concurrency || disks != self.disks {
+            self.disks = disks;
             self.concurrency = concurrency;
-            self.task_slots = Slots::new(concurrency.saturating_mul(TASKS_PER_TRANSFER));
-            self.transfers = Slots::new(concurrency);
+            self.task_slots = Slots::new(concurrency.saturating_mul(TASKS_PER_TRANSFER + disks));
+            self.transfers = TransferSlots::new(concurrency);
         }
     }
 
@@ -283,6 +319,7 @@ impl WorkerPool {
             moving,
             findings: Findings::default(),
             permit: None,
+            has_disk_permit: false,
             urgent: None,
             may_delegate: true,
             lacks_headroom: false,

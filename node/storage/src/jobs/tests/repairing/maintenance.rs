@@ -7,6 +7,8 @@ use raft_types::{BackendName, BucketName};
 
 use super::*;
 use crate::jobs::Progress;
+use crate::jobs::scrub::Scrub;
+use crate::jobs::tests::running_job::RunningJob;
 use crate::testing::hit_limit;
 
 fn set_bucket(world: &World, own: BucketOverrides) {
@@ -196,5 +198,51 @@ async fn scrubbing_replaces_a_corrupt_keyring() {
     run(&world, JobId::Scrub).await;
     assert_eq!(memory.bytes(&key).unwrap().len(), intact.len());
     jobs.stop().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn scrubbing_reads_backends_in_parallel_and_reports_a_missed_period() {
+    let world = world(2, 2).await;
+    let blob = put(&world, "key", 1_000).await;
+    let stalls = [0, 1].map(|disk| {
+        (
+            &world.backends[disk].script,
+            on_reads(&world, blob, disk, Fault::Stall),
+        )
+    });
+    let interval = Duration::from_millis(10);
+    world.change_policy(|policy| {
+        policy.maintenance.scrub = ScrubSettings {
+            interval: Some(interval),
+            batch_size: 10,
+            mode: ScrubMode::Full,
+        };
+    });
+    let set_period = |period| {
+        let mut background = node_common::BackgroundSettings::default();
+        background.scrub_period = Some(period);
+        world.jobs.shared.backends.pace().configure(background);
+    };
+    set_period(interval / 10);
+    let job = RunningJob::start(&world, Scrub);
+    for (script, stall) in stalls {
+        script.until_fired(stall, 1).await;
+    }
+    for (script, stall) in stalls {
+        script.end(stall);
+        script.release().await;
+    }
+    for expected in [true, false] {
+        until("the status", || async {
+            let problems = world.local_status.describe(0, 0).problems.join("; ");
+            (problems.contains("scrubber_period") == expected)
+                .then_some(())
+                .ok_or(problems)
+        })
+        .await;
+        set_period(Duration::from_hours(1));
+    }
+    job.stop().await;
     world.finish().await;
 }

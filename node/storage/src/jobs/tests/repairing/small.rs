@@ -46,3 +46,28 @@ async fn requests_to_providers_take_whole_slots() {
         Box::pin(assert_concurrent_puts(world, 5)).await;
     }
 }
+
+#[tokio::test]
+async fn each_node_disk_has_its_own_slots() {
+    let world = world(2, 1).await;
+    own_disks(&world);
+    for number in 0..12 {
+        put(&world, &format!("k{number}"), SMALL).await;
+        world.change_policy(|policy| policy.backends.reverse());
+    }
+    let scripts = [0, 1].map(|disk| &world.backends[disk].script);
+    let stalls = scripts.map(|script| (script, script.on(Operation::Put, When::Always, Fault::Stall)));
+    set_factor(&world, 2);
+    let count = async {
+        for (script, stall) in stalls {
+            script.until_fired(stall, 5).await;
+        }
+        for (script, stall) in stalls {
+            assert_eq!(script.fired(stall), 5);
+            script.end(stall);
+            script.release().await;
+        }
+    };
+    tokio::join!(world.jobs.replicate(), count);
+    world.finish().await;
+}
