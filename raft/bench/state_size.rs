@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft::{Fatal, MetadataHandle, NodeOptions, OpenOptions, Session, SessionOptions, Store};
@@ -40,6 +40,8 @@ use short_blobs::{SHORT, Search};
 
 /// Commands on their way at once.
 const WRITERS: u64 = 64;
+/// Objects written before each timed snapshot.
+const CHANGES: u64 = 1_000;
 /// Copies of every blob, each on a backend of its own.
 const COPIES: u32 = 2;
 /// Lengths of what the crypto crate gives a sealed blob: they do not compress.
@@ -74,15 +76,24 @@ async fn main() -> Result<(), Failure> {
     write(&session, place, objects..objects + SHORT, COPIES - 1).await?;
     node.compact_state().await?;
     let search = short_blobs::search(&node.handle())?;
+    node.build_snapshot().await?;
+    let mut snapshot = Duration::MAX;
+    for round in 0..3 {
+        let first = objects + SHORT + round * CHANGES;
+        write(&session, place, first..first + CHANGES, COPIES).await?;
+        let begun = Instant::now();
+        node.build_snapshot().await?;
+        snapshot = snapshot.min(begun.elapsed());
+    }
     drop(session);
     node.shutdown().await?;
     std::fs::remove_dir_all(&path)?;
-    report(objects, bytes, seconds, &search);
+    report(objects, bytes, seconds, &search, snapshot);
     Ok(())
 }
 
 #[expect(clippy::print_stdout, reason = "the report of a benchmark")]
-fn report(objects: u64, bytes: u64, seconds: f64, search: &Search) {
+fn report(objects: u64, bytes: u64, seconds: f64, search: &Search, snapshot: Duration) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak_kib = status
         .lines()
@@ -90,11 +101,12 @@ fn report(objects: u64, bytes: u64, seconds: f64, search: &Search) {
     let peak_kib = peak_kib.unwrap_or("null");
     println!(
         "{{\"objects\":{objects},\"peak_memory_kib\":{peak_kib},\"bytes\":{bytes},\"bytes_per_object\":{:.1},\"commits_per_second\":{:.0},\
-         \"next_1000_short_ms\":{:.2},\"next_1000_short_with_rows_ms\":{:.2}}}",
+         \"next_1000_short_ms\":{:.2},\"next_1000_short_with_rows_ms\":{:.2},\"snapshot_ms\":{:.2}}}",
         bytes as f64 / objects as f64,
         objects as f64 / seconds,
         search.found.as_secs_f64() * 1e3,
-        search.with_rows.as_secs_f64() * 1e3
+        search.with_rows.as_secs_f64() * 1e3,
+        snapshot.as_secs_f64() * 1e3
     );
 }
 

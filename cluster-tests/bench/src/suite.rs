@@ -79,6 +79,8 @@ pub(crate) enum Part {
     Idle,
     /// Latency and memory with a tenth of --objects and with all of them.
     Scale,
+    /// At the same two sizes: Raft snapshots, log backups during a full backup, a new disk, repair and scrub.
+    Growth,
     /// Memory, time and backend requests of `restore --dry-run` with a large bucket.
     RestoreDrill,
     /// Erasure coding at 3+2: stored bytes, healthy and degraded reads, and memory for encoding.

@@ -5,6 +5,7 @@ mod buckets;
 mod compare;
 mod counts;
 mod faults;
+mod growth;
 mod history;
 mod init_cluster;
 mod kms;
@@ -96,6 +97,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::Scale) {
         scale::measure(plan, report)?;
+    }
+    if wanted(Part::Growth) {
+        growth::measure(plan, report)?;
     }
     if wanted(Part::RestoreDrill) {
         restore_drill::measure(plan, report)?;

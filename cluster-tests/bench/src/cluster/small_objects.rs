@@ -47,7 +47,7 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     Ok(cluster.remove()?)
 }
 
-fn write(cluster: &InitCluster, objects: usize) -> Result<Figure, SuiteError> {
+pub(super) fn write(cluster: &InitCluster, objects: usize) -> Result<Figure, SuiteError> {
     let mut batches = Vec::new();
     for first in (0..objects).step_by(BATCH) {
         let end = objects.min(first + BATCH);
@@ -90,7 +90,7 @@ fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> 
 }
 
 /// Empties a follower's disk, and measures from `disks replace` until the metadata lists no replica on it.
-fn repair(plan: &Plan, cluster: &mut InitCluster, write_rate: f64) -> Result<Figure, SuiteError> {
+pub(super) fn repair(plan: &Plan, cluster: &mut InitCluster, write_rate: f64) -> Result<Figure, SuiteError> {
     let address = cluster.leader()?.address;
     let leader = cluster.nodes.iter().position(|node| node.address == address);
     let leader = leader.ok_or(SuiteError::NoLeader)?;
@@ -145,7 +145,11 @@ fn replace_disk(plan: &Plan, machine: &Machine, disk: &str) -> Result<(), SuiteE
 }
 
 /// Replicas on the backends whose names match, according to the metadata.
-fn count_replicas(plan: &Plan, machine: &Machine, matches: impl Fn(&str) -> bool) -> Result<u64, SuiteError> {
+pub(super) fn count_replicas(
+    plan: &Plan,
+    machine: &Machine,
+    matches: impl Fn(&str) -> bool,
+) -> Result<u64, SuiteError> {
     let printed = output(machine.admin_command(&plan.holdfast).args(["backends", "list"]))?;
     let backends: Vec<Backend> = serde_json::from_slice(&printed).map_err(io::Error::other)?;
     let matching = backends.iter().filter(|backend| matches(&backend.name));
