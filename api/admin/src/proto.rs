@@ -60,6 +60,20 @@ impl std::fmt::Debug for ImportedKey {
     }
 }
 
+/// Omits the token.
+impl std::fmt::Debug for SiteInvitation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SiteInvitation").finish_non_exhaustive()
+    }
+}
+
+/// Omits the token.
+impl std::fmt::Debug for SitePairing {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SitePairing").finish_non_exhaustive()
+    }
+}
+
 /// Omits the secret and the URL.
 impl std::fmt::Debug for AddTargetRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -96,6 +96,9 @@ impl AdminService {
             let name = key.id.strip_prefix(&Credential::Admin("").id());
             entries.extend(name.map(|name| entry("admin", name, "revoked", None)));
         }
+        if let Some(peer) = self.local_pair().and_then(|pair| pair.peer) {
+            entries.push(entry("site-link", &peer.endpoint, "active", Some("the pair")));
+        }
         let generations = counted(self.agreement.secret.generations() as u64, "generation");
         entries.push(entry(
             "cluster-secret",

@@ -76,6 +76,7 @@ mod servers;
 pub mod service;
 mod settings;
 mod sign_on;
+mod sites;
 mod status;
 mod targets;
 pub mod teams;

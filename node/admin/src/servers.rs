@@ -22,6 +22,7 @@ use api_admin::proto::replacements_server::ReplacementsServer;
 use api_admin::proto::replication_server::ReplicationServer;
 use api_admin::proto::safety_server::SafetyServer;
 use api_admin::proto::sign_on_server::SignOnServer;
+use api_admin::proto::sites_server::SitesServer;
 use api_admin::proto::targets_server::TargetsServer;
 use api_admin::proto::teams_server::TeamsServer;
 use api_admin::proto::tenants_server::TenantsServer;
@@ -72,6 +73,7 @@ pub(crate) fn services(administrator: &Administrator) -> Routes {
         .add_service(ReplicationServer::new(administrator.clone()))
         .add_service(SafetyServer::new(administrator.clone()))
         .add_service(SignOnServer::new(administrator.clone()))
+        .add_service(SitesServer::new(administrator.clone()))
         .add_service(TargetsServer::new(administrator.clone()))
         .add_service(TeamsServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))

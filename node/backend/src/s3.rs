@@ -37,6 +37,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_types::BackendName;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinSet;
 
@@ -109,6 +111,24 @@ impl S3Backend {
             })?
         };
         Self::trusting(roots, name, options, keys, timeout).await
+    }
+
+    /// Like [`open`](Self::open), but trusts only the PEM certificates in `authorities`, unless that is empty.
+    #[doc(hidden)]
+    pub async fn open_with_authorities(
+        name: BackendName,
+        options: S3Options,
+        keys: KeySource,
+        timeout: Duration,
+        authorities: &str,
+    ) -> Result<Self> {
+        if authorities.is_empty() {
+            return Self::open(name, options, keys, timeout).await;
+        }
+        let certificates =
+            Vec::from_iter(CertificateDer::pem_slice_iter(authorities.as_bytes()).map_while(|one| one.ok()));
+        let roots = Arc::new(Trust::new(certificates));
+        Self::trusting(roots, Arc::new(name), options, keys, timeout).await
     }
 
     async fn trusting(

@@ -44,6 +44,7 @@ mod replication;
 mod settings;
 mod show;
 mod sign_on;
+mod site;
 mod status;
 mod support_bundle;
 mod table;

@@ -175,12 +175,7 @@ fn named(name: String) -> TargetName {
 }
 
 pub(crate) fn read_secret(path: &Path) -> Result<String, AdminError> {
-    let content = if path == Path::new("-") {
-        node_config::decode_text(std::io::stdin(), MAX_SECRET_BYTES)
-    } else {
-        node_config::read_text(path, MAX_SECRET_BYTES)
-    };
-    let why = match content {
+    let why = match read_input(path, MAX_SECRET_BYTES) {
         Ok(secret) if !secret.trim().is_empty() => return Ok(secret.trim().to_owned()),
         Ok(_) => "it is empty".to_owned(),
         Err(error) => error.to_string(),
@@ -189,6 +184,14 @@ pub(crate) fn read_secret(path: &Path) -> Result<String, AdminError> {
         "cannot read the secret from {}: {why}",
         path.display()
     )))
+}
+
+/// Reads a file, or standard input for `-`.
+pub(crate) fn read_input(path: &Path, limit: u64) -> std::io::Result<String> {
+    if path == Path::new("-") {
+        return node_config::decode_text(std::io::stdin(), limit);
+    }
+    node_config::read_text(path, limit)
 }
 
 fn show(list: &TargetList) -> String {

@@ -253,6 +253,9 @@ impl Startup<'_> {
         }
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
         tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
+        let site = Arc::new(administrator.clone());
+        Box::pin(site.open_site()).await;
+        tasks.spawn(site.follow_site());
         tasks.spawn(administrator.clone().finish_replacements());
         tasks.spawn(administrator.clone().drive_key_replacements());
         if let Some(prefix) = &context.local.settings().gateway_prefix {

@@ -43,6 +43,10 @@ pub(super) async fn purge(
         )));
     }
     report.remains.extend(remains(service));
+    if let Some(peer) = service.local_pair().and_then(|pair| pair.peer) {
+        let copy = format!("The site {} keeps its copy. Purge there too.", peer.endpoint);
+        report.remains.push(copy);
+    }
     if request.dry_run {
         return Ok(report);
     }

@@ -63,6 +63,10 @@ pub(super) fn full(
             NamedKeyState::Destroyed => named::remaining_copies(tables, record)?,
             _ => vec![forecast(record), NOT_ERASED.to_owned()],
         };
+        if let Some(peer) = raft_machine::pair::get(tables)?.and_then(|pair| pair.peer) {
+            let copy = format!("The site {} has its own key. Destroy that too.", peer.endpoint);
+            report.recovery.push(copy);
+        }
         if queries::master_keys(tables)?
             .iter()
             .any(|master| !master.sealed.is_empty())

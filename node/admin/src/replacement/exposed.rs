@@ -40,15 +40,22 @@ impl AdminService {
         Digest(self.agreement.secret.mac(Purpose::Fingerprints, secret))
     }
 
-    /// The secrets of the settings and of the managed users.
+    /// The secrets of the settings, the managed users and the site link.
     pub(super) fn stored_credentials(&self) -> Result<Credentials, Error> {
         let mut found = Vec::new();
         for (path, secret) in self.current_settings()?.credentials() {
             found.push((path, self.mark_of(secret.expose().as_bytes())));
         }
         let cluster_secret = &self.agreement.secret;
-        for (name, user) in queries::users(&self.metadata.local()).map_err(fault)? {
-            for key in user.keys {
+        let view = self.metadata.local();
+        let users = queries::users(&view).map_err(fault)?.into_iter();
+        let pair = raft_machine::pair::get(&view).map_err(fault)?;
+        let link = pair.map(|pair| ("the site link".to_owned(), pair.keys));
+        for (name, keys) in users
+            .map(|(name, user)| (name.to_string(), user.keys))
+            .chain(link)
+        {
+            for key in keys {
                 // A key that cannot be opened does not work.
                 if let Ok(secret) = cluster_secret.open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret)
                 {

@@ -201,6 +201,15 @@ calls! {
     RemoveRole:            Admin,    Always,          Served;
     RevokeRoleSessions:    Admin,    Always,          Served;
 
+    // sites.proto
+    GetSite:               Viewer,   Always,          Served;
+    InviteSite:            Admin,    Never,           Withheld;
+    PairSite:              Admin,    Never,           Withheld;
+    DemoteSite:            Admin,    Never,           Served;
+    PromoteSite:           Admin,    Never,           Served;
+    ResolveSite:           Admin,    Never,           Served;
+    UnpairSite:            Admin,    Never,           Served;
+
     // targets.proto
     ListTargets:           Viewer,   Always,          Served;
     AddTarget:             Admin,    UnlessProtected, Served;

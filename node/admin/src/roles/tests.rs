@@ -120,6 +120,22 @@ fn access_keys_cannot_destroy_history() {
 }
 
 #[test]
+fn access_keys_can_only_view_a_site_pair() {
+    for call in AdminCall::ALL {
+        let permission = call.permission();
+        if permission.name.ends_with("Site") {
+            let refusal = (*call != AdminCall::GetSite).then_some(Refusal::Key);
+            for key in [
+                of_key("ann", AdminRole::Admin, None),
+                of_sign_on("ann", AdminRole::Admin, Some(MillisUtc(1))),
+            ] {
+                assert_eq!(permission.decide(&key, || false), refusal, "{permission:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn markers_in_a_name_change_nothing() {
     let viewer = decisions(&of_key("ann", AdminRole::Viewer, None));
     for name in [

@@ -390,7 +390,11 @@ impl AdminService {
     }
 
     /// Generates a key with the limits of `template`.
-    fn add_key(&self, user: &mut UserRecord, template: AccessKeyRecord) -> Result<NewAccessKey, Error> {
+    pub(crate) fn add_key(
+        &self,
+        user: &mut UserRecord,
+        template: AccessKeyRecord,
+    ) -> Result<NewAccessKey, Error> {
         if user.keys.len() >= MAX_KEYS {
             return Err(Error::Refused(format!(
                 "the user has {MAX_KEYS} keys, which is the limit; delete one"

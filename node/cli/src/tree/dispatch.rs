@@ -83,6 +83,7 @@ impl ClusterCommand {
                 let apply = apply.read(timeout)?;
                 apply.at(&mut open().await?, form).await?;
             }
+            Self::Site(command) => Box::pin(command.at(&open().await?, timeout, form)).await?,
             Self::Upgrade(arguments) => arguments.at(&mut open().await?, form).await?,
             Self::Incidents(arguments) => arguments.at(&mut open().await?, form).await?,
             Self::ConfirmTime(arguments) => arguments.at(&open().await?, form).await?,

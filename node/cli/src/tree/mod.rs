@@ -37,7 +37,7 @@ pub(crate) enum AnySpelling {
 pub(crate) enum AdminCommand {
     /// Show cluster health, node status and open problems.
     Status,
-    /// Manage nodes, settings, upgrades and admin connections, and trace requests.
+    /// Manage nodes, settings, upgrades, sites and admin connections, and trace requests.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Manage disks and providers, and show their usage.
@@ -81,6 +81,9 @@ pub(crate) enum ClusterCommand {
     /// Show, edit or replace the cluster settings.
     #[command(subcommand)]
     Settings(SettingsCommand),
+    /// Pair this cluster with a second site, and switch between them. `holdfast admin site` is short for this.
+    #[command(subcommand)]
+    Site(crate::site::SiteCommand),
     /// Show the active feature level, the levels each node supports, and which nodes block the next level.
     Upgrade(UpgradeArgs),
     /// List recorded invariant violations. Each one is a bug in Holdfast; please report it.

@@ -88,6 +88,8 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         }
         Command::RevokeToken(revoke) => ("access", format!("revoked or used join token {}", revoke.id)),
         Command::ChangeSecrets(_) => ("access", "replaced, revoked or reloaded secrets".to_owned()),
+        Command::ChangePair(_) => ("access", "the site pair; check `admin site status`".to_owned()),
+        Command::Mirror(mirror) => ("access", format!("site pair entry {:?}", mirror.name)),
         Command::LogOut(_) => ("access", "ended a console session".to_owned()),
         Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => (
             "access",

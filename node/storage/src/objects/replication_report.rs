@@ -20,7 +20,18 @@ impl Gateway {
     #[doc(hidden)]
     pub fn replication_report(&self, tables: &impl ReadTables, bucket: BucketId) -> Result<Report, Error> {
         let site = replication::site(tables, bucket).map_err(state_fault)?;
-        let sample = replication::pending(tables, bucket, None, REPORTED_VERSIONS).map_err(state_fault)?;
+        let mut sample =
+            replication::pending(tables, bucket, None, REPORTED_VERSIONS).map_err(state_fault)?;
+        // A fail-over derives its complete-until time from these, and a comparison queues versions long after their write.
+        if raft_machine::pair::covering(tables, bucket)
+            .map_err(state_fault)?
+            .is_some()
+        {
+            for (version, row) in &mut sample {
+                let entry = replication::entry(tables, bucket, &row.key, *version).map_err(state_fault)?;
+                row.since = entry.map_or(row.since, |entry| entry.modified().min(row.since));
+            }
+        }
         let users = self.users_of_bucket(tables, bucket)?;
         Ok(Report {
             time: queries::clock(tables).map_err(state_fault)?,

@@ -12,15 +12,17 @@ pub(crate) mod webhook;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use node_backend::plain::{ListQuery, PlainStore};
-use node_backend::s3::{KeySource, S3Backend};
+use node_backend::s3::{AccessKey, Endpoint, KeySource, S3Backend, S3Options};
 use node_common::chain;
 pub use node_common::targets::Destination;
 use node_common::targets::{Grant, Target, TargetKind};
 use parking_lot::{Mutex, MutexGuard};
 use raft::Opaque;
 use raft_types::BackendName;
+use raft_types::pair::{SITE_USER, SiteAddress};
 use raft_types::records::BucketRecord;
 use tokio::sync::OnceCell;
 
@@ -28,6 +30,8 @@ pub use self::sink::{Message, Sink};
 use crate::replicas::{Backends, StoragePolicy};
 
 type Store = Arc<dyn PlainStore>;
+
+const SITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct Targets {
@@ -123,6 +127,25 @@ impl Targets {
         Ok(Arc::clone(store))
     }
 
+    /// Opens a bucket of a paired site. All its buckets share their connections.
+    pub async fn site_store(
+        &self,
+        peer: &SiteAddress,
+        key_id: &str,
+        secret: &str,
+        bucket: &str,
+    ) -> Result<Store, String> {
+        #[cfg(any(test, feature = "testing"))]
+        if let Some(fake) = self.fakes.lock().get(SITE_USER) {
+            return Ok(Arc::clone(fake));
+        }
+        let digest = raft_machine::queries::revision_of(secret);
+        let identity = format!("{SITE_USER} {peer:?} {key_id} {digest}");
+        let account = Arc::clone(self.cache().accounts.entry(identity).or_default());
+        let open = || open_site(peer, AccessKey::new(key_id, secret));
+        open_bucket(account.get_or_try_init(open).await?, bucket).await
+    }
+
     fn cache(&self) -> MutexGuard<'_, Cache> {
         let mut cache = self.cache.lock();
         let policy = self.backends.policy();
@@ -145,6 +168,16 @@ async fn open_account(target: &Target) -> Result<Store, String> {
     let keys = KeySource::new(move || key.clone());
     let account = Box::pin(S3Backend::open(name, s3.options.clone(), keys, target.timeout)).await;
     Ok(Arc::new(account.map_err(|error| chain(&error))?))
+}
+
+async fn open_site(peer: &SiteAddress, key: AccessKey) -> Result<Store, String> {
+    let endpoint = peer.endpoint.parse::<Endpoint>().map_err(|error| chain(&error))?;
+    let mut options = S3Options::of_account(endpoint);
+    options.region.clone_from(&peer.region);
+    let name = BackendName::new("other-site").map_err(|error| chain(&error))?;
+    let keys = KeySource::new(move || key.clone());
+    let account = S3Backend::open_with_authorities(name, options, keys, SITE_TIMEOUT, &peer.authorities);
+    Ok(Arc::new(Box::pin(account).await.map_err(|error| chain(&error))?))
 }
 
 async fn open_bucket(account: &Store, bucket: &str) -> Result<Store, String> {

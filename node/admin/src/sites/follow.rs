@@ -1,0 +1,153 @@
+//! Serves the other site's requests, and keeps that site up to date.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_admin::port::Error;
+use api_s3::port::{Caller, Error as S3Error};
+use api_s3::s3::ErrorCode;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use node_storage::jobs::next_tick;
+use node_storage::objects::site_handler::SiteHandler;
+use raft_types::Record;
+use raft_types::pair::PairRecord;
+use raft_types::pair::control::{ControlRequest, Greeting};
+use raft_types::pair::peer::{SiteRequest, SiteResponse};
+use tokio::time::timeout;
+
+use super::control::{self, refused};
+use super::{catalog, channel, pairing, removals, status, switching};
+use crate::administrator::Administrator;
+use crate::service::AdminService;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+impl Administrator {
+    /// Learns of a fail-over and of revocations before this node serves. Handles the other site while `self` lives.
+    pub async fn open_site(self: &Arc<Self>) {
+        let Ok(service) = self.service() else { return };
+        let handler: Arc<dyn SiteHandler> = Arc::<Self>::clone(self);
+        service
+            .gateway
+            .site_handler
+            .get_or_init(|| Arc::downgrade(&handler));
+        let catch_up = async {
+            let (mut pair, channel) = control::connect(service).await?;
+            control::greet(service, &mut pair, &channel).await?;
+            catalog::sync(service, &pair, &channel).boxed().await
+        };
+        if service.local_pair().is_some()
+            && !matches!(timeout(control::HELLO_LIMIT, catch_up.boxed()).await, Ok(Ok(_)))
+        {
+            tracing::warn!("cannot check the other site for a fail-over or revocations; serving regardless");
+        }
+    }
+
+    pub async fn follow_site(self: Arc<Self>) {
+        let Ok(service) = self.service() else { return };
+        let steps = async {
+            loop {
+                service.site_step().boxed().await;
+                next_tick(INTERVAL).await;
+            }
+        };
+        // Separate, because a step can wait long for the other site.
+        let deadlines = async {
+            loop {
+                if let Some(end) = service.local_pair().and_then(|pair| pair.drain_until)
+                    && service.metadata.leads()
+                    && end <= service.metadata.agreed_now()
+                    && let Err(error) = switching::resume_writes(service, end).boxed().await
+                {
+                    tracing::warn!(%error, "cannot end an overdue switch of sites; retrying");
+                }
+                next_tick(INTERVAL).await;
+            }
+        };
+        tokio::join!(steps, deadlines);
+    }
+}
+
+impl AdminService {
+    /// One exchange with the other site, if this node leads.
+    pub async fn site_step(&self) {
+        let mut problem = None;
+        if self.metadata.leads() && self.local_pair().is_some() {
+            let found = exchange(self).boxed().await;
+            problem = found.unwrap_or_else(|error| Some(error.to_string()));
+        }
+        let problem = problem.map(|what| format!("site pair: {what}; see `holdfast admin site status`"));
+        self.local_status.set_lasting_problem("site pair", problem);
+    }
+
+    /// The row without a barrier, once an invitation is accepted.
+    pub(crate) fn local_pair(&self) -> Option<PairRecord> {
+        let pair = raft_machine::pair::get(&self.metadata.local()).ok()?;
+        pair.filter(|pair| pair.peer.is_some())
+    }
+}
+
+/// Returns the first problem.
+async fn exchange(service: &AdminService) -> Result<Option<String>, Error> {
+    let (mut pair, channel) = control::connect(service).await?;
+    let other = control::greet(service, &mut pair, &channel).await?;
+    let mut problems = Vec::from_iter(status::role_problem(pair.state, other.state));
+    removals::cover(service, &pair).boxed().await?;
+    problems.extend(catalog::sync(service, &pair, &channel).boxed().await?);
+    if status::hold(service)?.is_none() {
+        problems.extend(removals::send(service, &pair, &channel).boxed().await?);
+    }
+    Ok(problems.into_iter().next())
+}
+
+impl SiteHandler for Administrator {
+    fn handle(&self, caller: Caller, sealed: Bytes) -> BoxFuture<'_, Result<Bytes, S3Error>> {
+        Box::pin(async move {
+            let failed = |error: Error| S3Error::refused(ErrorCode::InvalidRequest, error.to_string());
+            let service = self.service().map_err(failed)?;
+            let request = channel::open_request(service, &caller, &sealed).map_err(failed)?;
+            let response = match serve(service, &caller, request).boxed().await {
+                Ok(result) => SiteResponse::Done(result),
+                // The outcome is unknown, so this must not read as a refusal.
+                Err(error @ (Error::Unavailable(_) | Error::Internal(_))) => return Err(failed(error)),
+                Err(error) => SiteResponse::Refused(error.to_string()),
+            };
+            channel::seal_response(&caller, &sealed, &response).map_err(failed)
+        })
+    }
+}
+
+async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) -> Result<Bytes, Error> {
+    let denied = || refused("the key does not allow this; repeat `site invite` and `site pair`");
+    let pair = control::read(service).await?.ok_or_else(denied)?;
+    let key_id: &str = &caller.credential().access_key;
+    let key = pair.keys.iter().find(|key| key.id == key_id).ok_or_else(denied)?;
+    let is_link = key.expires.is_none();
+    let request = match request {
+        SiteRequest::Control(body) => ControlRequest::decode(body).map_err(refused)?,
+        _ if !is_link => return Err(denied()),
+        SiteRequest::Catalog(body) => return catalog::serve(service, &pair, body).boxed().await,
+        SiteRequest::Removals(body) => return removals::serve(service, &pair, body).boxed().await,
+    };
+    let notes = match (request, is_link) {
+        (ControlRequest::Hello, true) => Vec::new(),
+        (ControlRequest::Check, true) => {
+            let (_, channel) = control::connect(service).await?;
+            pairing::check_return_link(&channel).await?;
+            status::describe(service, &pair)?.problems
+        }
+        (ControlRequest::Join(join), false) => {
+            pairing::accept(service, pair.clone(), key, *join).boxed().await?
+        }
+        _ => return Err(denied()),
+    };
+    let greeting = Greeting {
+        state: pair.state,
+        period: pair.period,
+        authorities: pairing::own_authorities(service).await,
+        notes,
+    };
+    Ok(greeting.encode())
+}

@@ -1,0 +1,95 @@
+//! The `Sites` service of `api/proto/sites.proto`.
+
+mod catalog;
+mod channel;
+mod control;
+mod follow;
+mod pairing;
+mod removals;
+mod status;
+mod switching;
+
+use api_admin::authenticated_admin;
+use api_admin::port::Error;
+use api_admin::proto::sites_server::Sites;
+use api_admin::proto::{SiteInvitation, SiteOptions, SitePairing, SiteStatus};
+use futures_util::FutureExt;
+use node_common::audit;
+use tonic::{Request, Response, Status};
+
+use crate::administrator::Administrator;
+
+type Reply<T = SiteStatus> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Sites for Administrator {
+    async fn invite_site(&self, request: Request<SitePairing>) -> Reply<SiteInvitation> {
+        let admin = authenticated_admin(&request)?;
+        let invitation = pairing::invite(self.service()?, request.get_ref())
+            .boxed()
+            .await?;
+        audit!(WARN, "admin.site", %admin, "admin invited a site");
+        Ok(Response::new(invitation))
+    }
+
+    async fn pair_site(&self, request: Request<SitePairing>) -> Reply {
+        let admin = authenticated_admin(&request)?;
+        let paired = pairing::pair(self.service()?, &admin, request.get_ref()).boxed();
+        Ok(Response::new(paired.await?))
+    }
+
+    async fn get_site(&self, _: Request<SiteOptions>) -> Reply {
+        Ok(Response::new(status::checked(self.service()?).boxed().await?))
+    }
+
+    async fn demote_site(&self, request: Request<SiteOptions>) -> Reply {
+        let admin = authenticated_admin(&request)?;
+        let step = switching::demote(self.service()?, &admin, request.get_ref()).boxed();
+        Ok(Response::new(step.await?))
+    }
+
+    async fn promote_site(&self, request: Request<SiteOptions>) -> Reply {
+        let admin = authenticated_admin(&request)?;
+        let step = if request.get_ref().force {
+            switching::fail_over(self.service()?, &admin).boxed()
+        } else {
+            switching::promote(self.service()?, &admin).boxed()
+        };
+        Ok(Response::new(step.await?))
+    }
+
+    async fn resolve_site(&self, request: Request<SiteOptions>) -> Reply {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        let keeps_primary = is_first(request.get_ref().catalog.as_deref(), ["primary", "standby"])?;
+        let keeps_versions = is_first(request.get_ref().versions.as_deref(), ["keep", "discard"])?;
+        let (pair, channel) = control::connect(service).await?;
+        audit!(WARN, "admin.site", %admin, keeps_primary, keeps_versions, "admin is resolving differences");
+        if let Some(keeps) = keeps_primary {
+            catalog::resolve(service, &pair, &channel, keeps).boxed().await?;
+        }
+        if let Some(keeps) = keeps_versions {
+            removals::resolve(service, &pair, keeps).boxed().await?;
+        }
+        Ok(Response::new(status::stored(service).await?))
+    }
+
+    async fn unpair_site(&self, request: Request<SiteOptions>) -> Reply {
+        let admin = authenticated_admin(&request)?;
+        let service = self.service()?;
+        if let Some(pair) = control::read(service).await? {
+            audit!(WARN, "admin.site", %admin, "admin is ending the site pair");
+            removals::release(service).boxed().await?;
+            control::replace(service, pair.revision, None).await?;
+        }
+        catalog::forget(service).boxed().await?;
+        Ok(Response::new(status::stored(service).await?))
+    }
+}
+
+fn is_first(choice: Option<&str>, [first, second]: [&str; 2]) -> Result<Option<bool>, Error> {
+    if choice.is_some_and(|choice| choice != first && choice != second) {
+        return Err(Error::Invalid(format!("choose {first} or {second}")));
+    }
+    Ok(choice.map(|choice| choice == first))
+}

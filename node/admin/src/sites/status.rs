@@ -1,0 +1,181 @@
+//! Describes the pair and its buckets.
+
+use api_admin::port::Error;
+use api_admin::proto::{SiteBucket, SiteStatus};
+use futures_util::FutureExt;
+use node_common::human::counted;
+use node_storage::jobs::JobId;
+use node_storage::replication::{self as sender, last_comparison};
+use raft::View;
+use raft_machine::{Fault, pair, queries, replication};
+use raft_types::pair::control::ControlRequest;
+use raft_types::pair::{PairRecord, PairState};
+use raft_types::replication::Kind;
+use raft_types::{BucketId, MillisUtc};
+
+use super::{catalog, control, removals};
+use crate::service::{AdminService, fault};
+
+const MAX_LAG_MS: u64 = 15 * 60_000;
+pub(super) const ONLY_THERE: &str =
+    "the standby has versions that the primary lacks; run `holdfast admin site resolve --versions` there";
+
+/// A bucket, as the sending site sees it.
+pub(super) struct Bucket {
+    pub(super) id: BucketId,
+    pub(super) shown: SiteBucket,
+    pub(super) lag_ms: u64,
+    /// Whether it is covered, and the last requested comparison has finished.
+    pub(super) is_compared: bool,
+    pub(super) failure: Option<String>,
+    /// Whether only the standby had some versions. Their removals may have been queued.
+    pub(super) has_extras: bool,
+}
+
+pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<Bucket>, Error> {
+    let view = service.metadata.local();
+    let mut uncovered = removals::uncovered(service, &view, pair)?;
+    let mut all = Vec::new();
+    for (id, record) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
+        let mut bucket = read_bucket(&view, id, service.metadata.agreed_now()).map_err(fault)?;
+        bucket.shown.bucket = record.name.to_string();
+        bucket.shown.uncovered = uncovered.remove(record.name.as_str());
+        all.push(bucket);
+    }
+    Ok(all)
+}
+
+fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Fault> {
+    let mut bucket = Bucket {
+        id,
+        shown: SiteBucket::default(),
+        lag_ms: 0,
+        is_compared: false,
+        failure: None,
+        has_extras: false,
+    };
+    let Some((pair, queue)) = pair::covering(view, id)?.zip(sender::status(view, id, now)?) else {
+        return Ok(bucket);
+    };
+    bucket.shown.pending = queue.site.pending;
+    bucket.lag_ms = queue.lag.as_millis() as u64;
+    if !pair.state.sends() {
+        if let Some(report) = replication::report(view, id)? {
+            let unsent = report.sample.iter().map(|row| row.since.0);
+            bucket.shown.complete_until_ms = unsent.chain([report.time.0]).min();
+        }
+    } else if let Some(last) = last_comparison(view, id)? {
+        bucket.shown.compared_ms = Some(last.finished);
+        bucket.is_compared = last.request >= sender::wake_count(view, id)?;
+        bucket.has_extras = last.count(Kind::OnlyThere) > 0;
+        let failed = "versions cannot be sent; see `buckets replication status`";
+        let deleted = "the standby has deleted versions; run `buckets replication verify --repair`";
+        let causes = [
+            (queue.site.failed, failed),
+            (last.count(Kind::Deleted), deleted),
+            (last.count(Kind::Forgotten), ONLY_THERE),
+        ];
+        let cause = causes.into_iter().find(|(count, _)| *count > 0);
+        bucket.failure = last.failure().or(cause.map(|(_, why)| why.to_owned()));
+    }
+    Ok(bucket)
+}
+
+/// Why this site sends no versions or removals.
+pub(super) fn hold(service: &AdminService) -> Result<Option<String>, Error> {
+    let view = service.metadata.local();
+    let job = JobId::ReplicateBuckets.name();
+    let is_held =
+        service.held_jobs(&view)?.contains_key(job) || queries::job(&view, job).map_err(fault)?.paused;
+    Ok(is_held.then(|| format!("job {job} is paused or held; resume it with `holdfast admin jobs`")))
+}
+
+pub(super) fn role_problem(own: PairState, other: PairState) -> Option<String> {
+    let problem = match (own.sends(), other.sends()) {
+        (true, true) => "both sites accept writes; run `site demote --force` at one",
+        (false, false) => "neither site accepts writes; run `site promote` at one",
+        _ if own.receives() || other.receives() => return None,
+        _ => "the former primary is fenced; run `site demote` or `site promote` there",
+    };
+    Some(problem.to_owned())
+}
+
+fn role_name(state: PairState) -> &'static str {
+    match state {
+        PairState::Primary => "primary",
+        PairState::Draining => "draining",
+        PairState::HandedOver | PairState::Standby => "standby",
+        PairState::Fenced => "fenced",
+    }
+}
+
+pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<SiteStatus, Error> {
+    let mut status = SiteStatus::default();
+    let Some(peer) = &pair.peer else {
+        status.role = "invited".to_owned();
+        return Ok(status);
+    };
+    status.role = role_name(pair.state).to_owned();
+    status.other_endpoint.clone_from(&peer.endpoint);
+    status.period = pair.period;
+    status.problems.extend(hold(service)?);
+    for bucket in buckets(service, pair)? {
+        let shown = bucket.shown;
+        let named = |what: &str| format!("bucket {}: {what}", shown.bucket);
+        if pair.state.sends() && shown.uncovered.is_none() {
+            let uncompared = shown.compared_ms.is_none().then_some("it has yet to be compared");
+            let late = (bucket.lag_ms > MAX_LAG_MS).then_some("it is over 15 minutes behind");
+            let problem = bucket.failure.as_deref().or(uncompared).or(late);
+            status.problems.extend(problem.map(named));
+            let extras = "some versions were only at the standby; see `buckets replication verify`";
+            status.warnings.extend(bucket.has_extras.then(|| named(extras)));
+        } else if shown.pending > 0 {
+            let unsent = counted(shown.pending, "version") + " will be sent at the next switch";
+            status.warnings.push(named(&unsent));
+        }
+        status.buckets.push(shown);
+    }
+    Ok(status)
+}
+
+/// The result of a command. It leaves out problems, because a new primary has compared nothing yet.
+pub(super) async fn stored(service: &AdminService) -> Result<SiteStatus, Error> {
+    let mut status = SiteStatus::default();
+    status.role = "unpaired".to_owned();
+    if let Some(pair) = control::read(service).await? {
+        status = describe(service, &pair)?;
+        status.problems.clear();
+    }
+    Ok(status)
+}
+
+pub(super) async fn checked(service: &AdminService) -> Result<SiteStatus, Error> {
+    let Some(pair) = control::read(service).await? else {
+        return stored(service).await;
+    };
+    let mut status = describe(service, &pair)?;
+    if let Err(error) = add_other(service, &mut status).boxed().await {
+        status.problems.push(error.to_string());
+    }
+    Ok(status)
+}
+
+async fn add_other(service: &AdminService, status: &mut SiteStatus) -> Result<(), Error> {
+    let (pair, channel) = control::connect(service).await?;
+    let other = control::call(&channel, ControlRequest::Check).await?;
+    status.other_role = Some(role_name(other.state).to_owned());
+    let problems = &mut status.problems;
+    problems.extend(role_problem(pair.state, other.state));
+    problems.extend(
+        other
+            .notes
+            .iter()
+            .map(|what| format!("at the other site, {what}")),
+    );
+    problems.extend(catalog::differences(service, &pair, &channel).boxed().await?);
+    if pair.state.sends() {
+        let holds = service.held_by(&[JobId::ReplicateBuckets]).await?;
+        problems.extend(holds.into_iter().map(|hold| hold.reason));
+    }
+    Ok(())
+}

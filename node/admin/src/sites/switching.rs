@@ -1,0 +1,239 @@
+//! Planned switches and fail-overs. Each change of role is a compare-and-set of the pair's row.
+
+use std::time::Duration;
+
+use api_admin::port::{Admin, Error};
+use api_admin::proto::{SiteOptions, SiteStatus};
+use futures_util::FutureExt;
+use node_common::audit;
+use node_storage::jobs::JobId;
+use node_storage::replication::{Link, wake_command};
+use raft_types::MillisUtc;
+use raft_types::commands::JobChange;
+use raft_types::pair::control::ControlRequest;
+use raft_types::pair::{PairRecord, PairState};
+use raft_types::replication::Kind;
+use tokio::time::{sleep, timeout};
+
+use super::channel::Channel;
+use super::control::{self, refused};
+use super::status::{self, Bucket, ONLY_THERE};
+use super::{catalog, removals};
+use crate::service::{AdminService, fault};
+use crate::{LONGEST_WAIT, LOOK_EVERY};
+
+pub(super) async fn demote(
+    service: &AdminService,
+    admin: &Admin,
+    options: &SiteOptions,
+) -> Result<SiteStatus, Error> {
+    let (mut pair, channel) = control::connect(service).await?;
+    if pair.state.sends() && !options.force {
+        let other = control::greet(service, &mut pair, &channel).await?;
+        if pair.state.sends() {
+            return match status::role_problem(pair.state, other.state) {
+                Some(problem) => waiting(service, problem, false).await,
+                None => switch(service, admin, pair, &channel, options).boxed().await,
+            };
+        }
+    }
+    if !pair.state.receives() {
+        enter(service, admin, &mut pair, PairState::Standby).await?;
+    }
+    status::stored(service).await
+}
+
+/// One step of a planned switch. Only the last one stops writes.
+async fn switch(
+    service: &AdminService,
+    admin: &Admin,
+    mut pair: PairRecord,
+    channel: &Channel,
+    options: &SiteOptions,
+) -> Result<SiteStatus, Error> {
+    if let Some(why) = status::hold(service)? {
+        return Err(refused(why));
+    }
+    control::call(channel, ControlRequest::Check)
+        .await
+        .map_err(refused)?;
+    if let Some(why) = catalog_delay(service, &pair, channel).await {
+        return waiting(service, why, options.is_comparing).await;
+    }
+    if !options.is_comparing {
+        for bucket in covered(service, &pair).await? {
+            service.change_bucket(wake_command(bucket.id)).boxed().await?;
+        }
+    }
+    let limit = Duration::from_millis(options.timeout_ms).min(LONGEST_WAIT);
+    let limit_ms = limit.as_millis() as u64;
+    let buckets = covered(service, &pair).await?;
+    if let Some(why) = queue_delay(&buckets, |bucket| bucket.lag_ms > limit_ms / 2)? {
+        return waiting(service, why, true).await;
+    }
+
+    let end = service.metadata.agreed_now().plus_millis(limit_ms);
+    let end = *pair.drain_until.get_or_insert(end);
+    enter(service, admin, &mut pair, PairState::Draining).await?;
+    let mut delay = "the last checks have not finished".to_owned();
+    let drained = timeout(limit, drain(service, &pair, channel, &mut delay).boxed()).await;
+    let result = match drained {
+        Ok(Ok(())) => enter(service, admin, &mut pair, PairState::HandedOver).await,
+        Ok(Err(error)) => Err(error),
+        Err(_) => Err(refused(format!("{delay}; try again, or raise --timeout"))),
+    };
+    if let Err(error) = result {
+        resume_writes(service, end).await?;
+        let role = status::stored(service).await?.role;
+        return Err(refused(format!("{error}. This site's role is {role}")));
+    }
+    status::stored(service).await
+}
+
+/// Returns once the standby has everything. `delay` is what it last waited for.
+async fn drain(
+    service: &AdminService,
+    pair: &PairRecord,
+    channel: &Channel,
+    delay: &mut String,
+) -> Result<(), Error> {
+    let buckets = loop {
+        let catalog = catalog_delay(service, pair, channel).await;
+        let buckets = covered(service, pair).await?;
+        let queue = queue_delay(&buckets, |bucket| bucket.shown.pending > 0)?;
+        let unsent = raft_machine::pair::removals(&service.metadata.local(), None, 1).map_err(fault)?;
+        let removal = unsent
+            .first()
+            .map(|(_, one)| format!("bucket {} has unsent removals", one.bucket));
+        match queue.or(removal).or(catalog) {
+            Some(why) => *delay = why,
+            None => break buckets,
+        }
+        sleep(LOOK_EVERY).await;
+    };
+    for bucket in buckets {
+        // No queued removal can explain such versions now.
+        if bucket.has_extras {
+            *delay = format!("bucket {} is being compared again", bucket.shown.bucket);
+            let link = Link::open(&service.gateway, bucket.id)
+                .boxed()
+                .await
+                .map_err(refused)?;
+            let found = link.verify(None, Duration::MAX).boxed().await.map_err(refused)?;
+            if found.counts.contains_key(&Kind::OnlyThere) {
+                return Err(refused(format!("bucket {}: {ONLY_THERE}", bucket.shown.bucket)));
+            }
+        }
+    }
+    control::call(channel, ControlRequest::Check).await.map(drop)
+}
+
+/// Sends the catalog, and returns what still differs.
+async fn catalog_delay(service: &AdminService, pair: &PairRecord, channel: &Channel) -> Option<String> {
+    let differences = async {
+        removals::cover(service, pair).boxed().await?;
+        catalog::sync(service, pair, channel).boxed().await?;
+        catalog::differences(service, pair, channel).boxed().await
+    };
+    match differences.await {
+        Ok(found) => found.into_iter().next(),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+/// What to wait for. Fails if waiting cannot help.
+fn queue_delay(buckets: &[Bucket], is_behind: impl Fn(&Bucket) -> bool) -> Result<Option<String>, Error> {
+    for bucket in buckets {
+        let name = &bucket.shown.bucket;
+        match &bucket.failure {
+            _ if !bucket.is_compared => return Ok(Some(format!("bucket {name} is being compared"))),
+            Some(why) => return Err(refused(format!("bucket {name}: {why}"))),
+            None if is_behind(bucket) => return Ok(Some(format!("bucket {name} has unsent versions"))),
+            None => {}
+        }
+    }
+    Ok(None)
+}
+
+/// Reads after a barrier. Includes new buckets that are about to be covered.
+async fn covered(service: &AdminService, pair: &PairRecord) -> Result<Vec<Bucket>, Error> {
+    control::read(service).await?;
+    let mut buckets = status::buckets(service, pair)?;
+    buckets.retain(|bucket| bucket.shown.uncovered.is_none());
+    Ok(buckets)
+}
+
+/// Abandons the drain with this deadline, unless it has ended.
+pub(super) async fn resume_writes(service: &AdminService, end: MillisUtc) -> Result<(), Error> {
+    while let Some(mut pair) = control::read(service)
+        .await?
+        .filter(|pair| pair.drain_until == Some(end))
+    {
+        pair.state = PairState::Primary;
+        match control::store(service, &mut pair).await {
+            Ok(()) => tracing::warn!("abandoned a switch of sites; accepting writes again"),
+            Err(Error::Changed(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn promote(service: &AdminService, admin: &Admin) -> Result<SiteStatus, Error> {
+    let (mut pair, channel) = control::connect(service).await?;
+    let other = control::greet(service, &mut pair, &channel).await;
+    let other = other.map_err(|why| refused(format!("{why}. To fail over regardless, add --force")))?;
+    if pair.state == PairState::Fenced {
+        enter(service, admin, &mut pair, PairState::Standby).await?;
+    }
+    if other.state.sends() {
+        let why = "the other site is the primary; run `holdfast admin site demote` there";
+        return waiting(service, why.to_owned(), false).await;
+    }
+    if pair.state != PairState::Primary {
+        if other.state != PairState::HandedOver || other.period != pair.period {
+            return Err(refused("the other site has not handed over; add --force"));
+        }
+        pair.period = pair.period.saturating_add(1);
+        enter(service, admin, &mut pair, PairState::Primary).await?;
+    }
+    status::stored(service).await
+}
+
+pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<SiteStatus, Error> {
+    const PAUSE: &str = "versions may be missing since a fail-over; `jobs resume lifecycle` ends the pause";
+    let (mut pair, channel) = control::connect(service).await?;
+    // If the other site is up, this learns the period to exceed.
+    let _ = control::greet(service, &mut pair, &channel).await;
+    let received = status::describe(service, &pair)?.buckets;
+    if pair.state != PairState::Primary {
+        let pause = JobId::Lifecycle.control(JobChange::Pause(PAUSE.to_owned()));
+        service.change_bucket(pause).boxed().await?;
+        // This outranks a planned promotion that the other site may have made meanwhile.
+        pair.period = pair.period.saturating_add(2);
+        enter(service, admin, &mut pair, PairState::Primary).await?;
+        node_cluster::warnings::add([format!("job lifecycle is paused: {PAUSE}")]);
+    }
+    let mut status = status::stored(service).await?;
+    status.buckets = received;
+    Ok(status)
+}
+
+async fn enter(
+    service: &AdminService,
+    admin: &Admin,
+    pair: &mut PairRecord,
+    state: PairState,
+) -> Result<(), Error> {
+    pair.state = state;
+    control::store(service, pair).await?;
+    audit!(WARN, "admin.site", %admin, ?state, period = pair.period, "admin changed this site's role");
+    Ok(())
+}
+
+async fn waiting(service: &AdminService, why: String, is_comparing: bool) -> Result<SiteStatus, Error> {
+    let mut status = status::stored(service).await?;
+    status.waiting_for = Some(why);
+    status.is_comparing = is_comparing;
+    Ok(status)
+}
