@@ -25,6 +25,11 @@ pub fn covering(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Pai
     }
 }
 
+/// Whether the bucket's changes come from the other site.
+pub(crate) fn follows_other_site(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
+    Ok(covering(tables, bucket)?.is_some_and(|pair| pair.state.receives()))
+}
+
 /// Every catalog entry that was sent or received.
 pub fn mirrored(tables: &impl ReadTables) -> Result<Vec<(MirroredKey, MirroredRecord)>, Fault> {
     rows::page(tables, &KeyRange::of_table(Table::Mirrored), None, usize::MAX)

@@ -175,6 +175,8 @@ record! {
         8 => is_current: bool,
         /// From level 8: `time`, or later if that is needed to follow earlier events and the other site's writes.
         9 => clock: Option<MillisUtc>,
+        /// Whether notification rules skip it, because the primary of a site pair has reported it.
+        10 => is_silent: bool,
     }
 }
 

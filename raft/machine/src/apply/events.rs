@@ -70,6 +70,11 @@ pub(super) fn append<T: ReadTables>(
     else {
         return Ok(());
     };
+    if let Some((id, _)) = queries::bucket_by_name(&*context.tx, &bucket.name)?
+        && crate::pair::follows_other_site(&*context.tx, id)?
+    {
+        return Ok(());
+    }
     let row = EventsRecord {
         kind,
         bucket: bucket.name.clone(),
