@@ -5,6 +5,7 @@ mod failover;
 mod kafka;
 mod mc;
 mod nats;
+mod standby;
 mod webhook;
 
 use std::collections::BTreeMap;

@@ -2,6 +2,7 @@
 
 mod locks;
 mod site;
+pub(crate) mod whole_sites;
 
 use std::cell::Cell;
 
