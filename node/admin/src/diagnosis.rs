@@ -119,7 +119,11 @@ impl Administrator {
         match self.service() {
             Ok(service) => {
                 let config = service.config.lock();
-                limits += &format!("server.body_memory {}\n", config.node.server.body_memory);
+                if config.node.settings().has_body_memory {
+                    limits += &format!("server.body_memory {}\n", config.node.server.body_memory);
+                } else {
+                    limits += "server.body_memory unset\n";
+                }
                 limits += &format!("server.max_connections {}", config.node.server.max_connections);
             }
             Err(error) => report.error = Some(error.to_string()),

@@ -21,9 +21,11 @@ use crate::{
 };
 
 const MIN_TOKEN_LENGTH: usize = 16;
+const SMALLEST_DEFAULT_BODY_MEMORY: u64 = 256 << 20;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeConfig> {
-    let server = ServerConfig::from_keys(&root.server, tls(&root.server.tls, findings));
+    let body_memory = root.server.body_memory.unwrap_or(SMALLEST_DEFAULT_BODY_MEMORY);
+    let server = ServerConfig::from_keys(&root.server, tls(&root.server.tls, findings), body_memory);
     let metrics = metrics(root, findings);
     if let Some(address) = metrics.as_ref().and_then(|metrics| metrics.address.as_ref())
         && address.collides_with(&server.listen_addr)

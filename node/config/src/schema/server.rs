@@ -43,9 +43,9 @@ section! {
         pub max_connections: usize = key(Form::Count(1, 1_000_000)).default("4096").local();
         /// Memory budget for all request and response bodies in flight. When it is exhausted, requests wait and
         /// fail with 503 SlowDown after 5 s. One user can take at most three quarters of it. A slow upload to disks
-        /// takes 384 KiB, a slow download 128 KiB, and other bodies up to about 4 MiB. If unset, a node that stores
-        /// objects raises it to half of the machine's or cgroup's memory, up to 1 GiB.
-        pub body_memory: u64 = key(Form::Size(16 << 20, 1 << 40)).default("256MiB").local();
+        /// takes 384 KiB, a slow download 128 KiB, and other bodies up to about 4 MiB. Defaults to half of the machine's
+        /// or cgroup's memory, between 256 MiB and 1 GiB, and to 256 MiB if all buckets are passed through.
+        body_memory: Option<u64> = key(Form::Size(16 << 20, 1 << 40)).local();
         /// Ask a second replica when the first is slower than usual. Adds at most 5 % to the GETs sent to backends.
         pub hedged_reads: bool = key(Form::Flag).default("true").local();
         /// How long the node keeps serving after SIGTERM while `/health/ready` returns 503, so that load balancers
@@ -87,6 +87,8 @@ section! {
     pub struct ServerConfig {
         /// TLS, if enabled.
         pub tls: Option<TlsConfig>,
+        /// Memory budget for all bodies in flight. If the key is unset, this is its smallest default.
+        pub body_memory: u64,
     }
 }
 

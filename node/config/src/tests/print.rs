@@ -39,7 +39,6 @@ const PRINTED: &str = r#"server:
   read_header_timeout: 10s
   max_header_bytes: 64KiB
   max_connections: 4096
-  body_memory: 256MiB
   hedged_reads: true
   shutdown_delay: 1m30s
   drain_timeout: 20s
@@ -215,6 +214,7 @@ fn what_goes_with_another_key_is_printed_beside_it_and_not_without() {
 fn differences_name_the_key_and_when_it_takes_effect() {
     let changed = |old: &str, new: &str| minimal(old).effective.differences(&minimal(new).effective);
     assert!(changed("", "").is_empty());
+    assert_eq!(changed("", "server: {body_memory: 256MiB}").len(), 1);
     assert!(changed("", "garbage: {min_age: 300s}").is_empty());
     assert_eq!(
         changed("", "logging: {level: debug, format: text}\nnode_name: x"),
