@@ -84,7 +84,10 @@ impl SnapshotStore {
         });
         let handle = SnapshotHandle::new(temporary, copied?);
         handle.supersede();
-        handle.verify_rows().map_err(|damage| Error::Database {
+        let verified = handle
+            .verify_rows()
+            .inspect_err(|damage| store.generation().note_corruption(damage));
+        verified.map_err(|damage| Error::Database {
             path: handle.path().to_owned(),
             message: damage.to_string(),
         })?;

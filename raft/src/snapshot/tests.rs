@@ -408,11 +408,17 @@ async fn a_damaged_block_is_found_before_it_leaves_the_node() {
 
     let copied = store.snapshots.copy(&store.state);
     assert!(copied.unwrap_err().to_string().contains("checksum"));
+    assert!(generation.damage.get().unwrap().contains("checksum"));
     assert!(published(&store).is_empty());
 
     // Building does not scan the rows.
     let snapshot = store.snapshots.build(&store.state).unwrap();
-    generation.note_corruption(&snapshot.verify_rows().unwrap_err());
-    assert!(generation.damage.get().unwrap().contains("checksum"));
+    assert!(
+        snapshot
+            .verify_rows()
+            .unwrap_err()
+            .to_string()
+            .contains("checksum")
+    );
     assert!(snapshot.verify_rows().is_err());
 }

@@ -72,7 +72,7 @@ impl Cluster {
         }
     }
 
-    async fn until_found(&self, by: usize, about: usize, text: &str) {
+    pub(super) async fn until_found(&self, by: usize, about: usize, text: &str) {
         let matches =
             |found: &raft::Finding| found.node == self.name(about).as_str() && found.what.contains(text);
         until(text, || self.handle(by).findings().iter().any(matches)).await;
@@ -228,6 +228,32 @@ async fn a_silently_changed_state_is_outvoted_and_healed() {
     cluster.stop(2).await;
     cluster.start(&[2]).await;
     cluster.assert_equal_states().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_single_node_finds_a_damaged_block_that_no_request_reads() {
+    let mut cluster = Cluster::prepare(1, NodeOptions::default());
+    cluster.digest_interval = Duration::from_secs(2);
+    cluster.start_alone(0, None).await;
+    cluster.stop(0).await;
+    let folder = cluster.data(0).join("state/00000001");
+    let state = rocksdb::DB::open_default(&folder).unwrap();
+    // These keys sort after all tables.
+    for key in 0xf000_0000_u32..0xf000_4000 {
+        state.put(key.to_be_bytes(), key.to_string()).unwrap();
+    }
+    // Leaves no work for a background compaction, which would also find the damage.
+    state.compact_range(None::<&[u8]>, None::<&[u8]>);
+    let files = state.live_files().unwrap();
+    drop(state);
+    let table = files.iter().max_by_key(|file| file.size).unwrap();
+    let path = folder.join(table.name.trim_start_matches('/'));
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[table.size / 2] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+
+    cluster.start_alone(0, None).await;
+    cluster.until_found(0, 0, "run `holdfast restore`").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -66,6 +66,29 @@ async fn slow_a_snapshot_arrives_over_links_that_break_again_and_again() {
     cluster.assert_equal_states().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_leader_with_a_damaged_snapshot_lets_another_node_send_one() {
+    let mut cluster = Cluster::found_with(Cluster::compaction(short_log())).await;
+    let away = (cluster.leader(0).await + 1) % 3;
+    cluster.shut_down(away).await;
+    write_past_the_log(&cluster, (away + 1) % 3).await;
+    // The last snapshot may still be due.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let leader = cluster.leader((away + 1) % 3).await;
+    for snapshot in std::fs::read_dir(cluster.folder(leader).join("data/snapshots")).unwrap() {
+        // The live state does not share this file, so only the sender can find the damage.
+        let path = snapshot.unwrap().path().join("CURRENT");
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(&path, text.replace('\n', "x")).unwrap();
+    }
+    let starting = tokio::spawn(cluster.starting(away));
+    cluster
+        .until_found(leader, leader, "its metadata is damaged")
+        .await;
+    cluster.put(away, soon("a start", starting).await.unwrap().unwrap());
+    assert!(exists(&cluster.handle(away), "bucket-599").await);
+}
+
 /// Bytes of a stream that carries each file of a snapshot, but not all of them.
 async fn limit_below_a_snapshot(cluster: &Cluster, leader: usize) -> u64 {
     let folder = cluster.folder(leader).join("data/snapshots");
