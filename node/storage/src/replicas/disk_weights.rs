@@ -13,6 +13,8 @@ use super::view::BackendView;
 const FEW_REPLICAS: u64 = 64;
 /// How far a local disk's utilization may differ from the mean, relative to it, for the disk to come first.
 const LOCAL_TOLERANCE: f64 = 1.0 / 32.0;
+/// Below this fraction of the mean utilization, a disk counts as new.
+const NEW_BELOW: f64 = 0.75;
 
 #[derive(Clone, Copy, Debug)]
 struct Space {
@@ -21,8 +23,12 @@ struct Space {
 }
 
 impl Space {
+    fn size(self) -> f64 {
+        self.used + self.free
+    }
+
     fn utilization(self) -> f64 {
-        self.used / (self.used + self.free)
+        self.used / self.size()
     }
 }
 
@@ -54,12 +60,16 @@ impl DiskWeights {
         }
         let total: f64 = disks.iter().map(|(_, space)| space.utilization()).sum();
         let mean = total / disks.len() as f64;
+        // A large disk among few may need a replica of every blob. Each draw that it misses then strands space on it.
+        let capacity: f64 = disks.iter().map(|(_, space)| space.size()).sum();
+        let large = 1.1 * capacity / disks.len().min(4) as f64;
         disks.sort_by_cached_key(|(id, space)| {
+            let lags = space.size() > large && (NEW_BELOW * mean..mean).contains(&space.utilization());
             let is_favoured =
                 local.contains(id) && (space.utilization() - mean).abs() <= mean * LOCAL_TOLERANCE;
             let random = BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, id.0));
             // The bits of positive floats sort like their values.
-            (!is_favoured, (random as f64 / space.free).to_bits())
+            (!lags, !is_favoured, (random as f64 / space.free).to_bits())
         });
         Some(DiskOrder(disks.into_iter().map(|(id, _)| id).collect()))
     }
@@ -119,6 +129,26 @@ mod tests {
         let counts = writes(with_new, [0, 1, 2, 3]);
         assert!((700..900).contains(&counts[3]), "{counts:?}");
         assert_eq!(writes(with_new, [0, 0, 0, 3])[3], 1_000);
+    }
+
+    #[test]
+    fn a_disk_as_large_as_the_others_together_fills_with_them() {
+        let ids = [0, 1, 2].map(BackendId);
+        let spaces = [1.0, 1.0, 2.0].map(|size| Space {
+            used: 32.0 * size,
+            free: 1_000.0 * size,
+        });
+        let mut weights = DiskWeights(ids.into_iter().zip(spaces).collect());
+        let candidates = ids.map(Candidate::new);
+        for seed in 0..1_900 {
+            let order = weights.draw(&candidates, &[], seed).unwrap();
+            for id in &order.0[..2] {
+                let space = weights.0.get_mut(id).unwrap();
+                space.used += 1.0;
+                space.free -= 1.0;
+            }
+        }
+        assert!(weights.0[&ids[2]].free < 110.0, "{weights:?}");
     }
 
     #[test]
