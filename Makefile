@@ -150,7 +150,7 @@ check-api: build-deps ## Compare the public Rust API with the releases, or with 
 	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
 
 # Runs the combined test on new seeds for MINUTES. SEED=N MINUTES=0 replays one, and HISTORY="put:1 restore" a history.
-# NODES=1 or NODES=3 selects the stepped worlds with that many nodes, and WORLDS=stepped or WORLDS=timed one kind of world.
+# NODES=1 or NODES=3 selects the stepped worlds with that many nodes, and WORLDS=stepped, timed or sites one kind of world.
 NEW_SEEDS = HOLDFAST_NODES="$(NODES)" HOLDFAST_MINUTES="$(or $(MINUTES),20)" $(if $(SEED),HOLDFAST_SEED=$(SEED)) \
 	$(if $(HISTORY),HOLDFAST_HISTORY="$(HISTORY)") $(if $(WORLDS),HOLDFAST_SIM_WORLDS=$(WORLDS)) \
 	$(PREBUILT) $(CARGO) test --locked $(1) --lib -- --ignored --nocapture combined::new_seeds

@@ -56,6 +56,11 @@ pub(super) struct Failure {
 }
 
 fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
+    let sites = if timed::has_second_site(seed) {
+        timed::SITE_ACTIONS
+    } else {
+        &[]
+    };
     let (basic, seed) = if seed & TIMED > 0 {
         (timed::ACTIONS, 0)
     } else {
@@ -73,6 +78,7 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
         .chain(named)
         .chain(standby)
         .chain(clocks)
+        .chain(sites)
 }
 
 impl History {

@@ -21,7 +21,7 @@ use super::named_keys::NAMED;
 use super::past::PAST;
 use super::sim;
 use super::standby::STANDBY;
-use super::timed::TIMED;
+use super::timed::{TIMED, has_second_site};
 
 const SEED: &str = "HOLDFAST_SEED";
 const HISTORY: &str = "HOLDFAST_HISTORY";
@@ -165,8 +165,10 @@ fn variants(base: u64) -> Vec<u64> {
         _ if is_on(REAL) => stepped,
         Some("stepped") => stepped,
         Some("timed") => vec![base | TIMED],
+        Some("sites") if has_second_site(base | TIMED) => vec![base | TIMED],
+        Some("sites") => Vec::new(),
         None => vec![base | TIMED, stepped[(base % 3) as usize]],
-        Some(other) => panic!("WORLDS must be stepped or timed, not {other}"),
+        Some(other) => panic!("WORLDS must be stepped, timed or sites, not {other}"),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::cluster::THREE_NODES;
 use super::history::History;
 use super::sim;
-use super::timed::{TIMED, seed_for_all_tasks};
+use super::timed::{TIMED, seed_for_all_tasks, seed_for_pair};
 use super::world::{OWNER, SECRET, World};
 
 fn check_replay(history: History) {
@@ -61,5 +61,16 @@ fn slow_operators_keep_the_promises() {
         for step in steps.split(' ') {
             assert!(report.reached.contains(&format!("action {step}")), "{step}");
         }
+    }
+}
+
+#[test]
+fn slow_two_sites_keep_the_promises() {
+    let steps = "remove_replicated lock_object undo_delete cut_site_link work_at_primary switch_sites \
+        interrupt_switch fail_over_and_back";
+    History::parse(seed_for_pair(false), steps).simulate();
+    let report = History::parse(seed_for_pair(true), steps).simulate();
+    for step in steps.split(' ') {
+        assert!(report.reached.contains(&format!("action {step}")), "{step}");
     }
 }

@@ -1,7 +1,7 @@
 //! Replication to a second site, and the delivery of notifications.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use api_s3::documents::replication::ReplicationRules;
@@ -20,7 +20,7 @@ use super::history::History;
 use super::link::{Link, WEBHOOK};
 use super::model::{Name, Object, Version, digest};
 use super::named_keys::NAMED;
-use super::node::Node;
+use super::node::{Node, is_timed};
 use super::past::PAST;
 use super::world::World;
 
@@ -39,6 +39,8 @@ pub(super) struct Standby {
     link: Arc<Link>,
     /// It outlives the restarts of the first site.
     home: TcpListener,
+    /// The S3 addresses of the first and the second site.
+    pub(super) endpoints: [SocketAddr; 2],
     /// When each bucket last got its rules.
     paired: BTreeMap<String, u64>,
 }
@@ -52,12 +54,14 @@ impl Standby {
             json!({"name": PEER, "access_key_id": PEER, "secret_access_key": SECRET, "create_buckets": true});
         world.config["users"].as_array_mut().unwrap().push(user);
         world.config["targets"] = targets_at(&away);
+        // A site without encryption refuses encrypted versions.
+        let encrypts = !is_timed() || world.config["encryption"]["enabled"] == true;
         let config = json!({
             "node_name": "standby",
             "data_dir": world.path("standby-data"),
             "backends": [world.new_backend()],
             "users": world.config["users"],
-            "encryption": {"enabled": true, "master_key": world.new_master_key()},
+            "encryption": {"enabled": encrypts, "master_key": world.new_master_key()},
             "garbage": {"min_age": "0s"},
             "background": {"share": 1},
             "disk_reserve": "1MiB",
@@ -67,11 +71,13 @@ impl Standby {
         std::fs::write(&file, config.to_string()).unwrap();
         let node = Node::start(&[file], &world.clock);
         let link = Arc::new(Link::default());
+        let endpoints = [&home, &away].map(|listener| listener.local_addr().unwrap());
         node.listen(&link, away);
         Self {
             node,
             link,
             home,
+            endpoints,
             paired: BTreeMap::new(),
         }
     }
@@ -226,11 +232,15 @@ pub(super) fn replicate(world: &mut World) -> Option<()> {
 /// Cuts the link while the jobs use it.
 pub(super) fn cut_link(world: &mut World) -> Option<()> {
     let requests = world.rng.u8(..8);
-    *world.standby().link.remaining.lock() = Some(requests);
+    cut_link_after(world, requests);
     world.node().run_job("replicate-buckets");
     world.node().run_job("deliver-events");
-    *world.standby().link.remaining.lock() = Some(0);
+    cut_link_after(world, 0);
     Some(())
+}
+
+pub(super) fn cut_link_after(world: &mut World, requests: u8) {
+    *world.standby().link.remaining.lock() = Some(requests);
 }
 
 pub(super) fn mend_link(world: &mut World) -> Option<()> {

@@ -1,5 +1,7 @@
 //! S3 requests to the members, and their responses.
 
+use std::time::Duration;
+
 use api_s3::s3::S3Service;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -53,6 +55,23 @@ impl Node {
     fn begin_request(&self, index: usize, request: Request<Full<Bytes>>) -> Option<JoinHandle<Response>> {
         let member = self.slots.get(index)?.member()?;
         Some(member.runtime.spawn(respond(member.s3.clone(), request)))
+    }
+
+    /// Sends a request later, while the test may be inside a command.
+    pub(crate) fn begin_after(
+        &self,
+        delay: Duration,
+        key: (&str, &str),
+        line: &str,
+        body: &[u8],
+    ) -> JoinHandle<Response> {
+        let member = self.own();
+        let s3 = member.s3.clone();
+        let request = signed(key, line, &[], body);
+        member.runtime.spawn(async move {
+            tokio::time::sleep(delay).await;
+            respond(s3, request).await
+        })
     }
 
     pub(crate) fn handle(&self, request: Request<Full<Bytes>>) -> Response {

@@ -8,9 +8,9 @@ use super::worlds::PLAIN;
 
 #[derive(Clone)]
 pub(super) struct User {
-    name: String,
-    key: String,
-    secret: String,
+    pub(super) name: String,
+    pub(super) key: String,
+    pub(super) secret: String,
 }
 
 impl User {
@@ -19,11 +19,16 @@ impl User {
         let name = world.new_name("user");
         admin(world, &format!("users create {name} {options}")).ok()?;
         let created = admin(world, &format!("access-keys create {name}")).ok()?;
-        Some(Self {
+        Some(Self::with_key(name, &created))
+    }
+
+    /// `created` is the output of `access-keys create`.
+    pub(super) fn with_key(name: String, created: &serde_json::Value) -> Self {
+        Self {
             name,
             key: created["access_key_id"].as_str().unwrap().to_owned(),
             secret: created["secret_access_key"].as_str().unwrap().to_owned(),
-        })
+        }
     }
 
     fn list(&self, world: &mut World) -> Option<u16> {

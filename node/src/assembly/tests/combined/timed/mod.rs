@@ -14,6 +14,9 @@ mod pressure;
 mod promises;
 mod provider;
 mod requests;
+mod site_clients;
+mod site_oracle;
+mod site_requests;
 mod sites;
 mod tasks;
 mod time;
@@ -69,6 +72,15 @@ pub(super) const ACTIONS: &[Action] = actions! {
     4 promises::test_survival,
 };
 
+/// Further actions of the worlds with a second site.
+pub(super) const SITE_ACTIONS: &[Action] = actions! {
+    8 site_clients::work_at_primary,
+    2 site_clients::undo_delete,
+    3 site_clients::remove_replicated,
+    3 sites::interrupt_switch,
+    2 sites::fail_over_and_back,
+};
+
 /// The checks and rare states that a long run should reach.
 pub(super) const REACHABLE: &[&str] = &[
     "unknown outcome",
@@ -84,6 +96,9 @@ pub(super) const REACHABLE: &[&str] = &[
     "history evicted",
     "refused key named",
     "remedy run",
+    "standby's history read",
+    "writes resumed",
+    "expiry during a fail-over",
     "quiet",
 ];
 
@@ -100,14 +115,32 @@ pub(super) struct Timed {
     responses: VecDeque<String>,
     /// Set once the buckets exist.
     guarded: Option<raft_types::BucketId>,
-    /// The bucket that is replicated to the second site.
+    /// A versioned bucket that is replicated to the second site.
     mirrored: Option<String>,
+    sites: site_oracle::SiteOracle,
+}
+
+fn shape_of(seed: u64) -> worlds::Shape {
+    worlds::Shape::pick(&mut fastrand::Rng::with_seed(seed))
+}
+
+pub(super) fn has_second_site(seed: u64) -> bool {
+    seed & TIMED > 0 && shape_of(seed).has_second_site
+}
+
+/// The first seed of a single node with a site pair, or else with a bucket pair.
+pub(super) fn seed_for_pair(has_site_pair: bool) -> u64 {
+    let fits = |seed: &u64| {
+        let shape = shape_of(*seed);
+        shape.nodes == 1 && shape.has_second_site && shape.has_site_pair == has_site_pair
+    };
+    (TIMED..2 * TIMED).find(fits).unwrap()
 }
 
 /// The first seed whose world allows restores and every kind of key.
 pub(super) fn seed_for_all_tasks(nodes: usize) -> u64 {
     let fits = |seed: &u64| {
-        let shape = worlds::Shape::pick(&mut fastrand::Rng::with_seed(*seed));
+        let shape = shape_of(*seed);
         shape.nodes == nodes
             && shape.encrypts
             && !shape.is_tight

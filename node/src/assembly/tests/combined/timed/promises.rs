@@ -17,7 +17,7 @@ use super::requests::{
     PATIENCE, admin, anonymous_status, compare, fail, problems, read, retry, send, status, status_for,
     write_small,
 };
-use super::sites::check_second_site;
+use super::sites::check_both_sites;
 use super::time::pass;
 use super::worlds::{EGRESS_BUDGET, PLAIN, REQUEST_BUDGET, STRANGER};
 use super::{MIB, SECOND};
@@ -212,7 +212,7 @@ pub(super) fn check_recovery(world: &mut World) {
     for target in world.timed.oracle.current_targets() {
         check_object(world, &target);
     }
-    check_second_site(world, 5);
+    check_both_sites(world);
     check_budgets(world);
     check_invariants(world);
 }
@@ -251,9 +251,15 @@ fn storage_defect(world: &World) -> Option<(&'static str, String)> {
     })
 }
 
-/// The applied index, and then the requests to each provider.
-fn activity(world: &World) -> Vec<u64> {
-    let mut counts = vec![world.node().view().applied_index()];
+/// The applied index of each site, and then the requests to each provider.
+fn activity(world: &mut World) -> Vec<u64> {
+    let applied = |world: &World| world.node().view().applied_index();
+    let second = if world.standby.is_some() {
+        world.at_standby(applied)
+    } else {
+        0
+    };
+    let mut counts = vec![applied(world), second];
     let providers = world
         .timed
         .stores
@@ -275,12 +281,16 @@ fn check_quiet(world: &mut World) {
             .zip(before)
             .map(|(now, before)| now - before)
             .collect();
-        if added[0] <= entries && added[1..].iter().all(|requests| *requests <= QUIET_REQUESTS) {
+        if added[0] <= entries
+            && added[1] <= QUIET_ENTRIES
+            && added[2..].iter().all(|requests| *requests <= QUIET_REQUESTS)
+        {
             sim::reach("quiet");
             return;
         }
         periods.push(added);
     }
-    let detail = format!("log entries and requests to each provider in {QUIET_SECONDS} s: {periods:?}");
+    let detail =
+        format!("log entries of each site and requests to each provider in {QUIET_SECONDS} s: {periods:?}");
     fail(world, 5, "the idle cluster does not go quiet", &detail);
 }

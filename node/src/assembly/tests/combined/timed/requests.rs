@@ -23,7 +23,7 @@ const REPORTED_RESPONSES: usize = 20;
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
 pub(super) struct Pending {
-    label: String,
+    pub(super) label: String,
     /// `None` if the node is down.
     task: Option<JoinHandle<Response>>,
 }

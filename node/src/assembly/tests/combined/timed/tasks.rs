@@ -16,7 +16,8 @@ use super::requests::{PATIENCE, admin, fail, insist, read, require, retry, send,
 use super::time::{after, mark, timestamp};
 use super::worlds::{GUARDED, KEPT_DAYS};
 
-const VERSIONING: &[u8] = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+pub(super) const VERSIONING: &[u8] =
+    b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const WEBSITE: &[u8] = b"<WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix></IndexDocument></WebsiteConfiguration>";
 const PUBLIC_POLICY: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::NAME/*"}]}"#;

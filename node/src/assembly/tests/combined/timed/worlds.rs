@@ -43,6 +43,8 @@ pub(super) struct Shape {
     pub(super) has_budget: bool,
     pub(super) has_coding: bool,
     pub(super) has_second_site: bool,
+    /// Whether that site is paired with the whole cluster, instead of one bucket.
+    pub(super) has_site_pair: bool,
     pub(super) encrypts: bool,
     compresses: bool,
     packs: bool,
@@ -72,7 +74,7 @@ impl Shape {
         ];
         let (disks, providers): (usize, usize) = rng.choice(layouts).unwrap();
         let is_tight = rng.u8(..5) < 2;
-        Self {
+        let mut shape = Self {
             nodes,
             disks,
             providers,
@@ -80,10 +82,14 @@ impl Shape {
             has_budget: !is_tight && providers > 0 && disks + providers > 1,
             has_coding: !is_tight && disks >= 3 && rng.bool(),
             has_second_site: rng.u8(..4) == 0,
+            has_site_pair: false,
             encrypts: rng.u8(..4) > 0,
             compresses: rng.bool(),
             packs: rng.u8(..4) == 0,
-        }
+        };
+        // A demotion protects the history of every bucket, which would fill tight backends.
+        shape.has_site_pair = shape.has_second_site && !is_tight && rng.u8(..4) < 3;
+        shape
     }
 
     pub(super) fn factor(&self) -> usize {
