@@ -35,6 +35,11 @@ pub fn mirrored(tables: &impl ReadTables) -> Result<Vec<(MirroredKey, MirroredRe
     rows::page(tables, &KeyRange::of_table(Table::Mirrored), None, usize::MAX)
 }
 
+/// The row of a catalog entry, which is empty until the entry is sent or received.
+pub fn entry_row(tables: &impl ReadTables, name: String) -> Result<MirroredRecord, Fault> {
+    Ok(rows::get(tables, &MirroredKey { name })?.unwrap_or_default())
+}
+
 /// Whether the other site has this bucket with its present policy. Until then, a version could arrive under a wider one.
 pub fn is_announced(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
     let Some(record) = queries::bucket(tables, bucket)? else {

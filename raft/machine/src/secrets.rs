@@ -1,5 +1,7 @@
 //! Queries about replaced and revoked secrets.
 
+use std::collections::BTreeSet;
+
 use raft_types::current::Table;
 use raft_types::keys::KeyRange;
 use raft_types::secrets::{
@@ -48,4 +50,12 @@ pub fn marks(tables: &impl ReadTables) -> Result<Vec<String>, Fault> {
 /// All revocations.
 pub fn revoked(tables: &impl ReadTables) -> Result<Vec<(RevokedKey, RevokedRecord)>, Fault> {
     rows::page(tables, &KeyRange::of_table(Table::Revoked), None, usize::MAX)
+}
+
+/// The ids of the revoked access keys.
+pub fn revoked_access_keys(tables: &impl ReadTables) -> Result<BTreeSet<String>, Fault> {
+    let prefix = Credential::AccessKey("").id();
+    let rows = revoked(tables)?;
+    let ids = rows.iter().filter_map(|(key, _)| key.id.strip_prefix(&prefix));
+    Ok(ids.map(str::to_owned).collect())
 }

@@ -7,7 +7,7 @@
 
 pub use crate::commands::command::Command;
 #[doc(hidden)]
-pub use crate::commands::command::Mirror;
+pub use crate::commands::command::{Batch, Mirror};
 pub use crate::commands::envelope::{Envelope, Numbered, Proposal};
 pub use crate::feature_level::feature::Feature;
 pub use crate::keys::row::{OutcomeKey, PersonKey, RevisionKey, Row};

@@ -5,7 +5,7 @@ use node_storage::metadata::Metadata;
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
 use raft_types::commands::CreateBucket;
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::current::{Batch, Command, Outcome, Rejection};
 use raft_types::{BucketName, PrincipalName};
 
 /// Why a configured bucket does not exist.
@@ -48,10 +48,16 @@ pub async fn ensure(metadata: &Metadata, settings: &ClusterSettings) -> Result<(
 async fn create(metadata: &Metadata, bucket: &BucketSettings) -> Result<(), BucketsError> {
     let name = bucket.name.clone();
     let owner = PrincipalName::new(OPERATOR)?;
-    let command = Command::CreateBucket(CreateBucket {
+    let mut command = Command::CreateBucket(CreateBucket {
         name: name.clone(),
         owner,
     });
+    // A standby site refuses a bare creation, but must start with the primary's file.
+    if raft_machine::pair::get(&metadata.local())?.is_some() {
+        command = Command::Batch(Batch {
+            commands: vec![command],
+        });
+    }
     match metadata.execute(command).await {
         Ok(Outcome::BucketCreated(_) | Outcome::Rejected(Rejection::BucketExists(_))) => Ok(()),
         Ok(outcome) => Err(BucketsError::Refused { name, outcome }),

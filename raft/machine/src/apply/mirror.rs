@@ -1,12 +1,15 @@
 //! Records the catalog entries of a site pair.
 
-use raft_types::current::{Feature, Mirror, Rejection};
-use raft_types::pair::PairKey;
+use raft_types::commands::{BucketTarget, PutUser};
+use raft_types::current::{Command, Feature, Mirror, Rejection};
 use raft_types::pair::catalog::MirroredKey;
+use raft_types::pair::{PairKey, PairState};
+use raft_types::secrets::Credential;
 
 use super::context::Context;
 use super::stop::Stop;
 use crate::port::ReadTables;
+use crate::{pair, queries};
 
 /// Stores the entry's row. A rejection of the inner command takes that back.
 pub(super) fn record<T: ReadTables>(context: &mut Context<'_, '_, T>, mirror: &Mirror) -> Result<(), Stop> {
@@ -17,9 +20,54 @@ pub(super) fn record<T: ReadTables>(context: &mut Context<'_, '_, T>, mirror: &M
     let key = MirroredKey {
         name: mirror.name.clone(),
     };
+    let revision = context.get(&key)?.map_or(0, |row| row.revision);
     match &mirror.record {
+        Some(record) if (1..=revision).contains(&record.revision) => return Err(Rejection::Changed.into()),
         Some(record) => context.put(&key, record),
         None => context.delete(&key),
     }
     Ok(())
+}
+
+/// Precedes a command that this site originates. Only the primary creates buckets and changes the covered ones.
+pub(super) fn admit_local<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    command: &Command,
+) -> Result<(), Stop> {
+    let bucket = match command {
+        Command::PutUser(put) => return revoke_dropped_keys(context, put),
+        Command::IfUnchanged(guarded) => return admit_local(context, &guarded.edit.clone().into()),
+        Command::CreateBucket(_) => None,
+        Command::ConfigureBucket(configure) => match configure.bucket {
+            BucketTarget::Existing(bucket) => Some(bucket),
+            BucketTarget::New(_) => None,
+        },
+        Command::DeleteBucket(delete) => Some(delete.bucket),
+        Command::SetVersioning(set) => Some(set.bucket),
+        Command::SetBucketOwner(set) => Some(set.bucket),
+        Command::PutDocument(put) if put.kind.follows_primary() => Some(put.bucket),
+        _ => return Ok(()),
+    };
+    let pair = match bucket {
+        Some(bucket) => pair::covering(&*context.tx, bucket)?,
+        None => pair::get(&*context.tx)?.filter(|pair| pair.peer.is_some()),
+    };
+    if pair.is_some_and(|pair| pair.state != PairState::Primary) {
+        return Err(Rejection::Standby.into());
+    }
+    Ok(())
+}
+
+fn revoke_dropped_keys<T: ReadTables>(context: &mut Context<'_, '_, T>, put: &PutUser) -> Result<(), Stop> {
+    let shared = pair::entry_row(&*context.tx, format!("user/{}", put.name))?.keys;
+    let mut dropped = queries::user(&*context.tx, &put.name)?.unwrap_or_default().keys;
+    let is_kept = |id: &str| {
+        put.user
+            .iter()
+            .flat_map(|user| &user.keys)
+            .any(|key| key.id == id)
+    };
+    dropped.retain(|key| shared.contains(&key.id) && !is_kept(&key.id));
+    let ids = dropped.iter().map(|key| Credential::AccessKey(&key.id).id());
+    super::secrets::revoke(context, ids.collect())
 }

@@ -43,7 +43,10 @@ pub(super) fn apply<T: ReadTables>(
     }
     let named = command.attempts();
     let mut context = Context::new(transaction, session, moment);
-    let verdict = attempt(&mut context, |context| dispatch(context, seq, floor, command))?;
+    let verdict = attempt(&mut context, |context| {
+        super::mirror::admit_local(context, &command)?;
+        dispatch(context, seq, floor, command)
+    })?;
     let happened = matches!(verdict, Verdict::Done(_));
     let outcome = conclude(&mut context, verdict)?;
     if !happened && !named.is_empty() {
@@ -206,6 +209,14 @@ fn dispatch<T: ReadTables>(
                 Some(command) => dispatch(context, seq, floor, command),
                 None => Ok(Outcome::Done),
             }
+        }
+        Command::Batch(batch) => {
+            context.require(Feature::SitePairs)?;
+            let mut outcome = Outcome::Done;
+            for command in batch.commands {
+                outcome = dispatch(context, seq, floor, command)?;
+            }
+            Ok(outcome)
         }
         Command::LogOut(command) => user::log_out(context, &command),
         Command::CreateBucket(command) => bucket::create(context, command),

@@ -4,8 +4,8 @@ use raft_types::current::{Feature, Outcome, Rejection, Table};
 use raft_types::keys::{NodeKey, TokenKey};
 use raft_types::limits;
 use raft_types::secrets::{
-    ChangeSecrets, Phase, Plan, REVOKED_AT_ONCE, Replacement, ReplacementKey, ReplacementKind, ReportFile,
-    RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey, Step,
+    ChangeSecrets, Credential, Phase, Plan, REVOKED_AT_ONCE, Replacement, ReplacementKey, ReplacementKind,
+    ReportFile, RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey, Step,
 };
 
 use super::context::Context;
@@ -91,12 +91,16 @@ fn advance<T: ReadTables>(context: &mut Context<'_, '_, T>, mut row: Replacement
     Ok(())
 }
 
-fn revoke<T: ReadTables>(context: &mut Context<'_, '_, T>, ids: Vec<String>) -> Result<(), Stop> {
+pub(super) fn revoke<T: ReadTables>(context: &mut Context<'_, '_, T>, ids: Vec<String>) -> Result<(), Stop> {
     if ids.len() > REVOKED_AT_ONCE {
         return Err(Rejection::TooLarge.into());
     }
     let record = RevokedRecord { at: context.now };
     for id in ids {
+        if id.starts_with(&Credential::AccessKey("").id()) {
+            // Nodes reload all access keys when this revision changes.
+            context.changed(Table::Principals);
+        }
         let key = RevokedKey { id };
         if context.get(&key)?.is_none() {
             context.put(&key, &record);

@@ -573,6 +573,7 @@ impl Model {
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutFormerName(_)
+            | Command::Batch(_)
             | Command::PutUser(_)
             | Command::PutEntity(_)
             | Command::ChangePair(_)

@@ -70,7 +70,9 @@ pub use uploads::{
 };
 pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
-pub use users::{former_name, is_logged_out, logouts, object_grantees, people, person, user, users};
+pub use users::{
+    former_name, former_names, is_logged_out, logouts, object_grantees, people, person, user, users,
+};
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 pub use crate::clock::clock;

@@ -104,3 +104,9 @@ pub fn logouts(tables: &impl ReadTables) -> Result<Vec<LogoutKey>, Fault> {
     let rows = rows::page(tables, &KeyRange::of_table(Table::Logouts), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, _)| key).collect())
 }
+
+/// The names of all deleted users and buckets.
+#[doc(hidden)]
+pub fn former_names(tables: &impl ReadTables) -> Result<Vec<(FormerNameKey, FormerNameRecord)>, Fault> {
+    rows::page(tables, &KeyRange::of_table(Table::FormerNames), None, usize::MAX)
+}

@@ -228,6 +228,16 @@ extensible! {
         290 => ChangePair(Box<PairChange>),
         /// Records or applies a catalog entry of a site pair.
         291 => Mirror(Box<Mirror>),
+        /// Runs several commands, or none.
+        292 => Batch(Batch),
+    }
+}
+
+record! {
+    /// Has the outcome of its last command. A standby site accepts its changes of buckets.
+    pub struct Batch {
+        /// They must own no attempts.
+        1 => commands: Vec<Command>,
     }
 }
 
@@ -337,6 +347,7 @@ impl Command {
             | Command::PutEntity(_)
             | Command::ChangePair(_)
             | Command::Mirror(_)
+            | Command::Batch(_)
             | Command::LogOut(_)
             | Command::ConfigureBucket(_)
             | Command::ChangeObject(_)

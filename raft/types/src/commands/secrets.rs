@@ -46,6 +46,8 @@ record! {
 pub enum Credential<'a> {
     /// All admin certificates with this name, in any role.
     Admin(&'a str),
+    /// An access key that was deleted while a site pair shared it, by its id.
+    AccessKey(&'a str),
     /// A password, token or CA, by its keyed fingerprint.
     Secret(Digest),
     /// A version of a bucket's key. It still decrypts.
@@ -60,6 +62,7 @@ impl Credential<'_> {
     pub fn id(self) -> String {
         match self {
             Self::Admin(name) => format!("admin/{name}"),
+            Self::AccessKey(id) => format!("access-key/{id}"),
             Self::Secret(digest) => format!("secret/{digest}"),
             Self::BucketKey(bucket, version) => format!("bucket-key/{}/{}", bucket.0, version.0),
             Self::NamedKey(name, version) => format!("named-key/{name}/{version}"),

@@ -50,7 +50,7 @@ impl PendingRebuild {
             | Command::ChangeNamedKey(_) => Self::Refused,
             Command::PutDocument(_) => Self::RefusedSince(Feature::RulesAwaitRebuild),
             // The edit inside is checked as a command of its own.
-            Command::IfUnchanged(_) | Command::Mirror(_) => Self::Allowed,
+            Command::IfUnchanged(_) | Command::Mirror(_) | Command::Batch(_) => Self::Allowed,
             // A node creates and configures the buckets of its settings before it serves.
             Command::CreateBucket(_) | Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => {
                 Self::Allowed

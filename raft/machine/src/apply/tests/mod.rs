@@ -21,6 +21,7 @@ mod keys;
 mod levels;
 mod lives;
 mod members;
+mod mirror;
 mod numbers;
 mod objects;
 mod pair;
