@@ -8,6 +8,7 @@
 pub mod expiry;
 pub mod grants;
 pub mod master_keys;
+pub mod narrowing;
 pub mod oidc;
 pub mod secret;
 pub mod sts;

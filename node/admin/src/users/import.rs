@@ -231,7 +231,8 @@ impl AdminService {
             .into_iter()
             .flat_map(|(_, user)| user.keys)
             .map(|key| key.id);
-        Ok(configured.chain(managed).collect())
+        let revoked = raft_machine::secrets::revoked_access_keys(&self.metadata.local()).map_err(fault)?;
+        Ok(configured.chain(managed).chain(revoked).collect())
     }
 
     pub(super) fn seal_key(&self, key: &ImportedKey) -> Result<AccessKeyRecord, Error> {

@@ -106,7 +106,7 @@ impl Console {
     /// `None` also for an admin login that a lost machine knows, because it could fetch the new keys.
     fn credential(&self, policy: &dyn AccessPolicy, login: &str) -> Option<Arc<Credential>> {
         if login != CONSOLE_ADMIN {
-            let key = policy.credential(login)?;
+            let key = policy.credential(login).filter(|key| !policy.is_site_link(key))?;
             let is_refused = policy.role(login).is_some() && self.services.is_exposed(key.secret.expose());
             return (!is_refused).then_some(key);
         }

@@ -10,7 +10,8 @@ use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, KeyScope, split_scope};
 use node_crypto::{ClusterSecret, Purpose, SealError};
 use raft::{Clock, SystemClock};
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, pair, queries, secrets};
+use raft_types::pair::SITE_USER;
 use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
 use raft_types::teams::EntityKind;
 use raft_types::{BucketName, MillisUtc, PrincipalName};
@@ -85,6 +86,21 @@ impl Grants {
         grants.teams = Teams::load(tables, &settings.oidc)?;
         grants.add_roles(&settings.oidc);
         for (name, user) in queries::users(tables)? {
+            grants.add_user(&name, user, secret);
+        }
+        for id in secrets::revoked_access_keys(tables)? {
+            grants.by_key.remove(&id);
+        }
+        if let (Some(pair), Ok(name)) = (pair::get(tables)?, PrincipalName::new(SITE_USER)) {
+            let keys = pair.keys;
+            // The settings accept any name and id, and an admin's access key can edit them.
+            grants.by_key.retain(|id, grant| {
+                &*grant.credential.user != SITE_USER && keys.iter().all(|key| key.id != *id)
+            });
+            let user = UserRecord {
+                keys,
+                ..UserRecord::default()
+            };
             grants.add_user(&name, user, secret);
         }
         Ok(grants)

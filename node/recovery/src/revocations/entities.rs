@@ -2,19 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use api_s3::documents::Policy;
+use node_identity::narrowing::{RESTORED_DENIES, merge};
 use raft_machine::apply::Revocation;
-use raft_machine::queries;
-use raft_machine::teams::{self, Entities};
+use raft_machine::{queries, teams};
 use raft_types::current::Feature;
-use raft_types::teams::{EntityKey, EntityKind, EntityRecord, NamedText};
-use serde_json::{Value, json};
+use raft_types::teams::{EntityKey, EntityKind};
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
-
-/// The inline policy for the Denies that a user or group would otherwise lose.
-const RESTORED_DENIES: &str = "restored-denies";
 
 impl Comparison<'_> {
     pub(super) fn entities(&mut self) -> Result<(), RebuildError> {
@@ -61,71 +56,4 @@ impl Comparison<'_> {
 
 pub(super) fn rights_of(key: &EntityKey) -> String {
     format!("the permissions of {} {}", key.kind.name(), key.name)
-}
-
-fn statements(entity: &EntityRecord) -> Vec<Value> {
-    let texts = entity.active_documents().map(|document| document.text.as_str());
-    texts.flat_map(Policy::json_statements).collect()
-}
-
-fn is_deny(statement: &Value) -> bool {
-    statement["Effect"] != "Allow"
-}
-
-/// Keeps the text unless the statements change.
-fn edit(document: &mut NamedText, change: impl FnOnce(&mut Vec<Value>)) {
-    let old = Policy::json_statements(&document.text);
-    let mut new = old.clone();
-    change(&mut new);
-    if new != old {
-        document.text = json!({"Version": "2012-10-17", "Statement": new}).to_string();
-    }
-}
-
-fn merge(key: &EntityKey, ours: &Entities, theirs: &Entities) -> EntityRecord {
-    let later = theirs.get(key).cloned().unwrap_or_default();
-    let mut merged = ours.get(key).cloned().unwrap_or_else(|| EntityRecord {
-        created: later.created,
-        ..EntityRecord::default()
-    });
-    let later_statements = statements(&later);
-    let mut carried = later_statements.clone();
-    for (state, holder, other) in [(ours, &merged, &later), (theirs, &later, &merged)] {
-        let dropped = holder
-            .links()
-            .filter(|link| !other.links().any(|kept| kept == *link));
-        let reached = teams::reachable(state, dropped.collect());
-        carried.extend(reached.into_values().flat_map(statements));
-    }
-    merged.groups.retain(|name| later.groups.contains(name));
-    merged.attached.retain(|name| later.attached.contains(name));
-    merged.grants.retain_mut(|grant| {
-        let same = later.grants.iter().find(|other| other.place == grant.place);
-        grant.write &= same.is_some_and(|same| same.write);
-        same.is_some()
-    });
-    merged.documents.retain_mut(|document| {
-        let is_default = document.name == merged.default_version;
-        if key.kind == EntityKind::Policy && !is_default {
-            return later.documents.contains(document);
-        }
-        edit(document, |all| {
-            all.retain(|one| is_deny(one) || later_statements.contains(one));
-        });
-        is_default || !Policy::json_statements(&document.text).is_empty()
-    });
-    let mut known: BTreeSet<_> = statements(&merged).iter().map(Value::to_string).collect();
-    carried.retain(|statement| is_deny(statement) && known.insert(statement.to_string()));
-    let name = match key.kind {
-        EntityKind::Policy => merged.default_version.clone(),
-        _ => RESTORED_DENIES.to_owned(),
-    };
-    if let Some(document) = merged.documents.iter_mut().find(|document| document.name == name) {
-        edit(document, |all| all.extend(carried));
-    } else if !carried.is_empty() {
-        let text = json!({"Version": "2012-10-17", "Statement": carried}).to_string();
-        let created = later.created;
-        merged.documents.push(NamedText { name, text, created });
-    }
-    merged
 }

@@ -1,10 +1,10 @@
 //! Managed users keep only the rights and keys that both states give them.
 
 use node_identity::grants::key_status;
+use node_identity::narrowing::narrow;
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
-use raft_types::MillisUtc;
 use raft_types::records::UserRecord;
 
 use super::Comparison;
@@ -52,32 +52,6 @@ impl Comparison<'_> {
         }
         Ok(())
     }
-}
-
-/// `later` knows nothing of the keys that were created after `fork`.
-fn narrow(mut user: UserRecord, later: &UserRecord, fork: MillisUtc) -> UserRecord {
-    user.disabled |= later.disabled;
-    user.create_buckets &= later.create_buckets;
-    user.role = user.role.min(later.role);
-    let has_all = |user: &UserRecord| user.buckets.iter().any(|bucket| bucket == "*");
-    if has_all(&user) {
-        user.buckets.clone_from(&later.buckets);
-    } else if !has_all(later) {
-        user.buckets.retain(|bucket| later.buckets.contains(bucket));
-    }
-    user.keys.retain_mut(|key| {
-        let Some(later) = later.keys.iter().find(|later| later.id == key.id) else {
-            return key.created > fork;
-        };
-        key.disabled |= later.disabled;
-        key.expires = key.expires.into_iter().chain(later.expires).min();
-        // Sessions are bound to the sealed secret, which changes when they are revoked.
-        key.secret = later.secret.clone();
-        key.actions.clone_from(&later.actions);
-        key.scopes.clone_from(&later.scopes);
-        true
-    });
-    user
 }
 
 pub(super) fn valid(view: &View) -> Result<Vec<String>, Fault> {

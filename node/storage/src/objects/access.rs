@@ -62,6 +62,11 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether a key belongs to a site pair, and so works only for replication.
+    fn is_site_link(&self, key: &Credential) -> bool {
+        &*key.user == raft_types::pair::SITE_USER && self.is_managed(&key.access_key)
+    }
+
     /// Whether the key stands for an operator, to whom bucket policies do not apply.
     fn is_operator(&self, _access_key: &str) -> bool {
         false

@@ -394,6 +394,9 @@ impl Decision<'_> {
         if self.caller.is_anonymous() {
             return self.permission.audience() == Audience::Anyone && !self.users.blocks_public_access();
         }
+        if self.users.is_site_link(self.caller.credential()) {
+            return self.guarded.is_replication;
+        }
         let is_in_scope = |access| self.users.is_in_scope(grant, self.bucket(), access);
         let mut actions = self.permission.key_actions().iter();
         is_in_scope(None) && actions.all(|action| is_in_scope(Some((*action, self.key))))

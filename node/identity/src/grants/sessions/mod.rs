@@ -100,7 +100,7 @@ impl Grants {
     }
 
     fn active_key(&self, id: &str, secret: &ClusterSecret) -> Option<ActiveParent> {
-        let credential = self.credential(id)?;
+        let credential = self.credential(id).filter(|key| !self.is_site_link(key))?;
         let limits = self.limits(id);
         let sealed_secret = limits.map(|limits| &limits.sealed_secret[..]).unwrap_or_default();
         let values = [

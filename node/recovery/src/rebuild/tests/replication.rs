@@ -1,6 +1,8 @@
 //! Recoveries of replicated buckets.
 
 use raft_types::document::{KINDS, PutDocument};
+use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
+use raft_types::records::AccessKeyRecord;
 use raft_types::replication::{Origin, Replica, ReplicationChange, Revisions};
 use raft_types::website::AssignHost;
 use raft_types::{BucketId, ClusterId, MillisUtc, VersionId};
@@ -96,4 +98,40 @@ async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
         assert_eq!(queries::document(&draft.view(), BUCKET, kind).unwrap(), None);
     }
     site.old.shutdown().await;
+}
+
+async fn set_pair(world: &World, side: Option<(PairState, &str)>) -> Option<PairRecord> {
+    let stored = raft_machine::pair::get(world.view().await.tables()).unwrap();
+    let revision = stored.map_or(0, |pair| pair.revision);
+    let pair = side.map(|(state, key)| {
+        Box::new(PairRecord {
+            revision,
+            state,
+            period: 1,
+            peer: None,
+            keys: vec![AccessKeyRecord {
+                id: key.to_owned(),
+                ..AccessKeyRecord::default()
+            }],
+            excluded: Vec::new(),
+            drain_until: None,
+            history_millis: 0,
+        })
+    });
+    execute(world, PairChange::Set(SetPair { revision, pair }).command()).await;
+    raft_machine::pair::get(world.view().await.tables()).unwrap()
+}
+
+#[tokio::test]
+async fn a_restore_keeps_the_later_side_of_a_site_pair() {
+    for later in [Some((PairState::Standby, "new")), None] {
+        let mut site = Site::new(Options::default()).await;
+        set_pair(&site.old, Some((PairState::Primary, "stolen"))).await;
+        site.back_up().await;
+        let expected = set_pair(&site.old, later).await;
+        let (draft, report) = site.restore();
+        assert_eq!(raft_machine::pair::get(&draft.view()).unwrap(), expected);
+        assert!(report.revoked.iter().any(|what| what.contains("link key")));
+        site.old.shutdown().await;
+    }
 }
