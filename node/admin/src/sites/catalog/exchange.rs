@@ -1,0 +1,284 @@
+//! Sends and receives single entries and revocations.
+
+use std::collections::BTreeSet;
+
+use api_admin::port::Error;
+use node_common::audit;
+use raft_machine::{Fault, queries, replication};
+use raft_types::pair::PairState;
+use raft_types::pair::catalog::{CatalogRequest, Entry, MirroredRecord, Put, Verdict};
+use raft_types::pair::peer::SiteRequest;
+use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
+use raft_types::{BucketId, MillisUtc, Record};
+
+use super::super::channel::{Channel, internal};
+use super::export::{Catalog, Item, Subject, key_ids, keys};
+use super::narrow::narrower;
+use super::store::{Site, invalid, put_user};
+use crate::service::fault;
+use crate::users::validate::ensure;
+
+const MAX_STAMPS: usize = 100;
+pub(super) const CLASH: &str = "a site has its own of this name; delete one of the two";
+const DIFFERS: &str = "the sites disagree; make them equal, or run `holdfast admin site resolve --catalog`";
+
+pub(super) async fn call<R: Record>(channel: &Channel, request: CatalogRequest) -> Result<R, Error> {
+    channel.call(SiteRequest::Catalog(request.encode())).await
+}
+
+/// Two entries that the sites created separately are the same if this is equal.
+pub(super) fn identity(entry: &Entry) -> Vec<u8> {
+    match entry.clone() {
+        Entry::User(entry) => {
+            let keys = entry.user.keys.iter().map(|key| (&key.id, &key.secret[..]));
+            serde_json::json!(BTreeSet::from_iter(keys))
+                .to_string()
+                .into_bytes()
+        }
+        Entry::Entity(entity) => {
+            let mut entity = *entity;
+            entity.created = MillisUtc(0);
+            for text in entity.tags.iter_mut().chain(&mut entity.documents) {
+                text.created = MillisUtc(0);
+            }
+            entity.encode().to_vec()
+        }
+        Entry::Role(text) => text.into_bytes(),
+        Entry::FormerName(_) | Entry::Key(_) | Entry::Bucket(_) => Vec::new(),
+    }
+}
+
+pub(super) fn is_empty(catalog: &Catalog, bucket: BucketId) -> Result<bool, Fault> {
+    let counters = queries::bucket_counters(&catalog.view, bucket)?;
+    Ok(counters.objects == 0 && counters.versions == 0)
+}
+
+/// Whether the other site's entry may replace one that was never shared.
+fn may_adopt(catalog: &Catalog, item: &Item, new: Option<&Entry>) -> Result<bool, Fault> {
+    let (Some(own), Some(new), None) = (&item.entry, new, item.row.digest) else {
+        return Ok(false);
+    };
+    let (Some(bucket), Entry::Bucket(own), Entry::Bucket(new)) = (item.bucket, own, new) else {
+        return Ok(identity(own) == identity(new));
+    };
+    // A demoted primary's unsent bucket is a standby too, but may be another tenant's.
+    let is_replica =
+        replication::is_standby(&catalog.view, bucket)? && (item.is_local || own.owner == new.owner);
+    Ok(!item.row.is_local && (is_replica || is_empty(catalog, bucket)?))
+}
+
+impl Site<'_> {
+    pub(super) async fn read(self, name: &str) -> Result<(Box<Catalog>, Item), Error> {
+        let agreement = self.service.agreement.clone();
+        let name = name.to_owned();
+        let read = self.service.query(move |view| {
+            let catalog = Catalog::read(view, &agreement)?;
+            let item = catalog.item(name).map_err(fault)?;
+            Ok((catalog, item.ok_or_else(|| invalid("its name is invalid"))?))
+        });
+        read.await
+    }
+
+    /// Records which entries are this site's own, which must outlast a switch, and revokes the shared keys in `ids`.
+    pub(super) async fn settle(
+        self,
+        catalog: &Catalog,
+        items: &mut [Item],
+        ids: Vec<String>,
+    ) -> Result<(), Error> {
+        let ids = &BTreeSet::from_iter(ids) - &catalog.revoked;
+        for item in items {
+            let is_marked = item.is_local
+                && match item.subject {
+                    Subject::Bucket(_) => item.row.is_local || !self.pair.state.receives(),
+                    Subject::FormerName(..) | Subject::Key(_) => false,
+                    _ => true,
+                };
+            let settled = if is_marked != item.row.is_local {
+                item.row.is_local = is_marked;
+                item.row.digest = None;
+                item.row.bucket = None;
+                self.commit(item, Vec::new()).await.map(drop)
+            } else if item.is_local {
+                continue;
+            } else if item.row.digest.is_none() && self.pair.state == PairState::Fenced {
+                // Without a stamp, it would become local at the demotion.
+                self.stamp(item, None).await
+            } else {
+                self.revoke(catalog, item, &ids).await
+            };
+            // The next round repeats what has lost against a concurrent change.
+            if !matches!(settled, Err(Error::Changed(_))) {
+                settled?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn revoke(
+        self,
+        catalog: &Catalog,
+        item: &mut Item,
+        revoked: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let mut held = BTreeSet::from_iter(key_ids(item.entry.as_ref()));
+        if self.pair.state.sends() {
+            held.extend(item.row.keys.iter().cloned());
+        }
+        let ids = Vec::from_iter(
+            held.intersection(revoked)
+                .map(|id| Credential::AccessKey(id).id()),
+        );
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let mut commands = vec![ChangeSecrets::Revoke(Revoke { ids }).command()];
+        if let Subject::User(name) = &item.subject
+            && let Some(mut user) = queries::user(&catalog.view, name).map_err(fault)?
+        {
+            user.keys.retain(|key| !revoked.contains(&key.id));
+            commands.push(put_user(name, user.revision, Some(user)));
+        }
+        if let Some(Entry::User(entry)) = &mut item.entry {
+            entry.user.keys.retain(|key| !revoked.contains(&key.id));
+        }
+        let digest = catalog.digest(item.entry.as_ref());
+        // As a local edit, it would keep out the key's replacement.
+        if !self.pair.state.sends() && item.row.digest == item.digest {
+            item.row.digest = digest;
+        }
+        item.digest = digest;
+        self.commit(item, commands).await?;
+        audit!(
+            WARN,
+            "site.catalog",
+            entry = item.name,
+            "revoked access keys that a site has deleted"
+        );
+        Ok(())
+    }
+
+    /// Gives a changed entry a new stamp. The other site's stamp is never forgotten.
+    async fn stamp(self, item: &mut Item, theirs: Option<u64>) -> Result<(), Error> {
+        let row = &mut item.row;
+        if row.digest == item.digest {
+            return Ok(());
+        }
+        if row.stamps.len() >= MAX_STAMPS {
+            let oldest = usize::from(row.stamps.first().copied() == theirs);
+            row.stamps.remove(oldest);
+        }
+        row.stamps.push(getrandom::u64().map_err(internal)?);
+        row.digest = item.digest;
+        row.keys = key_ids(item.entry.as_ref());
+        if row.bucket.is_none() && item.bucket.is_some() {
+            row.bucket = item.bucket;
+            row.documents_revision = u64::MAX;
+        }
+        self.commit(item, Vec::new()).await.map(drop)
+    }
+
+    async fn announce(self, item: &mut Item) -> Result<(), Error> {
+        if !item.is_announced() {
+            item.row.bucket = item.bucket;
+            item.row.documents_revision = item.documents_revision;
+            self.commit(item, Vec::new()).await?;
+        }
+        Ok(())
+    }
+
+    async fn narrow(self, catalog: &Catalog, item: &mut Item, other: Option<&Entry>) -> Result<(), Error> {
+        let narrowed = narrower(catalog, item, other);
+        if narrowed != item.entry {
+            let commands = Box::pin(self.prepare(catalog, item, narrowed.as_ref())).await?;
+            self.commit(item, commands).await?;
+            audit!(
+                WARN,
+                "site.catalog",
+                entry = item.name,
+                "kept the narrower rights of both sites"
+            );
+        }
+        Ok(())
+    }
+
+    /// Completes `put` and sends it. Fails unless both sites then have the same entry.
+    pub(super) async fn send(self, channel: &Channel, mut put: Put) -> Result<(), Error> {
+        let (catalog, mut item) = self.read(&put.name).await?;
+        ensure(!item.is_local, CLASH)?;
+        let sends = self.pair.state.sends();
+        if sends {
+            self.stamp(&mut item, put.replaces).await?;
+        }
+        put.stamps.clone_from(&item.row.stamps);
+        put.entry.clone_from(&item.entry);
+        let verdict: Verdict = call(channel, CatalogRequest::Put(put)).await?;
+        if verdict.has_diverged {
+            self.narrow(&catalog, &mut item, verdict.entry.as_ref()).await?;
+        }
+        if let Some(why) = verdict.failure {
+            return Err(invalid(why));
+        }
+        let is_safe = match (&item.entry, &verdict.entry) {
+            (Some(Entry::Bucket(own)), Some(Entry::Bucket(other))) => own.owner == other.owner,
+            _ => !verdict.differs,
+        };
+        if sends && is_safe {
+            self.announce(&mut item).await?;
+        }
+        ensure(!verdict.differs, DIFFERS)
+    }
+
+    pub(super) async fn receive(self, put: Put) -> Result<Verdict, Error> {
+        let (catalog, mut item) = self.read(&put.name).await?;
+        let new = put.entry.as_ref();
+        let gives_way = put.ticket.is_some();
+        if gives_way {
+            ensure(put.ticket == item.row.ticket, "the site has not asked for it")?;
+        } else {
+            ensure(self.pair.state.receives(), "the other site is not a standby")?;
+            ensure(put.replaces == item.stamp(), "it has just changed")?;
+        }
+        ensure(put.stamps.len() <= MAX_STAMPS, "it has too many stamps")?;
+        let has_revoked_key = keys(new).iter().any(|key| catalog.revoked.contains(&key.id));
+        ensure(!has_revoked_key, "it has a key that the other site has revoked")?;
+        let adopts = may_adopt(&catalog, &item, new).map_err(fault)?;
+        ensure(adopts || !item.is_local, CLASH)?;
+        let is_known = item.stamp().is_none_or(|stamp| put.stamps.contains(&stamp));
+        let follows = is_known && (adopts || item.digest == item.row.digest);
+        if !gives_way && !follows && item.entry.as_ref() != new {
+            // A restored primary has not deleted what it has never heard of.
+            ensure(!put.stamps.is_empty(), DIFFERS)?;
+            let failure = self.narrow(&catalog, &mut item, new).await.err();
+            if let Some(Entry::User(entry)) = &mut item.entry {
+                entry.user.keys.iter_mut().for_each(|key| key.secret.clear());
+            }
+            return Ok(Verdict {
+                differs: true,
+                has_diverged: !is_known,
+                entry: item.entry,
+                failure: failure.map(|error| error.to_string()),
+            });
+        }
+        let commands = Box::pin(self.prepare(&catalog, &mut item, new)).await?;
+        item.row = MirroredRecord {
+            stamps: put.stamps,
+            digest: catalog.digest(new),
+            revision: item.row.revision,
+            keys: key_ids(new),
+            ..MirroredRecord::default()
+        };
+        self.commit(&mut item, commands).await?;
+        audit!(
+            INFO,
+            "site.catalog",
+            entry = item.name,
+            "stored an entry of the other site"
+        );
+        if matches!(new, Some(Entry::Bucket(_))) {
+            let (_, mut stored) = self.read(&put.name).await?;
+            self.announce(&mut stored).await?;
+        }
+        Ok(Verdict::default())
+    }
+}

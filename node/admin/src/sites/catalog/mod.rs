@@ -1,0 +1,294 @@
+//! Keeps the users, rights and bucket settings of paired sites equal. See `docs/reference/site-catalog.md`.
+
+mod exchange;
+mod export;
+mod narrow;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_admin::port::Error;
+use bytes::Bytes;
+use exchange::{CLASH, call, identity, is_empty};
+use export::{Catalog, Item, Subject, key_ids};
+use node_crypto::{ClusterSecret, Purpose};
+use raft_machine::{pair, replication};
+use raft_types::current::Mirror;
+use raft_types::pair::PairRecord;
+use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
+use raft_types::records::AccessKeyRecord;
+use raft_types::{Digest, Record};
+use store::{Site, invalid};
+
+use super::channel::{Channel, cipher, decode, internal, secret_of};
+use crate::service::{AdminService, fault};
+
+/// Exchanges revocations and, at the primary, sends what has changed. Returns what still differs.
+pub(super) async fn sync(
+    service: &AdminService,
+    pair: &PairRecord,
+    channel: &Channel,
+) -> Result<Vec<String>, Error> {
+    let site = Site { service, pair };
+    let (catalog, mut items) = survey(service).await?;
+    let mut gone = Vec::new();
+    if pair.state.sends() {
+        let present = BTreeSet::from_iter(items.iter().flat_map(|item| key_ids(item.entry.as_ref())));
+        gone.extend(items.iter().flat_map(|item| item.row.keys.clone()));
+        gone.retain(|id| !present.contains(id));
+    }
+    let revoked = Vec::from_iter(catalog.revoked.iter().chain(&gone).cloned());
+    let theirs = index(channel, revoked).await?;
+    gone.extend_from_slice(&theirs.revoked);
+    Box::pin(site.settle(&catalog, &mut items, gone)).await?;
+    let mut problems = wider_settings(pair, &catalog, &theirs);
+    for other in differing(&items, theirs) {
+        if !pair.state.sends() {
+            problems.push(problem(&other.name, "it differs from the primary's"));
+            continue;
+        }
+        let put = Put {
+            name: other.name.clone(),
+            replaces: other.stamp,
+            ..Put::default()
+        };
+        match Box::pin(site.send(channel, put)).await {
+            Err(error @ Error::Unavailable(_)) => return Err(error),
+            Err(error) => problems.push(problem(&other.name, error)),
+            Ok(()) => {}
+        }
+    }
+    Ok(problems)
+}
+
+pub(super) async fn differences(
+    service: &AdminService,
+    pair: &PairRecord,
+    channel: &Channel,
+) -> Result<Vec<String>, Error> {
+    let (catalog, items) = survey(service).await?;
+    let theirs = index(channel, Vec::new()).await?;
+    let mut problems = wider_settings(pair, &catalog, &theirs);
+    for other in differing(&items, theirs) {
+        problems.push(problem(&other.name, "it differs between the sites"));
+    }
+    Ok(problems)
+}
+
+pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: Bytes) -> Result<Bytes, Error> {
+    let site = Site { service, pair };
+    match decode::<CatalogRequest>(request)? {
+        CatalogRequest::Index(theirs) => {
+            let (catalog, mut items) = survey(service).await?;
+            // Any other site believes only responses, so that a stolen link key revokes nothing there.
+            if pair.state.receives() {
+                Box::pin(site.settle(&catalog, &mut items, theirs.revoked)).await?;
+            }
+            items.retain(|item| !item.is_local);
+            let index = Index {
+                entries: items.iter().map(Item::indexed).collect(),
+                revoked: catalog.revoked.iter().cloned().collect(),
+                blocks_public_access: catalog.settings.blocks_public_access,
+            };
+            Ok(index.encode())
+        }
+        CatalogRequest::Put(put) => Ok(Box::pin(site.receive(put)).await?.encode()),
+        // Secrets travel only in requests to the stored endpoint.
+        CatalogRequest::Resend(put) => {
+            let (Some(peer), Some(key), Some(_)) = (&pair.peer, pair.link_key(), put.ticket) else {
+                return Err(invalid("the request needs a pair and a ticket"));
+            };
+            let channel = Channel::open(service, peer, key).await?;
+            Box::pin(site.send(&channel, put)).await?;
+            Ok(Verdict::default().encode())
+        }
+    }
+}
+
+/// What this site would send, without secrets.
+pub(super) async fn offer(service: &AdminService, key: &AccessKeyRecord) -> Result<Bytes, Error> {
+    let cipher = cipher(&secret_of(&service.agreement.secret, key)?)?;
+    let (_, items) = survey(service).await?;
+    let mut offer = Index::default();
+    for item in items
+        .iter()
+        .filter(|item| item.entry.is_some() && !item.row.is_local)
+    {
+        offer.entries.push(Indexed {
+            identity: fingerprint(&cipher, item),
+            keys: key_ids(item.entry.as_ref()),
+            ..item.indexed()
+        });
+    }
+    Ok(offer.encode())
+}
+
+/// Refuses clashes and this site's own buckets. Returns its own users and roles that may reach the offered buckets.
+pub(super) async fn check_offer(
+    service: &AdminService,
+    key: &AccessKeyRecord,
+    offer: Bytes,
+    convert: bool,
+) -> Result<Vec<String>, Error> {
+    let cipher = cipher(&secret_of(&service.agreement.secret, key)?)?;
+    let (catalog, items) = survey(service).await?;
+    let offered = by_name(decode(offer)?);
+    let ids = BTreeSet::from_iter(offered.values().flat_map(|other| &other.keys));
+    let is_offered = |bucket: &String| bucket == "*" || offered.contains_key(&format!("bucket/{bucket}"));
+    let mut clashes = Vec::new();
+    let mut gainers = Vec::new();
+    for item in items
+        .iter()
+        .filter(|item| item.entry.is_some() && item.row.digest.is_none())
+    {
+        let other = offered.get(&item.name);
+        if let (Subject::Bucket(name), Some(bucket)) = (&item.subject, item.bucket) {
+            let is_declared = catalog.settings.buckets.iter().any(|own| own.name == *name);
+            let may_follow = is_declared && is_empty(&catalog, bucket).map_err(fault)?
+                || convert && replication::is_standby(&catalog.view, bucket).map_err(fault)?;
+            let is_accepted = !item.is_local || item.row.is_local || may_follow && other.is_some();
+            if !is_accepted {
+                let why = "it is the standby's own; delete it, or invite with --convert if it replicates the primary's";
+                clashes.push(problem(&item.name, why));
+            }
+        } else if let Some(other) = other {
+            if other.identity != fingerprint(&cipher, item) {
+                clashes.push(problem(&item.name, CLASH));
+            }
+        } else if key_ids(item.entry.as_ref()).iter().any(|id| ids.contains(id)) {
+            clashes.push(problem(
+                &item.name,
+                "the primary uses one of its key ids; replace that key",
+            ));
+        } else if let (Subject::User(name), Some(Entry::User(own))) = (&item.subject, &item.entry) {
+            if own.entity.is_some() || own.user.buckets.iter().any(is_offered) {
+                gainers.push(name.to_string());
+            }
+        } else if matches!(item.subject, Subject::Role(_)) {
+            gainers.push(item.name.clone());
+        }
+    }
+    refuse_any(&clashes).map(|()| gainers)
+}
+
+/// Takes the other site's state of each entry on which the two disagree.
+pub(super) async fn resolve(
+    service: &AdminService,
+    pair: &PairRecord,
+    channel: &Channel,
+    keeps_primary: bool,
+) -> Result<(), Error> {
+    if keeps_primary == pair.state.sends() {
+        return Err(Error::Refused(
+            "run this at the other site, which gives way".to_owned(),
+        ));
+    }
+    let site = Site { service, pair };
+    let theirs = index(channel, Vec::new()).await?;
+    let (_, items) = survey(service).await?;
+    let mut failures = Vec::new();
+    for other in differing(&items, theirs) {
+        let (_, mut item) = site.read(&other.name).await?;
+        let is_unsent = !other.is_edited && other.stamp.is_none_or(|stamp| item.row.stamps.contains(&stamp));
+        if is_unsent && !keeps_primary {
+            continue;
+        }
+        item.row.ticket = Some(getrandom::u64().map_err(internal)?);
+        site.commit(&mut item, Vec::new()).await?;
+        let request = CatalogRequest::Resend(Put {
+            name: other.name,
+            ticket: item.row.ticket.take(),
+            ..Put::default()
+        });
+        if let Err(error) = call::<Verdict>(channel, request).await {
+            failures.push(problem(&item.name, error));
+            let (_, mut item) = site.read(&item.name).await?;
+            item.row.ticket = None;
+            site.commit(&mut item, Vec::new()).await?;
+        }
+    }
+    refuse_any(&failures)
+}
+
+/// Deletes the rows of a pair that has ended.
+pub(super) async fn forget(service: &AdminService) -> Result<(), Error> {
+    for (key, _) in service.query(|view| pair::mirrored(view).map_err(fault)).await? {
+        let mirror = Mirror {
+            pair_revision: 0,
+            name: key.name,
+            record: None,
+            command: None,
+        };
+        store::execute(service, mirror).await?;
+    }
+    Ok(())
+}
+
+async fn survey(service: &AdminService) -> Result<(Box<Catalog>, Vec<Item>), Error> {
+    let agreement = service.agreement.clone();
+    let survey = service.query(move |view| {
+        let catalog = Catalog::read(view, &agreement)?;
+        let items = catalog.items().map_err(fault)?;
+        Ok((catalog, items))
+    });
+    survey.await
+}
+
+async fn index(channel: &Channel, revoked: Vec<String>) -> Result<Index, Error> {
+    let own = Index {
+        revoked,
+        ..Index::default()
+    };
+    call(channel, CatalogRequest::Index(own)).await
+}
+
+fn by_name(index: Index) -> BTreeMap<String, Indexed> {
+    let entries = index.entries.into_iter();
+    entries.map(|entry| (entry.name.clone(), entry)).collect()
+}
+
+/// The other site's state of each entry that differs.
+fn differing(items: &[Item], theirs: Index) -> Vec<Indexed> {
+    let mut theirs = by_name(theirs);
+    let mut found = Vec::new();
+    for item in items {
+        let own = item.indexed();
+        let mut other = theirs.remove(&item.name).unwrap_or_default();
+        other.name.clone_from(&item.name);
+        let differs = if item.is_local {
+            other.exists && (item.bucket.is_none() || !item.row.is_local)
+        } else {
+            own.is_edited || other.is_edited || (own.exists || other.exists) && own != other
+        };
+        found.extend(differs.then_some(other));
+    }
+    let mut unknown = Vec::from_iter(theirs.into_values().filter(|other| other.exists));
+    unknown.sort_by_key(|other| Subject::parse(&other.name));
+    unknown.extend(found);
+    unknown
+}
+
+fn wider_settings(pair: &PairRecord, catalog: &Catalog, theirs: &Index) -> Vec<String> {
+    let blocks = catalog.settings.blocks_public_access;
+    let is_wider = blocks != theirs.blocks_public_access && blocks == pair.state.sends();
+    let what = "only the primary blocks public access; set block_public_access at the standby too";
+    Vec::from_iter(is_wider.then(|| what.to_owned()))
+}
+
+fn fingerprint(cipher: &ClusterSecret, item: &Item) -> Option<Digest> {
+    let identity = identity(item.entry.as_ref()?);
+    Some(Digest(cipher.mac(Purpose::Fingerprints, &identity)))
+}
+
+fn problem(name: &str, why: impl std::fmt::Display) -> String {
+    format!("{name}: {why}").replace(char::is_control, " ")
+}
+
+fn refuse_any(problems: &[String]) -> Result<(), Error> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Refused(problems.join(". ")))
+}

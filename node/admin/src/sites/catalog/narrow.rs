@@ -1,0 +1,141 @@
+//! The narrower of two entries. The other site's entry is not trusted: the result gains no right from it.
+
+use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
+use node_identity::narrowing::{is_deny, merge, narrow};
+use raft_types::MillisUtc;
+use raft_types::current::DocumentKind;
+use raft_types::pair::catalog::{BucketEntry, Document, Entry};
+use raft_types::records::{BucketDocument, UserRecord};
+use raft_types::rules::recovery::DocumentOnRestore;
+use raft_types::teams::{EntityKey, EntityKind, EntityRecord};
+use serde_json::{Value as Json, json};
+
+use super::export::{Catalog, Item, Subject};
+
+pub(super) fn narrower(catalog: &Catalog, item: &Item, other: Option<&Entry>) -> Option<Entry> {
+    let mut entry = item.entry.clone()?;
+    match (&item.subject, &mut entry, other) {
+        (Subject::User(name), Entry::User(own), Some(Entry::User(other))) => {
+            own.user = user(&own.user, &other.user);
+            let key = EntityKind::User.key(name.as_str());
+            let merged = entity(catalog, &key, other.entity.as_ref());
+            own.entity = (own.entity.is_some() || !merged.documents.is_empty()).then_some(merged);
+        }
+        (_, Entry::User(own), _) => own.user.disabled = true,
+        (Subject::Policy(key) | Subject::Group(key), Entry::Entity(own), _) => {
+            **own = match other {
+                Some(Entry::Entity(other)) => entity(catalog, key, Some(&**other)),
+                _ => entity(catalog, key, None),
+            };
+        }
+        (_, Entry::Role(own), _) => {
+            let (mut role, url) = serde_json::from_str::<(Json, Json)>(own).unwrap_or_default();
+            role["disabled"] = true.into();
+            *own = json!([role, url]).to_string();
+        }
+        (_, Entry::FormerName(own), Some(Entry::FormerName(other))) => own.is_released &= other.is_released,
+        (_, Entry::Key(own), Some(Entry::Key(other))) => {
+            own.is_enabled &= other.is_enabled;
+            own.users.retain(|user| other.users.contains(user));
+        }
+        (_, Entry::Bucket(own), Some(Entry::Bucket(other))) => bucket(own, Some(&**other)),
+        (_, Entry::Bucket(own), _) => bucket(own, None),
+        _ => {}
+    }
+    Some(entry)
+}
+
+/// A key that the other site lacks stays, because deletions travel as revoked ids.
+fn user(own: &UserRecord, other: &UserRecord) -> UserRecord {
+    let mut keys = own.keys.clone();
+    for key in &mut keys {
+        if let Some(theirs) = other.keys.iter().find(|theirs| theirs.id == key.id) {
+            key.disabled |= theirs.disabled || !theirs.secret.is_empty() && theirs.secret != key.secret;
+            key.disabled |= !confine(&mut key.actions, &theirs.actions);
+            key.disabled |= !confine(&mut key.scopes, &theirs.scopes);
+            key.expires = theirs.expires;
+        }
+    }
+    let mut limit = other.clone();
+    limit.keys = keys;
+    narrow(own.clone(), &limit, MillisUtc(0))
+}
+
+/// Intersects two filters, of which an empty one allows everything. Returns `false` if nothing would be allowed.
+fn confine<T: Clone + PartialEq>(own: &mut Vec<T>, other: &[T]) -> bool {
+    if own.is_empty() {
+        own.extend_from_slice(other);
+    }
+    let overlaps = own.iter().any(|one| other.contains(one));
+    own.retain(|one| !overlaps || other.contains(one));
+    overlaps || other.is_empty()
+}
+
+fn entity(catalog: &Catalog, key: &EntityKey, other: Option<&EntityRecord>) -> EntityRecord {
+    let mut theirs = catalog.entities.clone();
+    theirs.insert(key.clone(), other.cloned().unwrap_or_default());
+    let mut merged = merge(key, &catalog.entities, &theirs);
+    merged.revision = 0;
+    merged
+}
+
+fn bucket(own: &mut BucketEntry, other: Option<&BucketEntry>) {
+    let mut documents = Vec::new();
+    for &kind in DocumentKind::ALL.iter().filter(|kind| kind.follows_primary()) {
+        let text = document(kind, own.text(kind), other.map_or("", |other| other.text(kind)));
+        documents.extend((!text.is_empty()).then_some(Document { kind, text }));
+    }
+    own.documents = documents;
+    own.hosts
+        .retain(|host| other.is_some_and(|other| other.hosts.contains(host)));
+    own.keys
+        .retain(|key| other.is_some_and(|other| other.keys.contains(key)));
+}
+
+fn document(kind: DocumentKind, own: &str, other: &str) -> String {
+    let parse = |text: &str| {
+        let text = text.to_owned();
+        let stored = kind.released().map(|kind| BucketDocument { kind, text });
+        BucketDocuments::parse("", Vec::from_iter(stored)).unwrap_or_default()
+    };
+    match kind {
+        _ if own == other || kind.on_restore() == DocumentOnRestore::RolledBack => own.to_owned(),
+        DocumentKind::Policy => policy(own, other),
+        DocumentKind::PublicAccessBlock if !parse(own).block.includes(parse(other).block) => {
+            let is_by_admin = [own, other]
+                .iter()
+                .any(|text| text.ends_with(PublicAccessBlock::BY_ADMIN));
+            PublicAccessBlock::ALL.document()
+                + if is_by_admin {
+                    PublicAccessBlock::BY_ADMIN
+                } else {
+                    ""
+                }
+        }
+        DocumentKind::Ownership if !parse(other).uses_acls() => other.to_owned(),
+        DocumentKind::Encryption if own.is_empty() => other.to_owned(),
+        DocumentKind::PublicAccessBlock | DocumentKind::Ownership | DocumentKind::Encryption => {
+            own.to_owned()
+        }
+        _ => String::new(),
+    }
+}
+
+fn policy(own: &str, other: &str) -> String {
+    let ours = Policy::json_statements(own);
+    let theirs = Policy::json_statements(other);
+    let mut kept = ours.clone();
+    kept.retain(|one| is_deny(one) || theirs.contains(one));
+    kept.extend(
+        theirs
+            .into_iter()
+            .filter(|one| is_deny(one) && !ours.contains(one)),
+    );
+    if kept == ours {
+        return own.to_owned();
+    }
+    if kept.is_empty() {
+        return String::new();
+    }
+    json!({"Version": "2012-10-17", "Statement": kept}).to_string()
+}
