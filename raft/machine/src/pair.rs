@@ -5,7 +5,7 @@ use raft_types::current::Table;
 use raft_types::keys::KeyRange;
 use raft_types::pair::catalog::{MirroredKey, MirroredRecord};
 use raft_types::pair::removals::{Removal, UnsentRemovalKey};
-use raft_types::pair::{PairKey, PairRecord, SITE_USER};
+use raft_types::pair::{PairKey, PairRecord};
 use raft_types::replication::SiteKey;
 
 use crate::fault::Fault;
@@ -19,15 +19,10 @@ pub fn get(tables: &impl ReadTables) -> Result<Option<PairRecord>, Fault> {
 
 /// The pair, if it covers the bucket.
 pub fn covering(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<PairRecord>, Fault> {
-    match rows::get(tables, &SiteKey { bucket })?.and_then(|site| site.user) {
-        Some(user) if user.as_str() == SITE_USER => get(tables),
+    match rows::get(tables, &SiteKey { bucket })? {
+        Some(site) if site.is_covered() => get(tables),
         _ => Ok(None),
     }
-}
-
-/// Whether the bucket's changes come from the other site.
-pub(crate) fn follows_other_site(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
-    Ok(covering(tables, bucket)?.is_some_and(|pair| pair.state.receives()))
 }
 
 /// Every catalog entry that was sent or received.
@@ -49,6 +44,11 @@ pub fn is_announced(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, 
     Ok(row.bucket == Some(bucket) && row.documents_revision == record.documents_revision)
 }
 
+/// Whether a bucket's versions wait until it [`is_announced`].
+pub fn awaits_catalog(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
+    Ok(covering(tables, bucket)?.is_some_and(|pair| pair.state.sends()) && !is_announced(tables, bucket)?)
+}
+
 /// At most `limit` unsent removals, by bucket and then oldest first.
 pub fn removals(
     tables: &impl ReadTables,
@@ -56,4 +56,14 @@ pub fn removals(
     limit: usize,
 ) -> Result<Vec<(UnsentRemovalKey, Removal)>, Fault> {
     rows::page(tables, &KeyRange::of_table(Table::UnsentRemovals), after, limit)
+}
+
+/// Like [`removals`], for the oldest of one bucket.
+pub fn removals_of(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    limit: usize,
+) -> Result<Vec<(UnsentRemovalKey, Removal)>, Fault> {
+    let range = KeyRange::under(Table::UnsentRemovals, &bucket);
+    rows::page(tables, &range, None, limit)
 }

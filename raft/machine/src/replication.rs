@@ -1,31 +1,53 @@
 //! Queries over bucket replication. See [`raft_types::replication`].
 
 use bytes::Bytes;
-use raft_types::commands::TagSet;
-use raft_types::current::Table;
+use raft_types::commands::{Acl, TagSet};
+use raft_types::current::{DocumentKind, Table};
 use raft_types::keys::{KeyRange, VersionKey};
+use raft_types::pair::PairState;
 use raft_types::records::{Identity, MetadataPair, VersionEntry, VersionName};
 use raft_types::replication::{
     ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, ReceivedKey, Replica,
-    ReplicaAttributes, Report, ReportKey, Revisions, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
+    ReplicaAttributes, Report, ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
     VersionPage,
 };
-use raft_types::{BucketId, Digest, MillisUtc, ObjectKey, Record, VersionId};
+use raft_types::{BucketId, Digest, ETag, MillisUtc, ObjectKey, Record, VersionId};
 
 use crate::fault::Fault;
 use crate::port::{ReadTables, StorageFault};
 use crate::queries::{self, Lookup, VersionListEntry, VersionStart, VersionsQuery};
-use crate::rows;
+use crate::{pair, rows};
 
 /// The replication state of a bucket.
 pub fn site(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<SiteRecord>, Fault> {
-    rows::get(tables, &SiteKey { bucket })
+    let stored = rows::get(tables, &SiteKey { bucket })?;
+    stored.map(|site| with_pair(tables, bucket, site)).transpose()
+}
+
+/// A covered bucket takes its role from the pair's row, so that all buckets switch in one command.
+fn with_pair(tables: &impl ReadTables, bucket: BucketId, mut site: SiteRecord) -> Result<SiteRecord, Fault> {
+    if site.is_covered() {
+        site.role = pair::get(tables)?.map(|pair| match pair.state {
+            PairState::Primary => Role::Primary,
+            _ => Role::Standby,
+        });
+        // A restore can bring the row back without its pair.
+        site.user = site.role.and(site.user);
+        site.has_rule = site.role.is_some() || has_document(tables, bucket)?;
+    }
+    Ok(site)
+}
+
+pub(crate) fn has_document(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
+    Ok(queries::document(tables, bucket, DocumentKind::Replication)?.is_some())
 }
 
 /// Every bucket that has one.
 pub fn sites(tables: &impl ReadTables) -> Result<Vec<(BucketId, SiteRecord)>, Fault> {
     let page = rows::page::<SiteKey>(tables, &KeyRange::of_table(Table::Sites), None, usize::MAX)?;
-    Ok(page.into_iter().map(|(key, site)| (key.bucket, site)).collect())
+    page.into_iter()
+        .map(|(key, site)| Ok((key.bucket, with_pair(tables, key.bucket, site)?)))
+        .collect()
 }
 
 /// Whether a bucket refuses clients' writes.
@@ -92,7 +114,7 @@ pub fn pending_version(
     rows::get(tables, &PendingKey { bucket, version })
 }
 
-/// Whether lifecycle rules must not expire a version: it may have yet to be sent, or it is current in a standby.
+/// Whether lifecycle rules must not expire a version: it may have yet to be sent, or the primary decides that.
 pub fn blocks_expiry(
     tables: &impl ReadTables,
     bucket: BucketId,
@@ -102,7 +124,7 @@ pub fn blocks_expiry(
     let Some(site) = site(tables, bucket)? else {
         return Ok(false);
     };
-    if is_current && site.is_standby() {
+    if (is_current || site.is_covered()) && site.is_standby() {
         return Ok(true);
     }
     match rows::get(tables, &TrackedKey { bucket, version })? {
@@ -175,8 +197,18 @@ pub fn addressed_entry(
     if by_origin.is_some() || new.version.is_none() {
         return Ok(by_origin);
     }
-    let found = queries::lookup(tables, bucket, &new.key, new.version.as_ref())?;
-    Ok(match found {
+    let found = named_entry(tables, bucket, &new.key, new.version.as_ref())?;
+    Ok(found.filter(|entry| new.site.as_ref().is_none_or(|site| site.etag == etag(entry))))
+}
+
+/// The entry of this name, or else the key's newest.
+pub fn named_entry(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    name: Option<&VersionName>,
+) -> Result<Option<VersionEntry>, Fault> {
+    Ok(match queries::lookup(tables, bucket, key, name)? {
         Lookup::Object(object) => Some(VersionEntry::Object(object)),
         Lookup::DeleteMarker(marker) => Some(VersionEntry::DeleteMarker(marker)),
         Lookup::Nothing => None,
@@ -241,10 +273,18 @@ pub fn replica(entry: &VersionEntry, tracked: &TrackedRecord) -> Replica {
         origin: tracked.origin,
         modified: entry.modified(),
         revisions: tracked.revisions,
-        etag: match entry {
-            VersionEntry::Object(object) => Some(object.etag),
-            VersionEntry::DeleteMarker(_) => None,
-        },
+        etag: etag(entry),
+        is_null: false,
+        replaces_lost: false,
+    }
+}
+
+/// `None` for a delete marker.
+#[must_use]
+pub fn etag(entry: &VersionEntry) -> Option<ETag> {
+    match entry {
+        VersionEntry::Object(object) => Some(object.etag),
+        VersionEntry::DeleteMarker(_) => None,
     }
 }
 
@@ -266,6 +306,7 @@ pub fn list(
         limit: MAX_LISTED,
     };
     let page = queries::list_versions(tables, &query)?;
+    let is_covered = pair::covering(tables, bucket)?.is_some();
     let mut versions = Vec::new();
     for item in page.entries {
         let VersionListEntry::Version { key, entry, .. } = item else {
@@ -275,7 +316,14 @@ pub fn list(
             VersionEntry::Object(object) => (object.size, object.attributes()),
             VersionEntry::DeleteMarker(_) => (0, None),
         };
-        let attributes = attributes.cloned().unwrap_or_default();
+        let mut attributes = attributes.cloned().unwrap_or_default();
+        if is_covered && !attributes.grants.is_empty() {
+            // The ACL counts as a tag with a name that no real one has.
+            let grants = attributes.grants;
+            let name = String::new();
+            let value = queries::revision_of(Acl { grants }.encode()).to_string();
+            attributes.tags.push(MetadataPair { name, value });
+        }
         versions.push(ListedVersion {
             key,
             version: entry.version(),

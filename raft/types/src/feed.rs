@@ -175,8 +175,8 @@ record! {
         8 => is_current: bool,
         /// From level 8: `time`, or later if that is needed to follow earlier events and the other site's writes.
         9 => clock: Option<MillisUtc>,
-        /// Whether notification rules skip it, because the primary of a site pair has reported it.
-        10 => is_silent: bool,
+        /// Whether it repeats a change at the other site of a site pair, which has sent the notifications.
+        10 => is_from_site: bool,
     }
 }
 

@@ -132,6 +132,8 @@ extensible! {
         202 => ReplicationNeedsVersioning,
         /// A replicated write is dated too far after the cluster time.
         203 => AheadOfClock,
+        /// The site pair decides the role and the rule of this bucket.
+        204 => Covered,
     }
 }
 

@@ -76,7 +76,9 @@ impl Comparison<'_> {
             if !exists || (ours.role == theirs.role && ours.user == theirs.user) {
                 continue;
             }
-            if record.versioning == Versioning::Enabled && queries::has_feature(&view, Feature::Targets)? {
+            let is_site = theirs.is_covered() || theirs.role.is_none();
+            let takes_role = is_site || record.versioning == Versioning::Enabled;
+            if takes_role && queries::has_feature(&view, Feature::Targets)? {
                 self.revoke(Revocation::Role(bucket, theirs.role, theirs.user))?;
                 let what = format!("the earlier replication role of bucket {name}");
                 self.report.revoked.insert(what);

@@ -3,7 +3,7 @@
 use raft_types::current::Outcome;
 use raft_types::keys::{EventsKey, VersionKey};
 use raft_types::records::{Content, EventKind, ObjectRecord, VersionEntry};
-use raft_types::{BucketId, ETag, ObjectKey, VersionId};
+use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, VersionId};
 
 use super::context::Context;
 use super::stop::Stop;
@@ -36,6 +36,7 @@ pub(super) struct Change {
     pub(super) key: ObjectKey,
     pub(super) version: VersionId,
     pub(super) is_null: bool,
+    pub(super) modified: MillisUtc,
     pub(super) size: u64,
     /// `None` for a delete marker.
     pub(super) etag: Option<ETag>,
@@ -74,6 +75,7 @@ impl Changes {
             key: place.key.clone(),
             version: object.version,
             is_null: object.is_null,
+            modified: object.modified,
             size: object.size,
             etag: Some(object.etag),
         });
@@ -88,6 +90,7 @@ impl Changes {
                 key: place.key.clone(),
                 version: marker.version,
                 is_null: marker.is_null,
+                modified: marker.modified,
                 size: 0,
                 etag: None,
             }),

@@ -98,7 +98,7 @@ pub(super) fn new_record<T: ReadTables>(
         placement: object.placement,
         owner: object.owner,
     };
-    if let Some(default) = place.default_retention {
+    if let Some(default) = place.default_retention.filter(|_| !context.is_from_site) {
         let mut attributes = record.attributes().cloned().unwrap_or_default();
         attributes.retention.get_or_insert(default.from(context.now));
         record.set_attributes(attributes);

@@ -43,6 +43,8 @@ pub(super) struct Context<'c, 't, T> {
     pub(super) changes: Changes,
     /// Whether the changes come from the other cluster of a replicated bucket.
     pub(super) is_replicated: bool,
+    /// Whether that bucket is covered by the site pair.
+    pub(super) is_from_site: bool,
     pub(super) effects: Vec<Effect>,
     /// Blobs that need no whole replica, because the same recovery step adds their shards.
     pub(super) sharded: Vec<BlobId>,
@@ -79,6 +81,7 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
             copies_bytes: false,
             changes: Changes::default(),
             is_replicated: false,
+            is_from_site: false,
             effects: Vec::new(),
             sharded: Vec::new(),
             incidents: Vec::new(),

@@ -64,17 +64,12 @@ pub(super) fn append<T: ReadTables>(
     events: Vec<Event>,
 ) -> Result<(), Stop> {
     context.changes.cause = Some(kind);
-    let queue = context.get(&EventQueueKey)?;
+    let queue = context.get(&EventQueueKey)?.filter(|_| !context.is_from_site);
     let Some(mut queue) =
         queue.filter(|queue| !queue.cursors.is_empty() && !events.is_empty() && !context.adopts())
     else {
         return Ok(());
     };
-    if let Some((id, _)) = queries::bucket_by_name(&*context.tx, &bucket.name)?
-        && crate::pair::follows_other_site(&*context.tx, id)?
-    {
-        return Ok(());
-    }
     let row = EventsRecord {
         kind,
         bucket: bucket.name.clone(),

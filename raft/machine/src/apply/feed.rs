@@ -37,7 +37,6 @@ pub(super) fn append<T: ReadTables>(
     let settings = queries::bucket(&*context.tx, bucket)?;
     let is_versioned = settings.is_some_and(|settings| settings.versioning != Versioning::Off);
     feed.clock = feed.clock.max(clock(context, bucket)?);
-    let is_silent = crate::pair::follows_other_site(&*context.tx, bucket)?;
     for change in changes {
         let Some(kind) = event_kind(context, change, cause)? else {
             continue;
@@ -54,7 +53,7 @@ pub(super) fn append<T: ReadTables>(
             etag,
             is_current: is_current(context, change)?,
             clock: feed.clock,
-            is_silent,
+            is_from_site: context.is_from_site,
         };
         context.put(
             &FeedEventKey {

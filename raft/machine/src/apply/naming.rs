@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raft_types::current::{DeleteResult, Feature, Outcome};
 use raft_types::keys::{EventsKey, VersionKey};
 use raft_types::records::VersionName;
-use raft_types::replication::{PublicId, PublicIdKey, PublicIndexKey, SiteKey, TrackedKey};
+use raft_types::replication::{PublicId, PublicIdKey, PublicIndexKey, TrackedKey};
 use raft_types::{BucketId, VersionId};
 
 use super::changes::{Change, ChangeKind};
@@ -20,7 +20,7 @@ pub(super) fn assign<T: ReadTables>(
     bucket: BucketId,
     changes: &[Change],
 ) -> Result<(), Fault> {
-    let Some(site) = context.get(&SiteKey { bucket })? else {
+    let Some(site) = replication::site(&*context.tx, bucket)? else {
         return Ok(());
     };
     if !queries::has_feature(&*context.tx, Feature::PublicVersionIds)? {

@@ -112,6 +112,7 @@ pub(super) fn apply<T: ReadTables>(
             let mut site = context.get(&SiteKey { bucket })?.unwrap_or_default();
             site.role = role;
             site.user = user;
+            site.has_rule = crate::replication::has_document(&*context.tx, bucket)?;
             context.put(&SiteKey { bucket }, &site);
         }
         Revocation::Host(host) => context.delete(&WebsiteHostKey { host }),

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_types::current::DocumentKind;
 use raft_types::history::RemovalKey;
 use raft_types::keys::BucketKey;
 use raft_types::replication::{
@@ -12,7 +11,7 @@ use raft_types::replication::{
 use super::world::{World, map};
 use crate::fault::Fault;
 use crate::port::ReadTables;
-use crate::{queries, replication};
+use crate::replication;
 
 /// Every row belongs to a live version, a queued removal or a bucket, and the index and the counters match the rows.
 pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Vec<String>, Fault> {
@@ -90,7 +89,7 @@ pub(super) fn tables_agree(tables: &impl ReadTables, world: &World) -> Result<Ve
         let failed = own.clone().filter(|(_, row)| row.failure.is_some());
         if site.pending != own.count() as u64
             || site.failed != failed.count() as u64
-            || site.has_rule != queries::document(tables, bucket, DocumentKind::Replication)?.is_some()
+            || (!site.is_covered() && site.has_rule != replication::has_document(tables, bucket)?)
             || !world.buckets.contains_key(&BucketKey { bucket })
         {
             found.push(format!("bucket {bucket} does not match {site:?}"));

@@ -90,7 +90,7 @@ impl Model {
         if command.versioning == Versioning::Off {
             return malformed("versioning is never switched off");
         }
-        let is_paired = self.sites.contains_key(&command.bucket);
+        let is_paired = self.sites.contains_key(&command.bucket) && !self.is_covered(command.bucket);
         let bucket = self.bucket_mut(command.bucket)?;
         if bucket.lock.is_some() && command.versioning != Versioning::Enabled {
             return Err(Rejection::LockNeedsVersioning.into());

@@ -52,7 +52,7 @@ impl Model {
         bucket: BucketId,
         events: Vec<Event>,
     ) -> Result<(), No> {
-        if events.is_empty() || self.cursors.is_empty() || self.adopts() {
+        if events.is_empty() || self.cursors.is_empty() || self.adopts() || self.follows_site(bucket) {
             return Ok(());
         }
         let record = EventsRecord {

@@ -46,7 +46,7 @@ impl Model {
     /// The delete that expires a target, or `None` if the target is out of date.
     fn delete_for(&self, bucket: BucketId, target: &ExpireTarget) -> Option<DeleteTarget> {
         // A standby gets its delete markers from the primary.
-        if target.is_current && self.is_standby(bucket) {
+        if (target.is_current || self.is_covered(bucket)) && self.is_standby(bucket) {
             return None;
         }
         let entries = self.entries(bucket, &target.key);

@@ -29,6 +29,7 @@ impl Model {
         if let Some(period) = period
             && attributes.retention.is_none()
             && !self.adopts()
+            && !self.follows_site(bucket)
         {
             attributes.retention = Some(period.from(self.now));
             object.set_attributes(attributes);

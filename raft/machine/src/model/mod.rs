@@ -45,6 +45,7 @@ mod named_key;
 mod naming;
 mod object;
 mod original;
+mod pair;
 mod person;
 mod queue;
 mod rebuild;
@@ -141,6 +142,9 @@ pub struct Model {
     /// Bucket 0 has the default window.
     histories: BTreeMap<BucketId, BucketHistory>,
     sites: BTreeMap<BucketId, Site>,
+    pair: Option<raft_types::pair::PairRecord>,
+    /// The origin of each version whose removal is queued.
+    unsent: BTreeMap<VersionId, raft_types::replication::Origin>,
     uploads: BTreeMap<(BucketId, ObjectKey, UploadId), UploadRecord>,
     parts: BTreeMap<UploadId, BTreeMap<PartNumber, PartRecord>>,
     manifests: BTreeMap<UploadId, Manifest>,
@@ -251,6 +255,8 @@ impl Model {
             versions: BTreeMap::new(),
             histories: BTreeMap::new(),
             sites: BTreeMap::new(),
+            pair: None,
+            unsent: BTreeMap::new(),
             uploads: BTreeMap::new(),
             parts: BTreeMap::new(),
             manifests: BTreeMap::new(),
@@ -565,6 +571,7 @@ impl Model {
             Command::PutPerson(command) => self.put_person(command),
             Command::ChangeHistory(command) => self.change_history(command.bucket, &command.change),
             Command::ChangeReplication(command) => self.change_replication(command.bucket, &command.change),
+            Command::ChangePair(change) => self.change_pair(change),
             Command::IfUnchanged(command) => self.if_unchanged(seq, floor, command),
 
             Command::AddUsage(_)
@@ -576,7 +583,6 @@ impl Model {
             | Command::Batch(_)
             | Command::PutUser(_)
             | Command::PutEntity(_)
-            | Command::ChangePair(_)
             | Command::Mirror(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),
             _ => unreachable!("clippy checks that every command has an arm"),

@@ -129,6 +129,10 @@ impl Model {
         let versioning = self.bucket_or_none(bucket)?.versioning;
         let mut record = self.new_version(versioning, object, content);
         if let Some(arrival) = self.moment.arrival {
+            if arrival.replaces_lost {
+                return self.replace_lost(bucket, key, arrival, record);
+            }
+            record.is_null = arrival.is_null;
             record.version = arrival.version;
             record.modified = arrival.modified;
             record.etag = arrival.etag.unwrap_or(record.etag);

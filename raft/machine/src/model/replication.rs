@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_types::commands::{AbortUpload, ChangeObject, ObjectChange, TagSet};
+use raft_types::commands::{AbortUpload, Acl, ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, RetentionMode, VersionEntry, VersionName, Versioning,
@@ -23,6 +23,8 @@ use super::{Model, No, malformed};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Site {
     pub(super) is_standby: bool,
+    pub(super) is_covered: bool,
+    pub(super) is_protected: bool,
     /// Every version and delete marker of the bucket.
     pub(super) tracked: BTreeMap<VersionId, TrackedRecord>,
     /// The public id of every version that the bucket has had.
@@ -47,6 +49,8 @@ pub(super) struct Arrival {
     pub(super) version: VersionId,
     pub(super) modified: MillisUtc,
     pub(super) etag: Option<ETag>,
+    pub(super) is_null: bool,
+    pub(super) replaces_lost: bool,
 }
 
 /// The bucket and the key that a replicated write to `bucket` names.
@@ -76,7 +80,7 @@ impl Model {
         self.sites.get(&bucket).is_some_and(|site| site.is_standby)
     }
 
-    fn site_mut(&mut self, bucket: BucketId) -> &mut Site {
+    pub(super) fn site_mut(&mut self, bucket: BucketId) -> &mut Site {
         self.sites.entry(bucket).or_default()
     }
 
@@ -87,7 +91,12 @@ impl Model {
     ) -> Result<Outcome, No> {
         self.require(Feature::Targets)?;
         let versioning = self.bucket_or_none(bucket)?.versioning;
+        self.protect(bucket)?;
+        let is_fenced = self.is_covered(bucket) && !self.follows_site(bucket);
         match change {
+            ReplicationChange::Promote | ReplicationChange::Demote(_) if self.is_covered(bucket) => {
+                Err(Rejection::Covered.into())
+            }
             ReplicationChange::Promote | ReplicationChange::Demote(_) => {
                 if versioning != Versioning::Enabled {
                     return Err(Rejection::ReplicationNeedsVersioning.into());
@@ -96,7 +105,7 @@ impl Model {
                 Ok(Outcome::Done)
             }
             ReplicationChange::Write(_) | ReplicationChange::Attributes(_) | ReplicationChange::Remove(_)
-                if !self.is_standby(bucket) =>
+                if is_fenced || !self.is_standby(bucket) =>
             {
                 Err(Rejection::NotStandby.into())
             }
@@ -147,6 +156,10 @@ impl Model {
                 previous = Some(tracked.origin);
                 site.tracked.insert(version, tracked);
             }
+            if site.is_covered && self.pair.as_ref().is_some_and(|pair| pair.state.sends()) {
+                self.unsent
+                    .extend(known.into_iter().map(|(version, gone)| (version, gone.origin)));
+            }
         }
         Ok(())
     }
@@ -164,6 +177,7 @@ impl Model {
                 ObjectChange::Tags(_) => &mut tracked.revisions.tags,
                 ObjectChange::Retention(_) | ObjectChange::NoRetention => &mut tracked.revisions.retention,
                 ObjectChange::LegalHold(_) => &mut tracked.revisions.legal_hold,
+                ObjectChange::Acl(_) if site.is_covered => &mut tracked.revisions.tags,
                 ObjectChange::Acl(_) => return Ok(outcome),
             };
             *revision = self.now.0.max(*revision + 1);
@@ -176,7 +190,12 @@ impl Model {
     }
 
     /// An origin names the version that arrived with it, or else the one that was written here.
-    fn entry_with_origin(&self, bucket: BucketId, key: &ObjectKey, origin: Origin) -> Option<&VersionEntry> {
+    pub(super) fn entry_with_origin(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        origin: Origin,
+    ) -> Option<&VersionEntry> {
         let version = self.sites[&bucket]
             .received_as(origin)
             .unwrap_or(origin.position());
@@ -205,20 +224,53 @@ impl Model {
             modified,
             revisions,
             etag,
+            is_null,
+            replaces_lost,
         } = write.replica;
         let (target, key) = target_of(bucket, &write.content);
         if target != bucket {
             return malformed("the write is for another bucket");
         }
         self.check_not_ahead(origin, revisions)?;
-        if let Some(outcome) = self.entry_with_origin(bucket, key, origin).map(outcome_of) {
+        if let Some(known) = self.entry_with_origin(bucket, key, origin).cloned() {
+            let outcome = outcome_of(&known);
+            if replaces_lost {
+                self.moment.arrival = Some(Arrival {
+                    version: known.version(),
+                    modified,
+                    etag,
+                    is_null,
+                    replaces_lost,
+                });
+                match &write.content {
+                    ReplicatedContent::Object(commit) => return self.commit_object(commit),
+                    ReplicatedContent::Upload(complete) => return self.complete_upload(complete),
+                    ReplicatedContent::Marker(_) => {}
+                }
+            }
             self.discard_duplicate(&write.content)?;
             return Ok(outcome);
         }
         if self.sites[&bucket].received_as(origin).is_some() {
             return Err(Rejection::Changed.into());
         }
+        let rival = self
+            .entries(bucket, key)
+            .iter()
+            .find(|entry| is_null && entry.is_null());
+        if let Some(rival) = rival.cloned() {
+            if origin < self.tracking(bucket, &rival).origin {
+                self.discard_duplicate(&write.content)?;
+                return Ok(outcome_of(&rival));
+            }
+            if as_object(&rival).is_some_and(|object| self.is_locked(object, false)) {
+                return Err(Rejection::Locked.into());
+            }
+            self.remove_entry(bucket, key, VersionName::Null);
+        }
         let arrival = Arrival {
+            is_null,
+            replaces_lost: false,
             version: self.arrival_id(bucket, key, origin)?,
             modified: modified.min(self.now),
             etag,
@@ -264,7 +316,7 @@ impl Model {
     fn receive_marker(&mut self, bucket: BucketId, key: &ObjectKey, arrival: Arrival) -> Result<Outcome, No> {
         let marker = VersionEntry::DeleteMarker(DeleteMarker {
             version: arrival.version,
-            is_null: false,
+            is_null: arrival.is_null,
             modified: arrival.modified,
             owner: None,
         });
@@ -331,11 +383,22 @@ impl Model {
         self.check_not_ahead(new.origin, new.revisions)?;
         let entries = self.entries(bucket, &new.key);
         let by_name = entries.iter().find(|entry| Some(name_of(entry)) == new.version);
+        let by_name = by_name.filter(|entry| {
+            let etag = as_object(entry).map(|object| object.etag);
+            new.site.as_ref().is_none_or(|site| site.etag == etag)
+        });
         let by_origin = self.entry_with_origin(bucket, &new.key, new.origin);
         let entry = by_origin.or(by_name).cloned().ok_or(Rejection::NoSuchRow)?;
         let mut tracked = self.tracking(bucket, &entry).clone();
         let old = tracked.revisions;
         let mut changes = Vec::new();
+        if let Some(site) = &new.site
+            && as_object(&entry).is_some()
+            && new.revisions.tags >= old.tags
+        {
+            let grants = site.grants.clone();
+            changes.push(ObjectChange::Acl(Acl { grants }));
+        }
         if new.revisions.tags > old.tags {
             tracked.revisions.tags = new.revisions.tags;
             changes.push(ObjectChange::Tags(TagSet {

@@ -6,7 +6,7 @@ use crate::etag::ETag;
 use crate::ids::{BucketId, VersionId};
 use crate::keys::replication::{Compared, Origin, Report, Revisions};
 use crate::names::{ObjectKey, PrincipalName};
-use crate::records::{MetadataPair, Retention, VersionName};
+use crate::records::{AclGrant, MetadataPair, Retention, VersionName};
 use crate::time::MillisUtc;
 
 record! {
@@ -113,6 +113,10 @@ record! {
         3 => revisions: Revisions,
         /// Its ETag; `None` for a delete marker.
         4 => etag: Option<ETag>,
+        /// Whether it is the null version. Only a site pair states that.
+        5 => is_null: bool,
+        /// Set by the receiving gateway of a site pair, if it has this version but has lost its content.
+        6 => replaces_lost: bool,
     }
 }
 
@@ -156,6 +160,18 @@ record! {
         6 => retention: Option<Retention>,
         /// The legal hold.
         7 => legal_hold: bool,
+        /// Only in a site pair.
+        8 => site: Option<SiteAttributes>,
+    }
+}
+
+record! {
+    /// What a site pair adds to [`ReplicaAttributes`].
+    pub struct SiteAttributes {
+        /// The ACL. Uploads lack it, so it also replaces one of the same revision.
+        1 => grants: Vec<AclGrant>,
+        /// The version's ETag, because the id `null` may name another version at the receiver.
+        2 => etag: Option<ETag>,
     }
 }
 

@@ -53,10 +53,21 @@ record! {
         9 => earliest_origin: MillisUtc,
         /// Numbers the versions that were stored beneath newer ones.
         10 => late_versions: u32,
+        /// Whether the site pair has given it a protected history window.
+        11 => is_protected: bool,
     }
 }
 
+/// The user as whom the other site of a site pair signs. It has no row, so no command for users can change its key.
+pub const SITE_USER: &str = "/site";
+
 impl SiteRecord {
+    /// Whether it belongs to a site pair.
+    #[must_use]
+    pub fn is_covered(&self) -> bool {
+        self.user.as_ref().is_some_and(|user| user.as_str() == SITE_USER)
+    }
+
     /// Whether it refuses clients' writes.
     #[must_use]
     pub fn is_standby(&self) -> bool {
@@ -111,7 +122,7 @@ record! {
     /// When each attribute of a version last changed, as a hybrid logical clock in milliseconds; 0 if it never has.
     #[derive(Copy, Default)]
     pub struct Revisions {
-        /// The tags.
+        /// The tags, and in a site pair also the ACL.
         1 => tags: u64,
         /// The retention.
         2 => retention: u64,

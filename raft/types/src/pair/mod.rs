@@ -13,10 +13,9 @@ use crate::keys::row::{Row, row};
 use crate::keys::table::Table;
 use crate::keys::{KeyError, KeyPart, KeyReader};
 use crate::records::AccessKeyRecord;
-use crate::{ClusterId, MillisUtc};
+use crate::{BucketId, ClusterId, MillisUtc};
 
-/// The user as whom the other site signs. It has no row, so no command for users can change its key.
-pub const SITE_USER: &str = "/site";
+pub use crate::keys::replication::SITE_USER;
 
 row! {
     /// This cluster's side of its pair.
@@ -112,5 +111,13 @@ choice! {
     pub enum PairChange {
         /// See [`SetPair`].
         1 => Set(SetPair),
+        /// Adds a bucket to the pair, unless it is covered. While this site receives, it also protects its history.
+        10 => Cover(BucketId),
+        /// Takes a bucket out of the pair.
+        11 => Uncover(BucketId),
+        /// Moves versions of a receiving site into history. Each has a result of its own.
+        12 => Remove(removals::Removals),
+        /// Changes the unsent removals.
+        13 => EditQueue(removals::QueueEdits),
     }
 }

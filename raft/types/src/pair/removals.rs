@@ -7,7 +7,10 @@ use crate::keys::replication::Origin;
 use crate::keys::row::{Row, row};
 use crate::keys::table::Table;
 use crate::keys::{KeyError, KeyPart, KeyReader};
-use crate::{BucketId, BucketName, ObjectKey, VersionId};
+use crate::{BucketId, BucketName, MillisUtc, ObjectKey, VersionId};
+
+/// Removals or edits of one command.
+pub const MAX_REMOVALS: usize = 64;
 
 row! {
     /// A removal that has yet to be sent. The row outlives its bucket.
@@ -32,5 +35,39 @@ record! {
         3 => origin: Origin,
         /// The pair's period at the time. A removal of an earlier period is discarded.
         4 => period: u64,
+        /// Whether it was the null version. Overwrites queue no removal, so this one also removes an earlier null version.
+        5 => is_null: bool,
+        /// The revision at which its legal hold was lifted, which may not have been sent.
+        6 => legal_hold: u64,
+    }
+}
+
+record! {
+    /// A request to the standby, its command, and its response with the refused removals.
+    #[derive(Default)]
+    pub struct Removals {
+        /// Oldest first.
+        1 => removals: Vec<Removal>,
+        /// In a command, the agreed time. A compliance retention binds until then even if the lock clock is ahead.
+        2 => now: MillisUtc,
+    }
+}
+
+record! {
+    /// Changes of the unsent removals.
+    pub struct QueueEdits {
+        /// The changes.
+        1 => edits: Vec<QueueEdit>,
+    }
+}
+
+record! {
+    /// Replaces the row of an [`UnsentRemovalKey`].
+    pub struct QueueEdit {
+        1 => bucket: BucketId,
+        2 => position: VersionId,
+        3 => version: VersionId,
+        /// `None` deletes the row.
+        4 => removal: Option<Removal>,
     }
 }

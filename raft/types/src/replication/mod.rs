@@ -11,7 +11,7 @@ mod tests;
 
 pub use crate::commands::replication::{
     ChangeReplication, Mark, Marks, Progress, Removal, Replica, ReplicaAttributes, ReplicaWrite,
-    ReplicatedContent, ReplicationChange,
+    ReplicatedContent, ReplicationChange, SiteAttributes,
 };
 pub use crate::keys::public_id::{PublicId, PublicIdKey, PublicIndexKey};
 pub use crate::keys::replication::{

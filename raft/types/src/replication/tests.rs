@@ -30,6 +30,8 @@ fn encoding_is_stable() {
         modified: MillisUtc(3),
         revisions,
         etag: None,
+        is_null: false,
+        replaces_lost: false,
     };
     assert_encoded(&replica.encode(), "0a26 0802 1210C 1a10V 1003 1a06 080410051806");
     assert_encoded(&PeerRequest::Describe.encode(), "0a00");

@@ -49,6 +49,8 @@ async fn a_late_replica_stays_beneath() {
             modified: origin.time,
             revisions: Revisions::default(),
             etag: None,
+            is_null: false,
+            replaces_lost: false,
         };
         site.old
             .put_replica("a", &bytes(seed, LENGTH), replica)

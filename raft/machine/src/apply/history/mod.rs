@@ -103,7 +103,7 @@ pub(super) fn follow_default<T: ReadTables>(
     set_window(context, bucket, None)
 }
 
-fn set_window<T: ReadTables>(
+pub(super) fn set_window<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     own: Option<Window>,

@@ -4,6 +4,7 @@ use raft_types::current::{Feature, Outcome, Rejection, Table};
 use raft_types::pair::{PairChange, PairKey, PairRecord};
 
 use super::context::Context;
+use super::replication::covered;
 use super::stop::Stop;
 use crate::port::ReadTables;
 
@@ -21,6 +22,10 @@ pub(super) fn change<T: ReadTables>(
             let pair = set.pair.map(|pair| PairRecord { revision, ..*pair });
             store(context, pair.as_ref());
         }
+        PairChange::Cover(bucket) => covered::cover(context, bucket)?,
+        PairChange::Uncover(bucket) => covered::uncover(context, bucket)?,
+        PairChange::Remove(batch) => return covered::remove_all(context, &batch),
+        PairChange::EditQueue(queue) => covered::edit_queue(context, queue.edits)?,
     }
     Ok(Outcome::Done)
 }

@@ -1,5 +1,6 @@
 //! Bucket replication: roles and rules. `queue` is the sending side, and `receive` the standby's.
 
+pub(super) mod covered;
 pub(super) mod queue;
 pub(super) mod receive;
 mod remove;
@@ -15,6 +16,7 @@ use super::bucket;
 use super::context::Context;
 use super::stop::Stop;
 use crate::port::ReadTables;
+use crate::{pair, replication};
 
 pub(super) fn change<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
@@ -23,10 +25,24 @@ pub(super) fn change<T: ReadTables>(
     context.require(Feature::Targets)?;
     let ChangeReplication { bucket, change } = command;
     bucket::open(context, bucket)?;
-    let before = context.get(&SiteKey { bucket })?.unwrap_or_default();
+    let before = replication::site(&*context.tx, bucket)?.unwrap_or_default();
     let mut site = before.clone();
     let mut outcome = Outcome::Done;
+    let mut receives = site.is_standby();
+    if let Some(pair) = pair::covering(&*context.tx, bucket)? {
+        receives = pair.state.receives();
+        context.is_from_site = true;
+        covered::protect(context, &pair, bucket, &mut site)?;
+    }
     match change {
+        ReplicationChange::Promote
+        | ReplicationChange::Demote(_)
+        | ReplicationChange::Unpair
+        | ReplicationChange::SetUser(_)
+            if site.is_covered() =>
+        {
+            return Err(Rejection::Covered.into());
+        }
         ReplicationChange::Promote => {
             require_versioning(context, bucket)?;
             if site.role.replace(Role::Primary) != Some(Role::Primary) {
@@ -41,13 +57,7 @@ pub(super) fn change<T: ReadTables>(
             site.role = Some(Role::Standby);
             site.user = Some(user);
         }
-        ReplicationChange::Unpair => {
-            context.delete(&ReportKey { bucket });
-            site.role = None;
-            site.user = None;
-            site.compared = None;
-            site.round += 1;
-        }
+        ReplicationChange::Unpair => unpair(context, bucket, &mut site),
         ReplicationChange::SetUser(user) => site.user = Some(user),
         ReplicationChange::Recompare => {
             site.round += 1;
@@ -64,10 +74,10 @@ pub(super) fn change<T: ReadTables>(
             site.compared = Some(compared);
             site.is_repairing = false;
         }
-        _ if !site.is_standby() => return Err(Rejection::NotStandby.into()),
+        _ if !receives => return Err(Rejection::NotStandby.into()),
         ReplicationChange::Write(write) => outcome = receive::write(context, bucket, &mut site, write)?,
         ReplicationChange::Attributes(new) => outcome = receive::attributes(context, bucket, new)?,
-        ReplicationChange::Remove(removal) => remove::remove(context, bucket, &mut site, &removal)?,
+        ReplicationChange::Remove(removal) => remove::remove(context, bucket, &removal)?,
         ReplicationChange::Report(mut report) => {
             if report.encoded_len() > MAX_REQUEST {
                 return Err(Rejection::RecordTooLarge.into());
@@ -81,6 +91,14 @@ pub(super) fn change<T: ReadTables>(
         context.put(&SiteKey { bucket }, &site);
     }
     Ok(outcome)
+}
+
+fn unpair<T: ReadTables>(context: &mut Context<'_, '_, T>, bucket: BucketId, site: &mut SiteRecord) {
+    context.delete(&ReportKey { bucket });
+    site.role = None;
+    site.user = None;
+    site.compared = None;
+    site.round += 1;
 }
 
 fn require_versioning<T: ReadTables>(context: &Context<'_, '_, T>, bucket: BucketId) -> Result<(), Stop> {
@@ -112,9 +130,12 @@ pub(super) fn set_rule<T: ReadTables>(
     has_rule: bool,
 ) -> Result<(), Stop> {
     if has_rule {
+        if pair::covering(&*context.tx, bucket)?.is_some() {
+            return Err(Rejection::Covered.into());
+        }
         require_versioning(context, bucket)?;
     }
-    let mut site = context.get(&SiteKey { bucket })?.unwrap_or_default();
+    let mut site = replication::site(&*context.tx, bucket)?.unwrap_or_default();
     site.has_rule = has_rule;
     site.round += 1;
     context.put(&SiteKey { bucket }, &site);
@@ -126,8 +147,8 @@ pub(super) fn check_suspension<T: ReadTables>(
     context: &Context<'_, '_, T>,
     bucket: BucketId,
 ) -> Result<(), Stop> {
-    match context.get(&SiteKey { bucket })? {
-        Some(site) if site.has_rule || site.role.is_some() => {
+    match replication::site(&*context.tx, bucket)? {
+        Some(site) if !site.is_covered() && (site.has_rule || site.role.is_some()) => {
             Err(Rejection::ReplicationNeedsVersioning.into())
         }
         _ => Ok(()),
@@ -139,8 +160,8 @@ pub(super) fn delete_bucket<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
 ) -> Result<(), Stop> {
-    if let Some(site) = context.get(&SiteKey { bucket })? {
-        if site.is_standby() {
+    if let Some(site) = replication::site(&*context.tx, bucket)? {
+        if site.is_standby() && !site.is_covered() {
             return Err(Rejection::Standby.into());
         }
         queue::drop_removals(context, bucket, site)?;

@@ -8,7 +8,7 @@ use raft_types::replication::{
 };
 use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId, limits};
 
-use super::check_text;
+use super::{check_text, covered};
 use crate::apply::changes::{Change, ChangeKind};
 use crate::apply::context::Context;
 use crate::apply::stop::Stop;
@@ -22,23 +22,29 @@ pub(in crate::apply) fn record<T: ReadTables>(
     changes: &[Change],
     cause: Option<EventKind>,
 ) -> Result<(), Stop> {
-    if context.is_replicated {
-        return Ok(());
-    }
-    let Some(mut site) = context.get(&SiteKey { bucket })? else {
+    let Some(mut site) = replication::site(&*context.tx, bucket)? else {
         return Ok(());
     };
+    let mut replaced = None;
     for change in changes {
         let version = change.version;
         let tracked = match change.kind {
             ChangeKind::Promoted => None,
             ChangeKind::Removed | ChangeKind::Replaced => {
-                if sends_removal(context, &site, change, cause)? {
+                if site.is_covered() {
+                    let old = replication::tracked(&*context.tx, bucket, version, change.modified)?;
+                    if change.kind == ChangeKind::Replaced && change.is_null {
+                        replaced = Some(old.origin);
+                    } else {
+                        covered::enqueue_removal(context, change, &old)?;
+                    }
+                } else if sends_removal(context, &site, change, cause)? {
                     enqueue_removal(context, &mut site, change)?;
                 }
                 forget(context, bucket, &mut site, version)?;
                 None
             }
+            _ if context.is_replicated => None,
             // A recovered version is not new, and the other side may have it. A comparison finds out.
             _ if context.adopts() => {
                 site.round += 1;
@@ -58,9 +64,14 @@ pub(in crate::apply) fn record<T: ReadTables>(
                     // Raising `earliest_origin` instead would make a receiver below level 8 refuse every key.
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
                 }
+                // The standby keeps the later of two null versions.
+                if let Some(old) = replaced.take().filter(|old| *old > tracked.origin) {
+                    tracked.origin.time = old.time.plus_millis(1);
+                }
                 Some(tracked)
             }
             ChangeKind::Tags | ChangeKind::Retention | ChangeKind::LegalHold => revise(context, change)?,
+            ChangeKind::Acl if site.is_covered() => revise(context, change)?,
             _ => None,
         };
         if let Some(tracked) = tracked {
@@ -80,7 +91,7 @@ pub(in crate::apply) fn record<T: ReadTables>(
     Ok(())
 }
 
-/// A pair sends only clients' removals of delete markers. Such a command has an id to spare for each.
+/// A bucket pair sends only clients' removals of delete markers. Such a command has an id to spare for each.
 fn sends_removal<T: ReadTables>(
     context: &Context<'_, '_, T>,
     site: &SiteRecord,
@@ -141,7 +152,7 @@ fn revise<T: ReadTables>(
         return Ok(None);
     };
     let revision = match change.kind {
-        ChangeKind::Tags => &mut tracked.revisions.tags,
+        ChangeKind::Tags | ChangeKind::Acl => &mut tracked.revisions.tags,
         ChangeKind::Retention => &mut tracked.revisions.retention,
         _ => &mut tracked.revisions.legal_hold,
     };
@@ -186,7 +197,7 @@ fn outrank_previous(
     Ok(())
 }
 
-pub(super) fn forget<T: ReadTables>(
+fn forget<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     site: &mut SiteRecord,
@@ -194,7 +205,9 @@ pub(super) fn forget<T: ReadTables>(
 ) -> Result<(), Stop> {
     if let Some(tracked) = context.get(&TrackedKey { bucket, version })? {
         context.delete(&TrackedKey { bucket, version });
-        if tracked.remote.is_some() && queries::has_feature(&*context.tx, Feature::ClockRewind)? {
+        // A site pair sends the origin with the removal.
+        let is_known_there = tracked.remote.is_some() || site.is_covered();
+        if is_known_there && queries::has_feature(&*context.tx, Feature::ClockRewind)? {
             // The other site keeps this version, and must not put later writes beneath it if its origin is ahead.
             site.earliest_origin = site.earliest_origin.max(tracked.origin.time);
         }

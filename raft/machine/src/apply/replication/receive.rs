@@ -1,6 +1,6 @@
-//! Applies the other cluster's writes to a standby. None of them removes a version.
+//! Applies the other cluster's writes to a standby. Only a null version replaces another.
 
-use raft_types::commands::{AbortUpload, ChangeObject, ObjectChange, TagSet};
+use raft_types::commands::{AbortUpload, Acl, ObjectChange, TagSet};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::VersionKey;
 use raft_types::records::{
@@ -12,11 +12,12 @@ use raft_types::replication::{
 };
 use raft_types::{BucketId, Committed, ETag, MillisUtc, VersionId};
 
+use super::covered::{self, change_attribute};
 use crate::apply::context::Context;
 use crate::apply::numbered::required;
 use crate::apply::stop::Stop;
 use crate::apply::versions::{self, Place};
-use crate::apply::{attempts, bucket, commit, complete, configuration, events, named_key, upload};
+use crate::apply::{attempts, bucket, commit, complete, events, named_key, upload};
 use crate::port::ReadTables;
 use crate::{queries, replication, rows};
 
@@ -50,8 +51,12 @@ pub(super) fn write<T: ReadTables>(
     }
     check_clock(context, origin, replica.revisions)?;
     if let Some(known) = replication::entry_by_origin(&*context.tx, bucket, &key, origin)? {
-        discard(context, content)?;
-        return Ok(committed(&known));
+        let arrival = Some(Arrival { replica, late: None });
+        return match (content, replica.replaces_lost) {
+            (ReplicatedContent::Object(command), true) => commit::commit_as(context, *command, arrival),
+            (ReplicatedContent::Upload(command), true) => complete::complete(context, *command, arrival),
+            (content, _) => discard(context, content).map(|()| committed(&known)),
+        };
     }
     if context.get(&ReceivedKey { bucket, origin })?.is_some() {
         // The origin belongs to a version of another key.
@@ -59,6 +64,19 @@ pub(super) fn write<T: ReadTables>(
     }
     let settings = bucket::open(context, bucket)?;
     let place = Place::new(bucket, &settings, &key);
+    let needs_versioning = !replica.is_null || matches!(content, ReplicatedContent::Marker(_));
+    if needs_versioning && place.versioning == Versioning::Off {
+        return Err(Rejection::ReplicationNeedsVersioning.into());
+    }
+    if replica.is_null
+        && let Some(null) = replication::named_entry(&*context.tx, bucket, &key, Some(&VersionName::Null))?
+    {
+        if replication::tracked(&*context.tx, bucket, null.version(), null.modified())?.origin > origin {
+            // The sender's version enters its own history when this one arrives there.
+            return discard(context, content).map(|()| committed(&null));
+        }
+        covered::remove_entry(context, &place, &null, false)?;
+    }
     let mut late = None;
     if let Some(newer) = successor(context, &place, origin)? {
         site.late_versions += 1;
@@ -69,8 +87,18 @@ pub(super) fn write<T: ReadTables>(
     match content {
         ReplicatedContent::Object(command) => commit::commit_as(context, *command, Some(arrival)),
         ReplicatedContent::Upload(command) => complete::complete(context, *command, Some(arrival)),
-        ReplicatedContent::Marker(_) => put_marker(context, &place, arrival),
+        ReplicatedContent::Marker(_) => put_marker(context, &as_written(place, replica), arrival),
     }
+}
+
+/// The bucket's versioning may have changed since a client wrote the version.
+fn as_written(mut place: Place<'_>, replica: Replica) -> Place<'_> {
+    place.versioning = if replica.is_null {
+        Versioning::Suspended
+    } else {
+        Versioning::Enabled
+    };
+    place
 }
 
 fn check_clock<T: ReadTables>(
@@ -159,6 +187,14 @@ pub(in crate::apply) fn put_object<T: ReadTables>(
     let Some(Arrival { replica, late }) = arrival else {
         return versions::put_current(context, place, existing, record);
     };
+    if replica.replaces_lost
+        && let Some(lost) =
+            replication::entry_by_origin(&*context.tx, place.bucket, place.key, replica.origin)?
+    {
+        return covered::replace_content(context, place, lost, record, replica.etag);
+    }
+    let place = &as_written(*place, replica);
+    record.is_null = replica.is_null;
     record.version = late.unwrap_or(record.version);
     record.modified = replica.modified.min(context.now);
     record.etag = replica.etag.unwrap_or(record.etag);
@@ -178,7 +214,7 @@ fn put_marker<T: ReadTables>(
     let marker = |version| {
         VersionEntry::DeleteMarker(DeleteMarker {
             version,
-            is_null: false,
+            is_null: arrival.replica.is_null,
             modified,
             owner: None,
         })
@@ -189,9 +225,8 @@ fn put_marker<T: ReadTables>(
     } else {
         let existing = versions::current(context, place)?;
         let gone = versions::delete_current_at(context, place, existing, None, modified)?;
-        let Some(VersionName::Id(version)) = gone.marker else {
-            return Err(Rejection::ReplicationNeedsVersioning.into());
-        };
+        let newest = replication::named_entry(&*context.tx, place.bucket, place.key, None)?;
+        let version = required(newest, Rejection::Changed)?.version();
         let settings = bucket::open(context, place.bucket)?;
         events::append(
             context,
@@ -292,6 +327,13 @@ pub(super) fn attributes<T: ReadTables>(
         && queries::bucket(&*context.tx, bucket)?.is_some_and(|record| record.lock.is_some());
     let prevails = retention_prevails(&new, &entry, tracked.revisions, context.now, accepts_ended);
     let held = &mut tracked.revisions;
+    if let Some(site) = new.site.filter(|_| new.revisions.tags >= held.tags)
+        && let VersionEntry::Object(object) = &entry
+        && object.attributes().cloned().unwrap_or_default().grants != site.grants
+    {
+        let acl = ObjectChange::Acl(Acl { grants: site.grants });
+        change_attribute(context, bucket, &new.key, version, acl)?;
+    }
     let retention = new
         .retention
         .map_or(ObjectChange::NoRetention, ObjectChange::Retention);
@@ -319,14 +361,7 @@ pub(super) fn attributes<T: ReadTables>(
         {
             continue;
         }
-        let command = ChangeObject {
-            bucket,
-            key: new.key.clone(),
-            version,
-            change,
-            bypasses_governance: true,
-        };
-        match configuration::change_object(context, command) {
+        match change_attribute(context, bucket, &new.key, version, change) {
             // A stronger compliance retention stays, and must not hold up the other attributes.
             Ok(_) | Err(Stop::Reject(Rejection::Locked)) => {}
             Err(stop) => return Err(stop),

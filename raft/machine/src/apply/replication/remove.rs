@@ -4,9 +4,8 @@ use raft_types::BucketId;
 use raft_types::current::Feature;
 use raft_types::keys::VersionKey;
 use raft_types::records::{EventKind, VersionEntry};
-use raft_types::replication::{Origin, Removal, SiteRecord};
+use raft_types::replication::{Origin, Removal};
 
-use super::queue;
 use super::receive::MAX_DEPTH;
 use crate::apply::context::Context;
 use crate::apply::stop::Stop;
@@ -18,7 +17,6 @@ use crate::{replication, rows};
 pub(super) fn remove<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
-    site: &mut SiteRecord,
     removal: &Removal,
 ) -> Result<(), Stop> {
     context.require(Feature::ReplicatedDeletes)?;
@@ -30,7 +28,6 @@ pub(super) fn remove<T: ReadTables>(
         && let Some(newest) = removal.newest.filter(|newest| *newest != removal.origin)
         && has_only_markers_above(context, &place, newest)?
     {
-        queue::forget(context, bucket, site, marker.version())?;
         let gone = versions::remove(context, &place, Found::Noncurrent(marker), false)?;
         let removed = vec![events::of_delete(place.key, &gone)];
         events::append(context, EventKind::Delete, &settings, removed)?;

@@ -154,6 +154,8 @@ fn add_received(machine: &mut Machine, name: &str) -> Committed {
         modified: time,
         revisions: Revisions::default(),
         etag: None,
+        is_null: false,
+        replaces_lost: false,
     };
     let content = ReplicatedContent::Marker(key(name));
     let report = Report {

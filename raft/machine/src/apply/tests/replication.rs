@@ -1,5 +1,6 @@
 //! Replication between two clusters, with the test as the sender.
 
+mod covered;
 mod ids;
 
 use std::collections::BTreeSet;
@@ -137,6 +138,7 @@ fn send_attributes(to: &mut Machine, version: &ListedVersion, remote: Option<Ver
         tags: Vec::new(),
         retention: version.retention,
         legal_hold: version.legal_hold,
+        site: None,
     };
     to.committed(Command::replication(
         to.bucket,

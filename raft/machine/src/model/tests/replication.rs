@@ -1,12 +1,14 @@
 //! Random histories with replicated writes, promotion and demotion.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 use raft_types::MillisUtc;
 
 use super::config;
 use super::features::assert_reached;
 use crate::model::generator::dice::{Dice, WORDS};
-use crate::model::generator::features::replication_steps;
+use crate::model::generator::features::{replication_steps, site_steps};
 use crate::model::generator::history::History;
 use crate::replication::{is_standby, tracked};
 
@@ -24,6 +26,11 @@ const CASES: &[(&str, &[&str])] = &[
 
 /// Compares roles, origins and revisions with the model.
 pub(super) fn compare(history: &History) {
+    let rows = crate::pair::removals(&history.tables, None, usize::MAX).unwrap();
+    let unsent = rows
+        .into_iter()
+        .map(|(row, removal)| (row.version, removal.origin));
+    assert_eq!(BTreeMap::from_iter(unsent), history.model.unsent);
     for (&bucket, site) in &history.model.sites {
         assert_eq!(is_standby(&history.tables, bucket).unwrap(), site.is_standby);
         for (&version, expected) in &site.tracked {
@@ -54,6 +61,13 @@ proptest! {
         history.end();
         history.replay(&mut Dice::new(cut));
     }
+
+    #[test]
+    fn site_pair_matches_model(steps in site_steps(70), cut in any::<[u64; WORDS]>()) {
+        let mut history = site_standby();
+        history.run_features(steps);
+        history.replay(&mut Dice::new(cut));
+    }
 }
 
 #[test]
@@ -62,4 +76,24 @@ fn histories_reach_every_case() {
         .iter()
         .flat_map(|&(command, outcomes)| outcomes.iter().map(move |&outcome| (command, outcome)));
     assert_reached(standby, &replication_steps(70), cases.collect());
+}
+
+fn site_standby() -> History {
+    let mut history = History::at_the_newest_level();
+    history.make_site_standby();
+    history
+}
+
+#[test]
+fn slow_site_histories_reach_every_case() {
+    let outcomes = [
+        "Removed",
+        "MarkerRemoved",
+        "Locked",
+        "NoSuchVersion",
+        "NotStandby",
+        "Changed",
+    ];
+    let cases = outcomes.map(|outcome| ("ChangePair", outcome));
+    assert_reached(site_standby, &site_steps(70), cases.into());
 }

@@ -23,7 +23,7 @@ use super::dice::{Dice, WORDS};
 use super::history::History;
 pub(crate) use history::history_steps;
 pub(crate) use named_keys::named_key_steps;
-pub(crate) use replication::replication_steps;
+pub(crate) use replication::{replication_steps, site_steps};
 pub(crate) use secrets::secret_steps;
 
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +59,7 @@ pub(crate) enum FeatureAction {
     ReceiveAttributes,
     ChangeSecrets,
     ReceiveRemoval,
+    ChangePair,
 }
 
 /// The actions and their weights.
@@ -170,6 +171,7 @@ impl History {
             FeatureAction::PutPerson => Some(edits::some_person(dice)),
             FeatureAction::SwitchRole => Some(replication::some_role_switch(dice)),
             FeatureAction::ReceiveVersion => self.some_replicated_write(session, dice),
+            FeatureAction::ChangePair => self.some_pair_change(dice).map(|change| change.command()),
             FeatureAction::ReceiveRemoval => self.some_replicated_removal(dice),
             FeatureAction::ReceiveAttributes => self.some_replicated_attributes(dice),
         };

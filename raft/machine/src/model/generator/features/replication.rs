@@ -3,10 +3,12 @@
 use proptest::prelude::*;
 use raft_types::commands::SetVersioning;
 use raft_types::current::{Command, Outcome};
+use raft_types::pair::removals::{self, QueueEdit, QueueEdits, Removals};
+use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
 use raft_types::records::{VersionName, Versioning};
 use raft_types::replication::{
     MAX_CLOCK_ERROR, Origin, Removal, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
-    ReplicationChange, Revisions,
+    ReplicationChange, Revisions, SiteAttributes,
 };
 use raft_types::{BucketId, ClusterId, ETag, IncarnationCounter, MillisUtc, ObjectKey, SessionId, VersionId};
 
@@ -44,6 +46,26 @@ pub(crate) fn replication_steps(number: usize) -> impl Strategy<Value = Vec<Feat
     weighted_steps(ACTIONS, number.into())
 }
 
+const SITE_ACTIONS: &[(u32, FeatureAction)] = &[
+    (7, FeatureAction::Core(Action::Put)),
+    (3, FeatureAction::Core(Action::Delete)),
+    (8, FeatureAction::Core(Action::DeleteVersion)),
+    (6, FeatureAction::Core(Action::WholeUpload)),
+    (3, FeatureAction::Core(Action::Deliver)),
+    (3, FeatureAction::EnableLock),
+    (2, FeatureAction::AdvanceEvents),
+    (6, FeatureAction::ChangeObject),
+    (1, FeatureAction::SwitchRole),
+    (35, FeatureAction::ReceiveVersion),
+    (10, FeatureAction::ReceiveAttributes),
+    (25, FeatureAction::ChangePair),
+];
+
+/// The history must begin with [`History::make_site_standby`].
+pub(crate) fn site_steps(number: usize) -> impl Strategy<Value = Vec<FeatureStep>> {
+    weighted_steps(SITE_ACTIONS, number.into())
+}
+
 fn promotion() -> Command {
     Command::replication(BUCKET, ReplicationChange::Promote)
 }
@@ -77,6 +99,67 @@ impl History {
             versioning: Versioning::Enabled,
         }));
         assert_eq!(self.send_first(demotion()), Outcome::Done);
+    }
+
+    fn set_pair(&self, state: PairState) -> PairChange {
+        let revision = self.model.pair.as_ref().map_or(0, |pair| pair.revision);
+        let pair = Some(Box::new(PairRecord {
+            revision,
+            state,
+            period: 1,
+            peer: None,
+            keys: Vec::new(),
+            excluded: Vec::new(),
+            drain_until: None,
+            history_millis: 60_000,
+        }));
+        PairChange::Set(SetPair { revision, pair })
+    }
+
+    /// Converts a bucket pair.
+    pub(crate) fn make_site_standby(&mut self) {
+        self.make_standby();
+        for change in [self.set_pair(PairState::Standby), PairChange::Cover(BUCKET)] {
+            assert_eq!(self.send_first(change.command()), Outcome::Done);
+        }
+    }
+
+    pub(super) fn some_pair_change(&mut self, dice: &mut Dice) -> Option<PairChange> {
+        use PairState::{Draining, Fenced, HandedOver, Primary, Standby};
+        if dice.once_in(3) {
+            let states = [
+                Primary, Primary, Draining, Fenced, HandedOver, Standby, Standby, Standby,
+            ];
+            return Some(self.set_pair(dice.one(&states)));
+        }
+        let oldest = crate::pair::removals(&self.tables, None, 1).unwrap().pop();
+        if let Some((row, _)) = oldest.filter(|_| dice.once_in(4)) {
+            let edits = vec![QueueEdit {
+                bucket: row.bucket,
+                position: row.position,
+                version: row.version,
+                removal: None,
+            }];
+            return Some(PairChange::EditQueue(QueueEdits { edits }));
+        }
+        let mut removals = Vec::new();
+        for _ in 0..2 {
+            let (key, entry) = dice.pick(&self.listed_versions(BUCKET))?;
+            let mut known = self.model.tracking(BUCKET, &entry).clone();
+            if dice.once_in(2) {
+                known.origin = self.some_replica_origin(&key, dice);
+            }
+            removals.push(removals::Removal {
+                bucket: self.model.bucket(BUCKET)?.name,
+                key,
+                origin: known.origin,
+                period: u64::from(!dice.once_in(12)),
+                is_null: dice.once_in(2),
+                legal_hold: near(known.revisions.legal_hold, dice),
+            });
+        }
+        let now = self.at.now;
+        Some(PairChange::Remove(Removals { removals, now }))
     }
 
     pub(crate) fn make_primary(&mut self) {
@@ -136,6 +219,8 @@ impl History {
             modified: origin.time,
             revisions: some_revisions(Revisions::default(), dice),
             etag: dice.once_in(2).then(|| ETag::of_whole([6; 16])),
+            is_null: self.model.pair.is_some() && dice.once_in(3),
+            replaces_lost: self.model.pair.is_some() && dice.once_in(2),
         };
         let write = ReplicaWrite { replica, content };
         Some(Command::replication(BUCKET, ReplicationChange::Write(write)))
@@ -168,6 +253,10 @@ impl History {
             tags: some_tags(dice),
             retention: dice.once_in(2).then(|| some_retention(self.at.now, dice)),
             legal_hold: dice.once_in(3),
+            site: self.model.pair.is_some().then(|| SiteAttributes {
+                grants: Vec::new(),
+                etag: crate::replication::etag(&entry).filter(|_| !dice.once_in(4)),
+            }),
         };
         Some(Command::replication(BUCKET, ReplicationChange::Attributes(new)))
     }

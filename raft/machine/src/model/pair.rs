@@ -1,0 +1,174 @@
+//! A site pair: one role for all covered buckets, and removals that follow. Only empty, versioned buckets are covered.
+
+use raft_types::commands::{ChangeObject, ObjectChange};
+use raft_types::current::{DeleteResult, Deletions, Feature, Outcome, Rejection};
+use raft_types::history::{HistoryChange, Window};
+use raft_types::pair::removals::{Removal, Removals};
+use raft_types::pair::{PairChange, PairRecord, PairState};
+use raft_types::records::{ClassSet, ObjectRecord, RetentionMode, VersionEntry};
+use raft_types::{BucketId, Committed, Gone, MillisUtc, ObjectKey};
+
+use super::object::{as_object, name_of};
+use super::replication::Arrival;
+use super::{Model, No};
+
+impl Model {
+    pub(super) fn is_covered(&self, bucket: BucketId) -> bool {
+        self.sites.get(&bucket).is_some_and(|site| site.is_covered)
+    }
+
+    /// Whether the bucket takes the other site's changes.
+    pub(super) fn follows_site(&self, bucket: BucketId) -> bool {
+        self.is_covered(bucket) && self.pair.as_ref().is_some_and(|pair| pair.state.receives())
+    }
+
+    pub(super) fn change_pair(&mut self, change: &PairChange) -> Result<Outcome, No> {
+        self.require(Feature::SitePairs)?;
+        match change {
+            PairChange::Set(set) => {
+                if set.revision != self.pair.as_ref().map_or(0, |pair| pair.revision) {
+                    return Err(Rejection::Changed.into());
+                }
+                let revision = self.moment.index;
+                self.pair = set.pair.clone().map(|pair| PairRecord { revision, ..*pair });
+            }
+            PairChange::Cover(bucket) => {
+                self.bucket_or_none(*bucket)?;
+                self.pair.as_ref().ok_or(Rejection::Changed)?;
+                self.site_mut(*bucket).is_covered = true;
+                self.protect(*bucket)?;
+            }
+            PairChange::Uncover(bucket) => self.sites.retain(|id, site| id != bucket || !site.is_covered),
+            PairChange::Remove(batch) => return self.follow_removals(batch),
+            PairChange::EditQueue(queue) => {
+                for edit in &queue.edits {
+                    self.unsent.remove(&edit.version);
+                    self.unsent
+                        .extend(edit.removal.as_ref().map(|new| (edit.version, new.origin)));
+                }
+            }
+        }
+        let state = self.pair.as_ref().map(|pair| pair.state);
+        self.sites.retain(|_, site| state.is_some() || !site.is_covered);
+        for site in self.sites.values_mut().filter(|site| site.is_covered) {
+            site.is_standby = state != Some(PairState::Primary);
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn protect(&mut self, bucket: BucketId) -> Result<(), No> {
+        if self.follows_site(bucket) && !self.sites[&bucket].is_protected {
+            self.site_mut(bucket).is_protected = true;
+            let least = self.pair.as_ref().map_or(0, |pair| pair.history_millis);
+            let window = Window {
+                millis: least.max(self.history_mut(bucket).settings.window_millis),
+                is_protected: true,
+            };
+            self.change_history(bucket, &HistoryChange::SetWindow(window))?;
+        }
+        Ok(())
+    }
+
+    fn follow_removals(&mut self, batch: &Removals) -> Result<Outcome, No> {
+        let receiver = self.pair.as_ref().filter(|pair| pair.state.receives());
+        let period = receiver.ok_or(Rejection::NotStandby)?.period;
+        if batch.removals.iter().any(|removal| removal.period != period) {
+            return Err(Rejection::Changed.into());
+        }
+        let locked = DeleteResult::Rejected(Rejection::Locked);
+        let mut results: Vec<DeleteResult> = Vec::new();
+        for removal in &batch.removals {
+            let mut earlier = batch.removals.iter().zip(&results);
+            let result = if earlier.any(|(other, result)| other.key == removal.key && *result == locked) {
+                locked.clone()
+            } else {
+                self.follow_removal(removal, batch.now)?
+            };
+            results.push(result);
+        }
+        Ok(Outcome::Deleted(Deletions { results }))
+    }
+
+    fn follow_removal(&mut self, removal: &Removal, now: MillisUtc) -> Result<DeleteResult, No> {
+        let key = &removal.key;
+        let found = self.bucket_by_name(&removal.bucket);
+        let Some((bucket, _)) = found.filter(|(bucket, _)| self.is_covered(*bucket)) else {
+            return Ok(DeleteResult::Rejected(Rejection::NoSuchVersion));
+        };
+        let earlier_null = self.entries(bucket, key).iter().find(|entry| {
+            removal.is_null && entry.is_null() && self.tracking(bucket, entry).origin <= removal.origin
+        });
+        let named = self.entry_with_origin(bucket, key, removal.origin);
+        let Some(entry) = named.or(earlier_null).cloned() else {
+            return Ok(DeleteResult::Rejected(Rejection::NoSuchVersion));
+        };
+        self.protect(bucket)?;
+        if let Some(object) = as_object(&entry)
+            && let Some(attributes) = object.attributes()
+        {
+            let is_lifted = removal.legal_hold > self.tracking(bucket, &entry).revisions.legal_hold;
+            let is_retained = attributes
+                .retention
+                .is_some_and(|held| held.mode == RetentionMode::Compliance && now < held.until);
+            if is_retained
+                || self.binding_retention(object, true).is_some()
+                || (attributes.legal_hold && !is_lifted)
+            {
+                return Ok(DeleteResult::Rejected(Rejection::Locked));
+            }
+            if attributes.legal_hold {
+                self.change_object(&ChangeObject {
+                    bucket,
+                    key: key.clone(),
+                    version: object.version,
+                    change: ObjectChange::LegalHold(false),
+                    bypasses_governance: true,
+                })?;
+            }
+        }
+        self.remove_entry(bucket, key, name_of(&entry));
+        Ok(DeleteResult::Gone(Gone {
+            removed: Some(name_of(&entry)),
+            removed_marker: as_object(&entry).is_none(),
+            marker: None,
+        }))
+    }
+
+    /// The version keeps everything but its content.
+    pub(super) fn replace_lost(
+        &mut self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        arrival: Arrival,
+        new: ObjectRecord,
+    ) -> Result<Committed, No> {
+        let wanted = (arrival.version, new.size, arrival.etag.unwrap_or(new.etag));
+        let found = self
+            .entries(bucket, key)
+            .iter()
+            .filter_map(as_object)
+            .find(|old| (old.version, old.size, old.etag) == wanted);
+        let old = found.cloned().ok_or(Rejection::Changed)?;
+        if new.etag != old.etag && self.is_locked(&old, false) {
+            return Err(Rejection::Locked.into());
+        }
+        self.limit_backdating(bucket);
+        for entry in self.versions.entry((bucket, key.clone())).or_default() {
+            if let VersionEntry::Object(object) = entry
+                && object.version == old.version
+            {
+                object.content = new.content.clone();
+            }
+        }
+        self.moment.lost.push((old.content, ClassSet::of(old.placement)));
+        Ok(Committed {
+            version: old.version,
+            is_null: old.is_null,
+            versioning: self.bucket_or_none(bucket)?.versioning,
+            etag: old.etag,
+            size: old.size,
+            checksums: Vec::new(),
+            modified: old.modified,
+        })
+    }
+}
