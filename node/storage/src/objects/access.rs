@@ -121,6 +121,11 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
     }
 }
 
+/// Whether an admitted request is an upload from the other site of a site pair, which has applied the tenants' limits.
+pub(super) fn is_site_upload(caller: &Caller) -> bool {
+    caller.context().replica.is_some() && &**caller.user() == raft_types::pair::SITE_USER
+}
+
 /// A bucket that the caller may use.
 #[derive(Debug, Clone)]
 pub struct UsableBucket {

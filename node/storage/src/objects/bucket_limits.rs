@@ -10,7 +10,7 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Versioning;
 use raft_types::{ObjectKey, PrincipalName};
 
-use super::access::{AccessPolicy, UsableBucket};
+use super::access::{AccessPolicy, UsableBucket, is_site_upload};
 use super::errors::{limit_reached, state_fault};
 use super::gateway::Gateway;
 use super::owners::used_bytes;
@@ -142,7 +142,7 @@ impl Gateway {
         bytes: u64,
     ) -> Result<(), Error> {
         let quotas = self.quotas_of(tables, caller, bucket).map_err(state_fault)?;
-        if quotas.iter().all(Option::is_none) {
+        if quotas.iter().all(Option::is_none) || is_site_upload(caller) {
             return Ok(());
         }
         let freed = match replaces.filter(|_| bucket.record.versioning == Versioning::Off) {

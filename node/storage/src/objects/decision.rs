@@ -2,6 +2,7 @@
 
 use api_s3::documents::{Audience, BucketDocuments, Effect, Facts, Permission, Policy, PublicAccessBlock};
 use api_s3::port::{Caller, Error, Intent};
+use raft_types::pair::SITE_USER;
 use raft_types::records::{AclGrant, AclPermission, Action, AdminRole, Grantee, ObjectRecord, VersionName};
 
 use super::access::AccessPolicy;
@@ -407,7 +408,8 @@ impl Decision<'_> {
         expected.is_none_or(|expected| expected == self.owner())
     }
 
-    /// No policy binds the console's admin login, locks an admin out of the configuration, or an owner out of the policy.
+    /// No policy binds the console's admin login or a paired site, locks an admin out of the configuration, or an
+    /// owner out of the policy.
     fn is_exempt_from_policy(&self, grant: &str) -> bool {
         use Permission::{DeleteBucketPolicy, GetBucketPolicy, PutBucketPolicy};
         let is_on_policy = matches!(
@@ -415,6 +417,7 @@ impl Decision<'_> {
             GetBucketPolicy | PutBucketPolicy | DeleteBucketPolicy
         );
         self.users.is_operator(grant)
+            || self.guarded.is_replication && self.user() == Some(SITE_USER)
             || self.permission.is_on_configuration() && is_admin_grant(self.users, grant)
             || is_on_policy && self.is_owner(grant)
     }

@@ -234,7 +234,11 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
         Rejection::Standby => Error::refused(
             ErrorCode::InvalidBucketState,
             "This bucket is a read-only standby. Write to its primary, or ask an operator to run `holdfast admin \
-             buckets replication promote`.",
+             buckets replication promote` or `holdfast admin site promote`.",
+        ),
+        Rejection::Covered => Error::refused(
+            ErrorCode::InvalidBucketState,
+            "This bucket is replicated with its whole site, and cannot have a rule of its own.",
         ),
         Rejection::NotStandby => Error::refused(
             ErrorCode::InvalidBucketState,

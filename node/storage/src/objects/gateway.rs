@@ -98,7 +98,7 @@ impl Gateway {
         }
     }
 
-    pub(super) fn policy(&self) -> Arc<dyn AccessPolicy> {
+    pub(crate) fn policy(&self) -> Arc<dyn AccessPolicy> {
         self.parts.access.policy()
     }
 }

@@ -11,6 +11,7 @@ use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::records::{BlobRecord, BucketDocument, DocumentKind, MetadataPair, ObjectRecord};
 use raft_types::reserved::{self, KMS_KEY};
 
+use super::access::is_site_upload;
 use super::authorize::Guarded;
 use super::configuration::not_finalized;
 use super::errors::{keys_failed, state_fault, unavailable};
@@ -112,7 +113,7 @@ fn check_enabled(tables: &impl ReadTables, name: &KeyName) -> Result<NamedKeyRec
 }
 
 impl Gateway {
-    /// Checks the grant and the state. Jobs, which have no caller, and operators need no grant.
+    /// Checks the grant and the state. Jobs, which have no caller, operators and a paired site need no grant.
     fn authorize_key(
         &self,
         tables: &impl ReadTables,
@@ -126,7 +127,9 @@ impl Gateway {
         let user = caller.map(|caller| &**caller.user());
         let is_operator = |caller: &Caller| self.policy().is_operator(caller.access_key());
         match named::authorize(tables, name, user, bucket) {
-            Err(NamedKeyError::NotGranted(_)) if caller.is_none_or(is_operator) => {
+            Err(NamedKeyError::NotGranted(_))
+                if caller.is_none_or(is_operator) || caller.is_some_and(is_site_upload) =>
+            {
                 check_enabled(tables, name).map(Some)
             }
             decided => decided,

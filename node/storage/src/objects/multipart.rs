@@ -408,7 +408,7 @@ impl Gateway {
             conditions: translate::conditions(&request.conditions),
             kept_millis: u64::try_from(self.parts.limits.completed_retention.as_millis()).unwrap_or(u64::MAX),
         }));
-        let command = super::standby::commit_for(&caller, command);
+        let command = super::standby::commit_for(self, &caller, command);
         let committed = match commit(&self.parts.metadata, command, Vec::new())
             .await
             .map_err(execute_failed)?

@@ -51,14 +51,14 @@ pub(crate) fn finding(
 ) -> Result<Option<Kind>, Fault> {
     let entry = replication::entry(tables, bucket, &listed.key, listed.version)?;
     if let Some(VersionEntry::Object(object)) = entry {
+        if is_lost(tables, &object)? {
+            return Ok(Some(Kind::Lost));
+        }
         if let Some(name) = named_keys::of_object(tables, &object)?
             && let Some(record) = queries::bucket(tables, bucket)?
             && named::authorize(tables, &name, Some(record.owner.as_str()), bucket).is_err()
         {
             return Ok(Some(Kind::UnusableKey));
-        }
-        if is_lost(tables, &object)? {
-            return Ok(Some(Kind::Lost));
         }
     }
     if replication::pending_version(tables, bucket, listed.version)?.is_some() {

@@ -166,7 +166,7 @@ impl Gateway {
             conditions: translate::conditions(&request.conditions),
             order,
         }));
-        let command = match super::standby::commit_for(&caller, command) {
+        let command = match super::standby::commit_for(self, &caller, command) {
             Command::CommitObject(commit) if reports_copy => Command::CommitCopy(commit),
             other => other,
         };

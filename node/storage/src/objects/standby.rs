@@ -1,5 +1,5 @@
 //! The receiving side of replication. The bucket's replication user counts as a member in replication requests, and
-//! only in those. The limits of its key and every Deny still hold.
+//! only in those. The limits of its key and every Deny still hold, except in a site pair.
 
 use std::sync::Weak;
 
@@ -7,20 +7,22 @@ use api_s3::documents::{self, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
 use raft_machine::queries::{self, Lookup};
-use raft_machine::{Fault, ReadTables, public_ids, replication};
+use raft_machine::{Fault, ReadTables, pair, public_ids, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::pair::SITE_USER;
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
-    PeerCheck, PeerMarker, PeerRequest, PeerResponse, PeerSite, ReplicaAttributes, ReplicaWrite,
-    ReplicatedContent, ReplicationChange, Revisions, SiteRecord,
+    PeerCheck, PeerMarker, PeerRequest, PeerResponse, PeerSite, Replica, ReplicaAttributes, ReplicaWrite,
+    ReplicatedContent, ReplicationChange, Revisions, Role, SiteRecord,
 };
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey};
 
+use super::access::is_site_upload;
 use super::authorize::Guarded;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
+use super::lost_copies::is_lost;
 use super::{peer_checks, translate};
 use crate::comparisons;
 use crate::lock_time::LockClockLead;
@@ -32,6 +34,21 @@ const LAST_DATE: MillisUtc = MillisUtc(253_402_207_200_000);
 
 fn refusal(rejection: Rejection) -> Error {
     rejected("ChangeReplication", rejection, &Default::default())
+}
+
+/// The bucket's state as a sender sees it. A covered one is a standby only while it receives, and grants only the link key.
+fn site_for(tables: &impl ReadTables, caller: &Caller, bucket: BucketId) -> Result<SiteRecord, Fault> {
+    let mut site = replication::site(tables, bucket)?.unwrap_or_default();
+    if let Some(pair) = pair::covering(tables, bucket)? {
+        if !pair.state.receives() {
+            site.role = Some(Role::Primary);
+        }
+        let key: &str = caller.access_key();
+        if pair.link_key().is_none_or(|link| link.id != key) {
+            site.user = None;
+        }
+    }
+    Ok(site)
 }
 
 fn is_granted(site: &SiteRecord, caller: &Caller) -> bool {
@@ -51,9 +68,7 @@ pub(super) fn admit_replica(
     if caller.context().replica.is_none() {
         return Ok(false);
     }
-    let site = replication::site(tables, bucket)
-        .map_err(state_fault)?
-        .unwrap_or_default();
+    let site = site_for(tables, caller, bucket).map_err(state_fault)?;
     // An ACL would let the user publish content, or read it.
     if !is_granted(&site, caller) || !caller.context().attributes.grants.is_empty() {
         return Err(Error::AccessDenied);
@@ -96,23 +111,45 @@ pub(super) fn late_order(
 }
 
 /// Turns the commit of a new version into that of a replica, if the request is a replicated write.
-pub(super) fn commit_for(caller: &Caller, command: Command) -> Command {
+pub(super) fn commit_for(gateway: &Gateway, caller: &Caller, command: Command) -> Command {
     let Some(mut replica) = caller.context().replica.as_deref().copied() else {
         return command;
+    };
+    replica.is_null &= is_site_upload(caller);
+    let replaces_lost = move |bucket: BucketId, key: &ObjectKey| {
+        // After a fault, the next comparison tries again.
+        is_site_upload(caller)
+            && has_lost(&gateway.parts.metadata.local(), bucket, key, replica).unwrap_or(false)
     };
     let (bucket, content) = match command {
         Command::CommitObject(commit) => {
             // A rewrite checks the bytes against an ETag without parts, so that one must be the computed MD5.
             replica.etag = replica.etag.filter(|etag| etag.parts.is_some());
+            replica.replaces_lost = replaces_lost(commit.bucket, &commit.key);
             (commit.bucket, ReplicatedContent::Object(commit))
         }
-        Command::CompleteUpload(complete) => (complete.target.bucket, ReplicatedContent::Upload(complete)),
+        Command::CompleteUpload(complete) => {
+            replica.replaces_lost = replaces_lost(complete.target.bucket, &complete.target.key);
+            (complete.target.bucket, ReplicatedContent::Upload(complete))
+        }
         other => return other,
     };
     Command::replication(
         bucket,
         ReplicationChange::Write(ReplicaWrite { replica, content }),
     )
+}
+
+fn has_lost(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    replica: Replica,
+) -> Result<bool, Fault> {
+    match replication::entry_by_origin(tables, bucket, key, replica.origin)? {
+        Some(VersionEntry::Object(object)) => is_lost(tables, &object),
+        _ => Ok(false),
+    }
 }
 
 /// An authorized request.
@@ -184,9 +221,7 @@ impl Gateway {
     ) -> Result<Accepted, Error> {
         let mut guarded = self.guarded(tables, caller, bucket)?;
         let id = guarded.bucket.id;
-        let site = replication::site(tables, id)
-            .map_err(state_fault)?
-            .unwrap_or_default();
+        let site = site_for(tables, caller, id).map_err(state_fault)?;
         guarded.is_replication = is_granted(&site, caller);
         let require = |permission, key: &str| self.decide(caller, &guarded, permission, key, None);
         let command = |change| Command::replication(id, change);
@@ -245,7 +280,10 @@ impl Gateway {
                 }
             }
             _ if !site.is_standby() => return Err(refusal(Rejection::NotStandby)),
-            PeerRequest::Marker(PeerMarker { key, replica }) => {
+            PeerRequest::Marker(PeerMarker { key, mut replica }) => {
+                // Older nodes cannot read these fields.
+                replica.is_null &= site.is_covered();
+                replica.replaces_lost = false;
                 require(Permission::DeleteObject, key.as_str())?;
                 // A listing fails on a key that no S3 request could name.
                 translate::port_object_key(&key).ok_or_else(|| invalid("The key is not valid."))?;
@@ -263,6 +301,7 @@ impl Gateway {
                 Accepted::Report(command(ReplicationChange::Remove(removal)), PeerResponse::Done)
             }
             PeerRequest::Attributes(mut new) => {
+                new.site = new.site.filter(|_| site.is_covered());
                 new.tags = documents::checked_object_tags(new.tags).map_err(Error::Refused)?;
                 if new.retention.is_some_and(|retention| retention.until > LAST_DATE) {
                     return Err(invalid("The retention must end before the year 10000."));

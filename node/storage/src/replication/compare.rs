@@ -43,7 +43,7 @@ impl Link {
         for (index, (local, replica)) in key.here.iter().zip(&replicas).enumerate() {
             let version = local.listed.version;
             let steps = if let Some(replica) = replica {
-                Vec::from_iter(when_present(local, replica, self.site.is_repairing, now))
+                Vec::from_iter(when_present(self, local, replica, now))
             } else if let Some(problem) = &key.problem {
                 // The sender retries a failed version, and lifecycle rules keep it.
                 let is_unsent =
@@ -61,13 +61,7 @@ impl Link {
                     self.when_absent(local, is_late && self.peer.is_none())
                 }
             };
-            let seen = local.tracked.revisions;
-            marks.extend(steps.into_iter().map(|progress| Mark {
-                key: key.key.clone(),
-                version,
-                seen,
-                progress,
-            }));
+            marks.extend(steps.into_iter().map(|progress| local.mark(progress)));
         }
     }
 
@@ -95,12 +89,14 @@ fn when_deleted(local: &Local) -> Option<Progress> {
         .then(|| Progress::Sent(VersionName::Id(tracked.origin.position()).to_string()))
 }
 
-fn when_present(local: &Local, replica: &Remote, is_repairing: bool, now: MillisUtc) -> Option<Progress> {
+fn when_present(link: &Link, local: &Local, replica: &Remote, now: MillisUtc) -> Option<Progress> {
+    let is_repairing = link.site.is_repairing;
     let is_outdated = match &replica.listed {
         // A replica that was matched by content takes our origin, or it could outrank later versions.
         Some(listed) => {
             local.tracked.revisions.is_ahead_of(listed.replica.revisions)
                 || listed.replica.origin > local.tracked.origin
+                || (link.is_mirror() && listed.tags != local.listed.tags)
                 || (is_repairing && local.is_retained_beyond(export::retention_of(listed.retention), now))
         }
         None => local.has_had_attributes(),
@@ -113,6 +109,15 @@ fn when_present(local: &Local, replica: &Remote, is_repairing: bool, now: Millis
 }
 
 impl Local {
+    pub(super) fn mark(&self, progress: Progress) -> Mark {
+        Mark {
+            key: self.listed.key.clone(),
+            version: self.listed.version,
+            seen: self.tracked.revisions,
+            progress,
+        }
+    }
+
     /// Whether its retention is longer or stricter than the destination's.
     pub(super) fn is_retained_beyond(&self, there: Option<Retention>, now: MillisUtc) -> bool {
         retention_change(export::retention_of(self.listed.retention), there, false, now).is_some()

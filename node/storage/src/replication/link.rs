@@ -6,8 +6,9 @@ use api_s3::documents::replication::{Candidate, ReplicationRule, ReplicationRule
 use node_backend::Class;
 use node_backend::plain::{BucketDocument, PlainStore, VersionedStore};
 use node_common::chain;
-use raft_machine::{Fault, ReadTables, queries, replication};
+use raft_machine::{Fault, ReadTables, pair, queries, replication};
 use raft_types::current::{Command, DocumentKind, Outcome};
+use raft_types::pair::{PairRecord, SITE_USER};
 use raft_types::records::{BucketRecord, VersionEntry};
 use raft_types::replication::{
     CheckRequest, Compared, Gaps, MAX_MARKS, Mark, Marks, PeerCheck, PeerRequest, PeerResponse, PeerSite,
@@ -33,6 +34,8 @@ pub struct Link {
     /// What a comparison must have been made for.
     pub(crate) goal: Compared,
     pub(crate) site: SiteRecord,
+    /// The site pair, if it covers the bucket.
+    pub(super) pair: Option<Arc<PairRecord>>,
     pub(super) gateway: Gateway,
     pub(crate) bucket: BucketId,
     pub(super) store: Arc<dyn PlainStore>,
@@ -50,15 +53,32 @@ impl Link {
         let no_rule = || Error::bucket("the bucket has no replication rule");
         let record = queries::bucket(&view, bucket)?.ok_or_else(no_rule)?;
         let site = replication::site(&view, bucket)?.ok_or_else(no_rule)?;
-        let document = queries::document(&view, bucket, DocumentKind::Replication)?.ok_or_else(no_rule)?;
-        let rules =
-            ReplicationRules::parse(&document.text).map_err(|invalid| Error::bucket(invalid.to_string()))?;
+        let pair = pair::covering(&view, bucket)?.map(Arc::new);
+        let (rules, since) = if pair.is_some() {
+            let rules = ReplicationRules::whole_bucket(SITE_USER, record.name.as_str());
+            (rules, VersionId::from_bytes([0; 16]))
+        } else {
+            let document =
+                queries::document(&view, bucket, DocumentKind::Replication)?.ok_or_else(no_rule)?;
+            let rules = ReplicationRules::parse(&document.text)
+                .map_err(|invalid| Error::bucket(invalid.to_string()))?;
+            (rules, document.since)
+        };
         let incarnation = queries::identity(&view)?.ok_or_else(no_rule)?.incarnation;
         let recovery =
             queries::incarnation(&view, incarnation.counter)?.filter(|_| incarnation.counter.0 > 1);
 
-        let destination = resolve(gateway, &record, &rules).ok_or_else(|| Error::bucket(NOT_GRANTED))?;
-        let store = gateway.targets.store(&destination).await.map_err(Error::bucket)?;
+        let (destination, store) = if let Some(pair) = &pair {
+            let target = SITE_USER.to_owned();
+            let bucket = record.name.to_string();
+            let store = Box::pin(site_store(gateway, pair, &bucket)).await;
+            (Destination { target, bucket }, store)
+        } else {
+            let to = resolve(gateway, &record, &rules).ok_or_else(|| Error::bucket(NOT_GRANTED))?;
+            let store = gateway.targets.store(&to).await;
+            (to, store)
+        };
+        let store = store.map_err(Error::bucket)?;
         let location = store.location("").await?;
         let goal = Compared {
             round: site.round,
@@ -71,13 +91,15 @@ impl Link {
             peer: None,
             goal,
             site,
+            pair,
             gateway: gateway.clone(),
             bucket,
             store,
-            since: document.since,
+            since,
             recovered: recovery.map_or(MillisUtc(0), |recovery| recovery.began),
             rules: Arc::new(rules),
         };
+        link.site.is_repairing |= link.is_mirror();
         link.peer = link.describe(&replication::instance(&view, bucket)?).await?;
         link.goal.instance = link.peer.as_ref().map(|peer| peer.instance.clone());
         if link.peer.is_none() {
@@ -85,6 +107,11 @@ impl Link {
             link.check_one_way(&record).await?;
         }
         Ok(link)
+    }
+
+    /// Whether the peer must have every version, even one that it has deleted.
+    pub(super) fn is_mirror(&self) -> bool {
+        self.pair.as_ref().is_some_and(|pair| pair.state.sends())
     }
 
     /// A destination that is or was part of a pair is never treated as plain, which would duplicate its versions.
@@ -145,6 +172,9 @@ impl Link {
     pub fn accepts_versions(&self) -> Result<bool, Error> {
         match &self.peer {
             Some(peer) if peer.role == Some(Role::Primary) && self.site.is_standby() => Ok(false),
+            Some(peer) if peer.role == Some(Role::Primary) && self.pair.is_some() => Err(Error::bucket(
+                "the other site accepts no replicas; see `holdfast admin site status`",
+            )),
             Some(peer) if peer.role == Some(Role::Primary) => Err(Error::bucket(
                 "both sides accept writes; run `holdfast admin buckets replication demote` at one of them",
             )),
@@ -158,6 +188,12 @@ impl Link {
     /// Whether the rules and the grant still stand.
     pub(crate) fn is_current(&self, tables: &impl ReadTables) -> Result<bool, Fault> {
         let round = replication::site(tables, self.bucket)?.map(|site| site.round);
+        if let Some((old, new)) = self.pair.as_ref().zip(pair::get(tables)?) {
+            // A drain keeps its uploads.
+            let is_same_role = old.period == new.period && old.state.sends() == new.state.sends();
+            let is_same_link = old.peer == new.peer && old.link_key() == new.link_key();
+            return Ok(round == Some(self.goal.round) && is_same_role && is_same_link);
+        }
         let record = queries::bucket(tables, self.bucket)?;
         let granted = record.and_then(|record| resolve(&self.gateway, &record, &self.rules));
         Ok(round == Some(self.goal.round) && granted.as_ref() == Some(&self.destination))
@@ -247,6 +283,21 @@ impl Link {
             Err(error) => Err(Error::bucket(format!("cannot record progress: {error}"))),
         }
     }
+}
+
+async fn site_store(
+    gateway: &Gateway,
+    pair: &PairRecord,
+    bucket: &str,
+) -> Result<Arc<dyn PlainStore>, String> {
+    let key = pair
+        .link_key()
+        .and_then(|key| gateway.policy().credential(&key.id));
+    let missing = "the link key is not in use; see `holdfast admin site status`";
+    let (peer, key) = pair.peer.as_ref().zip(key).ok_or(missing)?;
+    let secret = key.secret.expose();
+    let targets = &gateway.targets;
+    targets.site_store(peer, &key.access_key, secret, bucket).await
 }
 
 fn resolve(gateway: &Gateway, bucket: &BucketRecord, rules: &ReplicationRules) -> Option<Destination> {

@@ -25,6 +25,7 @@ impl Link {
             let recorded = by_id
                 .get(id)
                 .filter(|_| self.peer.is_none() || self.is_same_peer())
+                .filter(|remote| self.pair.is_none() || remote.content == content_of(&local.listed))
                 .filter(|remote| remote.content.as_ref().map(|content| content.1) == size);
             replicas.push(by_origin.get(&local.tracked.origin).or(recorded).copied());
         }

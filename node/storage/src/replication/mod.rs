@@ -1,9 +1,10 @@
 //! The sending side of bucket replication, which the `replicate-buckets` job and the admin calls share.
 //!
 //! A *peer* is another Holdfast's bucket with a role; it removes duplicates and orders versions by itself. Any other
-//! destination is *plain*, and the sender has to do both. Nothing here deletes a version at either.
+//! destination is *plain*, and the sender has to do both. Only a site pair deletes versions there.
 
 mod compare;
+mod covered;
 mod error;
 mod link;
 mod listing;
@@ -18,7 +19,8 @@ pub use error::Error;
 pub(crate) use error::Scope;
 pub use link::Link;
 pub(crate) use plain::BEHIND;
-pub(crate) use send::{Slots, is_retried};
+pub(crate) use send::Slots;
+pub use send::is_retried;
 pub use status::{Status, status};
 pub use verify::{Difference, Verification};
 

@@ -10,14 +10,14 @@ use raft_types::named_key::{DEFAULT_KEY, NamedKeyState};
 use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
     MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
-    TrackedRecord,
+    SiteAttributes, TrackedRecord,
 };
 use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::plain::{RENAMED, SUPERSEDED, is_folder};
 use super::{Error, Link, Scope};
-use crate::keys::named;
+use crate::keys::named::{self, NamedKeyError};
 use crate::metadata::RequestView;
 use crate::objects::{export, state_fault};
 
@@ -32,7 +32,7 @@ pub(super) fn is_final(failure: &str) -> bool {
 }
 
 /// A version without an id is not retried, but still holds up the later ones of its key, which could destroy it.
-pub(crate) fn is_retried(failure: &str) -> bool {
+pub fn is_retried(failure: &str) -> bool {
     !is_final(failure) && !was_stored_without_id(failure)
 }
 
@@ -127,6 +127,7 @@ impl Link {
         } else {
             Box::pin(self.send_to_plain(item, rule)).await
         };
+        Box::pin(self.repeat_removal(item)).await?;
         match sent {
             Err(error) if error.scope == Scope::Gone && item.tracked.remote.is_some() => {
                 Ok(Progress::Skipped)
@@ -137,14 +138,15 @@ impl Link {
 
     async fn send_to_peer(&self, item: &Item, rule: &ReplicationRule) -> Result<Progress, Error> {
         let remote = item.tracked.remote.as_deref();
-        // A received version is usually still at its origin.
-        if remote.is_some() || item.tracked.received.is_some() {
-            match self.store_at_peer(attributes(item, remote)).await {
+        // A received version is usually still at its origin. A mirror has compared both sides, and knows.
+        if remote.is_some() || (item.tracked.received.is_some() && !self.is_mirror()) {
+            match self.store_at_peer(attributes(self, item, remote)).await {
                 Err(error) if error.scope == Scope::Gone && remote.is_none() => {}
                 updated => return updated.map(Progress::Sent),
             }
         }
-        let replica = replication::replica(&item.entry, &item.tracked);
+        let mut replica = replication::replica(&item.entry, &item.tracked);
+        replica.is_null = self.pair.is_some() && item.entry.is_null();
         let VersionEntry::Object(object) = &item.entry else {
             let key = item.key.clone();
             return self
@@ -158,9 +160,15 @@ impl Link {
             .request_headers
             .push((REPLICA_HEADER, hex::encode(replica.encode())));
         let id = self.upload(item, object, &version).await?;
+        let has_acl = self.pair.is_some() && object.attributes().is_some_and(|all| !all.grants.is_empty());
         // The peer ignores a repeated upload, even one with newer attributes.
-        let is_outdated = item.is_revised() || self.omits_retention(item, object, &version);
-        if is_outdated && self.store_at_peer(attributes(item, Some(&id))).await.is_err() {
+        let is_outdated = has_acl || item.is_revised() || self.omits_retention(item, object, &version);
+        if is_outdated
+            && self
+                .store_at_peer(attributes(self, item, Some(&id)))
+                .await
+                .is_err()
+        {
             // The next try sends only the attributes, and reports their failure.
             return Ok(Progress::Outdated(id));
         }
@@ -190,7 +198,7 @@ impl Link {
         version: &NewVersion,
     ) -> Result<String, Error> {
         let store = self.writer()?;
-        check_key(item.view.tables(), self.bucket, object)?;
+        check_key(self, item.view.tables(), object)?;
         let upload = |throttle| {
             let source = (self.bucket, &item.key, object.clone());
             let link = self.clone();
@@ -203,7 +211,7 @@ impl Link {
         if let Some(id) = id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null")) {
             return Ok(id);
         }
-        if is_folder(&item.key, object.size) {
+        if is_folder(&item.key, object.size) || (self.pair.is_some() && object.is_null) {
             return Ok("null".to_owned());
         }
         let record = queries::bucket(item.view.tables(), self.bucket)?;
@@ -236,8 +244,8 @@ pub(super) fn read_entry(
     Ok(entry)
 }
 
-/// Tenants set the rules, so replication reads with the grants of the bucket and its owner.
-fn check_key(tables: &impl ReadTables, bucket: BucketId, object: &ObjectRecord) -> Result<(), Error> {
+/// Tenants set the rules, so replication reads with the grants of the bucket and its owner. A site pair needs none.
+fn check_key(link: &Link, tables: &impl ReadTables, object: &ObjectRecord) -> Result<(), Error> {
     let Some(name) = named_keys::of_object(tables, object)? else {
         return Ok(());
     };
@@ -245,19 +253,19 @@ fn check_key(tables: &impl ReadTables, bucket: BucketId, object: &ObjectRecord) 
     if named_keys::get(tables, &name)?.is_some_and(|key| key.state == NamedKeyState::Destroyed) {
         return Err(Error::new(Scope::Version, DESTROYED_KEY));
     }
-    let record = queries::bucket(tables, bucket)?;
+    let record = queries::bucket(tables, link.bucket)?;
     let owner = record.as_ref().map(|record| record.owner.as_str());
-    named::authorize(tables, &name, owner, bucket)
-        .map(drop)
-        .map_err(|error| {
-            Error::new(
-                Scope::Version,
-                format!("its named key cannot be used at this site: {error}"),
-            )
-        })
+    match named::authorize(tables, &name, owner, link.bucket) {
+        Ok(_) => Ok(()),
+        Err(NamedKeyError::NotGranted(_)) if link.pair.is_some() => Ok(()),
+        Err(error) => Err(Error::new(
+            Scope::Version,
+            format!("its named key cannot be used at this site: {error}"),
+        )),
+    }
 }
 
-fn attributes(item: &Item, remote: Option<&str>) -> PeerRequest {
+fn attributes(link: &Link, item: &Item, remote: Option<&str>) -> PeerRequest {
     let attributes = match &item.entry {
         VersionEntry::Object(object) => object.attributes().cloned().unwrap_or_default(),
         VersionEntry::DeleteMarker(_) => ObjectAttributes::default(),
@@ -270,6 +278,10 @@ fn attributes(item: &Item, remote: Option<&str>) -> PeerRequest {
         tags: attributes.tags,
         retention: attributes.retention,
         legal_hold: attributes.legal_hold,
+        site: link.pair.is_some().then_some(SiteAttributes {
+            grants: attributes.grants,
+            etag: replication::etag(&item.entry),
+        }),
     })
 }
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use raft::View;
-use raft_machine::{queries, replication};
+use raft_machine::{pair, queries, replication};
 use raft_time::Age as _;
 use raft_types::records::{MetadataPair, VersionName};
-use raft_types::replication::{Kind, ListedVersion};
+use raft_types::replication::{Kind, ListedVersion, Mark, Origin, Progress};
 use raft_types::{MillisUtc, ObjectKey};
 
 use super::listing::{Histories, Local, Remote, Walk, content_of, written_at};
@@ -20,6 +20,8 @@ const MAX_DIFFERENCES: u64 = 100;
 const MAX_SEARCHED: usize = 1000;
 const HIDDEN: &str = "a delete marker that was removed here hides it at the destination; \
                       copy it onto itself while this site is the primary";
+/// Of a longer queue, the later removals count as versions that only the peer has.
+const MAX_QUEUED_REMOVALS: usize = 100_000;
 
 /// Counts of versions and delete markers.
 #[derive(Debug, Default)]
@@ -40,6 +42,12 @@ pub struct Verification {
     pub notes: Vec<Difference>,
     /// The last compared key, unless the comparison has finished.
     pub next: Option<ObjectKey>,
+    /// Queues what the standby of a site pair lacks or has lost.
+    pub(crate) repairs: Vec<Mark>,
+    /// The origins of queued removals.
+    removed: HashSet<Origin>,
+    /// For each key, the origin up to which its null version is about to be replaced or removed.
+    outdated_nulls: BTreeMap<ObjectKey, Origin>,
 }
 
 #[derive(Debug)]
@@ -82,6 +90,15 @@ impl Link {
         let began = raft_time::monotonic();
         let mut walk = Walk::new(self, after);
         walk.examines = true;
+        let view = walk.view.clone();
+        let bucket = self.bucket;
+        let read = move || pair::removals_of(&view, bucket, MAX_QUEUED_REMOVALS);
+        for (_, removal) in raft_time::spawn_blocking(read).await?? {
+            walk.found.removed.insert(removal.origin);
+            if removal.is_null {
+                walk.found.outdated_nulls.insert(removal.key, removal.origin);
+            }
+        }
         while let Some(key) = walk.next_key().await? {
             self.verify_key(&walk.view, &key, &mut walk.found).await?;
             if began.age() >= time {
@@ -102,6 +119,12 @@ impl Link {
         }
         let replicas = self.replicas(key);
         let paired: HashSet<_> = replicas.iter().flatten().map(|remote| &remote.id).collect();
+        if let Some(null) = key.here.iter().find(|local| local.listed.is_null)
+            && self.is_mirror()
+            && null.pending.is_some()
+        {
+            result.outdated_nulls.insert(key.key.clone(), null.tracked.origin);
+        }
         for remote in &key.there {
             if !paired.contains(&remote.id) {
                 self.add_extra(view, result, remote);
@@ -133,7 +156,12 @@ impl Link {
                     None => result.matched += 1,
                     Some((Kind::Deleted, _)) if self.site.is_standby() => result.unselected += 1,
                     Some(_) if self.has_changed(view, local)? => result.pending += 1,
-                    Some((kind, what)) => result.add(&local.listed, kind, what),
+                    Some((kind, what)) => {
+                        if self.is_mirror() && matches!(kind, Kind::Missing | Kind::Lost) {
+                            result.repairs.push(local.mark(Progress::Missing));
+                        }
+                        result.add(&local.listed, kind, what);
+                    }
                 },
             }
         }
@@ -149,7 +177,10 @@ impl Link {
         let origin = listed.replica.origin;
         let is_ours = origin.cluster != peer.first.cluster;
         let is_earlier = origin.version.incarnation < self.goal.incarnation.counter;
+        let is_outdated = listed.is_null && result.outdated_nulls.get(&listed.key) >= Some(&origin);
         let kind = match remote.finding {
+            _ if is_outdated || result.removed.contains(&origin) => return,
+            Some(Kind::Unsent) if self.pair.is_some() => Kind::Unsent,
             _ if is_ours && !is_earlier && origin.version.index > view.applied_index() => return,
             _ if is_ours && is_earlier && written_at(listed) >= self.recovered => Kind::Forgotten,
             Some(Kind::Unsent) => Kind::Unsent,
@@ -171,6 +202,16 @@ impl Link {
         let top = key.there.last();
         let found = |kind: Kind| Some((kind, kind.text()));
         let Some(replica) = replica else {
+            if self.is_mirror() {
+                let mut there = key.there.iter().filter_map(|remote| remote.listed.as_ref());
+                let has_later_null = there.any(|one| one.is_null && one.replica.origin > here.replica.origin);
+                let is_outranked = here.is_null && has_later_null;
+                return Ok(found(if is_outranked {
+                    Kind::Superseded
+                } else {
+                    Kind::Missing
+                }));
+            }
             let is_visible = here.replica.etag.is_some() || top.is_some_and(|top| top.content.is_some());
             // Only a primary's clients delete a current version.
             let is_needed = is_newest
@@ -228,7 +269,7 @@ impl Link {
             None => return Ok(None),
         };
         if tags != here.tags {
-            return Ok(Some("its tags differ"));
+            return Ok(Some("its tags differ, or in a site pair its ACL"));
         }
         let is_weaker = local.is_retained_beyond(retention, self.gateway.parts.metadata.agreed_now());
         Ok((is_weaker || legal_hold != here.legal_hold).then_some("its retention or legal hold differs"))

@@ -44,6 +44,8 @@ fn replica() -> Replica {
         modified: time,
         revisions: Revisions::default(),
         etag: Some(ETag::of_parts([7; 16], 1)),
+        is_null: false,
+        replaces_lost: false,
     }
 }
 
@@ -57,6 +59,7 @@ fn peer_request(row: &Row, bucket: &Bucket<'_>) -> Option<PeerRequest> {
         tags: Vec::new(),
         retention: None,
         legal_hold: false,
+        site: None,
     };
     match row.name.as_str() {
         "DeleteObject" => {

@@ -27,8 +27,8 @@ impl Worker {
         let key = event.key.as_str();
         let found =
             event_names(event.kind).find_map(|name| Some((name, rules.rule_for(&self.target, name, key)?)));
-        let Some((name, rule)) = found.filter(|_| event.kind != FeedEventKind::Promoted && !event.is_silent)
-        else {
+        let notifies = event.kind != FeedEventKind::Promoted && !event.is_from_site;
+        let Some((name, rule)) = found.filter(|_| notifies) else {
             return Ok(None);
         };
         let region = rule.arn.split(':').nth(3);

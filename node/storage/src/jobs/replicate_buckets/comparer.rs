@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::Message;
-use raft_machine::{queries, replication};
+use raft_machine::{pair, queries, replication};
 use raft_types::current::Feature;
 use raft_types::limits::JOB_FIELD;
 use raft_types::{BucketId, ObjectKey};
@@ -40,7 +40,8 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
         .is_none_or(|last| last.request < request || now.abs_diff(last.finished) > INTERVAL_MS);
     let has_peer = site.role.is_some() || site.compared.as_ref().is_some_and(|last| last.instance.is_some());
     let has_work = has_peer && !before.follows(&site) && (is_due || has_failed || site.is_standby());
-    if !has_work || !shared.may_run(JOB) || !queries::has_feature(&view, Feature::SiteComparisons)? {
+    let may_run = shared.may_run(JOB) && !pair::awaits_catalog(&view, bucket)?;
+    if !has_work || !may_run || !queries::has_feature(&view, Feature::SiteComparisons)? {
         return Ok(());
     }
     drop(view);
@@ -74,7 +75,12 @@ async fn advance(shared: &Shared, link: &Link, stored: &mut Stored, request: u64
             ..Comparison::default()
         });
         let after = running.after.take().and_then(|key| ObjectKey::new(key).ok());
-        let found = Box::pin(link.verify(after, SLICE)).await?;
+        let mut found = Box::pin(link.verify(after.clone(), SLICE)).await?;
+        if !found.repairs.is_empty() {
+            link.mark(&found.repairs).await?;
+            // Queued versions are no difference.
+            found = Box::pin(link.verify(after, SLICE)).await?;
+        }
         running.matched += found.matched;
         for (kind, count) in found.counts {
             *running.counts.entry(kind.number().into()).or_default() += count;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use node_backend::meter::housekeeping;
 use node_common::names;
 use parking_lot::Mutex;
-use raft_machine::replication;
+use raft_machine::{pair, replication};
 use raft_time::Age as _;
 use raft_types::BucketId;
 use raft_types::records::VersionEntry;
@@ -163,13 +163,18 @@ impl Worker {
             }
         }
         self.follow_operator()?;
-        if raft_time::monotonic() < self.resume_at || !self.shared.may_run(JOB) {
+        let is_unannounced = pair::awaits_catalog(&self.shared.metadata.local(), self.bucket)?;
+        if raft_time::monotonic() < self.resume_at || !self.shared.may_run(JOB) || is_unannounced {
             return Ok(false);
         }
         let Some(link) = Box::pin(self.checked_link()).await? else {
             return Ok(false);
         };
         let view = self.shared.metadata.local();
+        // The policy may have changed during the check.
+        if pair::awaits_catalog(&view, self.bucket)? {
+            return Ok(false);
+        }
         let site = replication::site(&view, self.bucket)?.unwrap_or_default();
         let was_checked = raft_time::monotonic() < self.check_at;
         let has_loaded = self.queue.load(&view, self.bucket, &site).await?;

@@ -37,6 +37,8 @@ async fn retag_does_not_return_a_deleted_version() {
         modified: origin.time,
         revisions: Revisions::default(),
         etag: None,
+        is_null: false,
+        replaces_lost: false,
     };
     source
         .world

@@ -1,6 +1,7 @@
 //! The `replicate-buckets` job. Versions are told apart by their sizes.
 
 mod clocks;
+mod covered;
 mod destination;
 mod guards;
 mod isolation;
@@ -416,6 +417,8 @@ async fn deleted_versions_return_only_after_a_repair_or_restore() {
             modified: origin.time,
             revisions: Revisions::default(),
             etag: None,
+            is_null: false,
+            replaces_lost: false,
         },
         content: ReplicatedContent::Marker("received".parse().unwrap()),
     };

@@ -46,6 +46,8 @@ fn replica(second: u64) -> Replica {
         modified: time,
         revisions: Revisions::default(),
         etag: Some(ETAG),
+        is_null: false,
+        replaces_lost: false,
     }
 }
 
@@ -72,6 +74,7 @@ fn tag(name: &str) -> Ask {
         }],
         retention: None,
         legal_hold: false,
+        site: None,
     }))
 }
 
@@ -185,6 +188,7 @@ async fn a_second_id_only_reads_and_obeys_a_deny() {
         tags: Vec::new(),
         retention: None,
         legal_hold: false,
+        site: None,
     };
     peer(&PeerRequest::Attributes(matched))
         .by(&house, BOB)
@@ -318,6 +322,7 @@ async fn a_retention_without_a_revision_needs_its_permission() {
             until: MillisUtc(4_000_000_000_000),
         }),
         legal_hold: false,
+        site: None,
     }));
     request.by(&house, BOB).await.expect_error(403, "AccessDenied");
 }
@@ -351,6 +356,7 @@ async fn a_compliance_retention_stays_while_the_lock_clock_is_ahead() {
             tags: Vec::new(),
             retention,
             legal_hold: false,
+            site: None,
         }));
         request.by(&house, BOB).await.expect(200);
     }

@@ -1,0 +1,126 @@
+//! The sender of a bucket that a site pair covers.
+
+use raft_types::current::Mirror;
+use raft_types::pair::catalog::MirroredRecord;
+use raft_types::pair::{PairChange, PairRecord, PairState, SITE_USER, SetPair, SiteAddress};
+use raft_types::records::AccessKeyRecord;
+use raft_types::replication::{Finding, Kind};
+use raft_types::{ClusterId, MillisUtc};
+
+use super::*;
+
+async fn covered(state: PairState) -> Source {
+    let source = Source::without_rule().await;
+    let there = Arc::<Destination>::clone(&source.there);
+    source
+        .world
+        .gateway
+        .targets
+        .fakes
+        .lock()
+        .insert(SITE_USER.to_owned(), there);
+    source.there.state.lock().role = Some(Role::Standby);
+    source.write("a", &[1]).await;
+    let key = AccessKeyRecord {
+        id: "link".to_owned(),
+        secret: Default::default(),
+        created: MillisUtc(0),
+        disabled: false,
+        expires: None,
+        actions: Vec::new(),
+        scopes: Vec::new(),
+        description: String::new(),
+    };
+    let peer = SiteAddress {
+        cluster: ClusterId([9; 16]),
+        endpoint: String::new(),
+        region: String::new(),
+        authorities: String::new(),
+    };
+    let pair = Some(Box::new(PairRecord {
+        revision: 0,
+        state,
+        period: 1,
+        peer: Some(peer),
+        keys: vec![key],
+        excluded: Vec::new(),
+        drain_until: None,
+        history_millis: 60_000,
+    }));
+    source
+        .execute(PairChange::Set(SetPair { revision: 0, pair }).command())
+        .await;
+    source.execute(PairChange::Cover(source.bucket).command()).await;
+    source
+}
+
+#[tokio::test]
+async fn versions_wait_for_the_catalog_and_lost_ones_are_repaired() {
+    let source = Box::pin(covered(PairState::Primary)).await;
+    source.step().await;
+    assert!(source.there.state.lock().keys.is_empty());
+    let view = source.world.metadata.local();
+    let announce = Mirror {
+        pair_revision: raft_machine::pair::get(&view).unwrap().unwrap().revision,
+        name: format!("bucket/{}", source.name),
+        record: Some(MirroredRecord {
+            bucket: Some(source.bucket),
+            ..MirroredRecord::default()
+        }),
+        command: None,
+    };
+    source.execute(Command::Mirror(Box::new(announce))).await;
+    let link = Link::open(&source.world.gateway, source.bucket).await.unwrap();
+    Box::pin(link.compare()).await.unwrap();
+    assert_eq!(source.backlog(), (1, 0));
+    let version = source.current("a").version;
+    let item = link.read("a".parse().unwrap(), version).await.unwrap().unwrap();
+    let progress = Box::pin(link.send(&item)).await.unwrap();
+    let mark = raft_types::replication::Mark {
+        key: "a".parse().unwrap(),
+        version,
+        seen: Revisions::default(),
+        progress,
+    };
+    link.mark(&[mark]).await.unwrap();
+
+    // The destination lists nothing yet.
+    assert_eq!(source.verify().await.repairs.len(), 1);
+    source.there.state.lock().listed = replication::list(&view, source.bucket, None).unwrap().versions;
+    assert!(source.verify().await.repairs.is_empty());
+    let kind = Kind::Lost;
+    source.there.state.lock().findings = vec![Finding { version, kind }];
+    assert_eq!(source.verify().await.repairs.len(), 1);
+
+    let targets = vec![raft_types::commands::DeleteTarget {
+        key: "a".parse().unwrap(),
+        version: Some(raft_types::records::VersionName::Id(version)),
+        conditions: None,
+    }];
+    let delete = raft_types::commands::DeleteObjects {
+        bucket: source.bucket,
+        targets,
+        owner: None,
+    };
+    source.execute(Command::DeleteObjects(delete)).await;
+    assert!(
+        source.verify().await.counts.is_empty(),
+        "a queued removal is no difference"
+    );
+    // An upload that ends after the delete queues the removal again.
+    Box::pin(link.send(&item)).await.unwrap();
+    let queued = raft_machine::pair::removals(&source.world.metadata.local(), None, 9);
+    assert_eq!(queued.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_standby_keeps_or_discards_its_extras() {
+    let source = Box::pin(covered(PairState::Standby)).await;
+    let link = Link::open(&source.world.gateway, source.bucket).await.unwrap();
+    for keeps in [true, false] {
+        assert_eq!(Box::pin(link.resolve_extras(keeps)).await.unwrap(), 0);
+        assert_eq!(source.backlog(), (u64::from(keeps), 0));
+        let history = raft_machine::history::record(&source.world.metadata.local(), source.bucket);
+        assert_eq!(history.unwrap().versions, u64::from(!keeps));
+    }
+}
