@@ -51,10 +51,13 @@ pub(super) fn summary(gateway: &Gateway, view: &View, id: BucketId) -> Result<Re
     let mut summary = ReplicatedBucket::default();
     summary.bucket = bucket.name.to_string();
     summary.role = state.site.role.map_or("source", role_name).to_owned();
+    summary.destination = state.site.is_covered().then(|| "the other site".to_owned());
     if let Some(rules) = setup::rules(view, id)? {
         let targets = &gateway.targets;
         let destination = targets.destination(&bucket, rules.role_name(), rules.destination());
         summary.destination = destination.map(|to| format!("{}/{}", to.target, to.bucket));
+    }
+    if state.site.has_rule {
         summary.pending = state.site.pending;
         summary.failed = state.site.failed;
         summary.lag_ms = state.lag.as_millis() as u64;

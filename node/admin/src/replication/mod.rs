@@ -75,6 +75,7 @@ impl Replication for Administrator {
         let service = self.service()?;
         let ReplicationRequest { bucket, force, .. } = request.get_ref();
         let (id, site) = find(service, bucket).await?;
+        refuse_covered(service, id)?;
         site.role.ok_or_else(unpaired)?;
         if !force && let Some(risk) = inspect::detail(service, id).boxed().await?.promotion_risk {
             let why = format!("not promoted: {risk}. To fail over regardless, add --force");
@@ -90,6 +91,7 @@ impl Replication for Administrator {
         let service = self.service()?;
         let bucket = &request.get_ref().bucket;
         let (id, site) = find(service, bucket).await?;
+        refuse_covered(service, id)?;
         let user = site.user.ok_or_else(unpaired)?;
         demote(service, id, user).await?;
         record(&admin, bucket, "demote");
@@ -113,6 +115,13 @@ async fn find(service: &AdminService, bucket: &str) -> Result<(BucketId, SiteRec
     let (view, id, _) = service.tenants_bucket(bucket).await?;
     let site = replication::site(&view, id).map_err(fault)?;
     Ok((id, site.filter(is_active).ok_or_else(unreplicated)?))
+}
+
+/// The state machine rejects these changes too, but some of them take several commands.
+fn refuse_covered(service: &AdminService, id: BucketId) -> Result<(), Error> {
+    let pair = raft_machine::pair::covering(&service.metadata.local(), id).map_err(fault)?;
+    let why = "the bucket is replicated with its whole site; see `holdfast admin site`";
+    pair.map_or(Ok(()), |_| Err(Error::Refused(why.to_owned())))
 }
 
 fn unreplicated() -> Error {

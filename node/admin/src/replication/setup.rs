@@ -18,7 +18,7 @@ use raft_types::records::{BucketLock, BucketRecord, Versioning};
 use raft_types::replication::{ReplicationChange, Role};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
-use super::{change, demote, inspect, record};
+use super::{change, demote, inspect, record, refuse_covered};
 use crate::service::{AdminService, fault, require};
 use crate::settings::refused;
 use crate::targets::{Change, entry};
@@ -61,6 +61,7 @@ pub(super) async fn run(
         create_standby(service, &request).boxed().await?;
     }
     let (view, id, bucket) = service.tenants_bucket(&request.bucket).await?;
+    refuse_covered(service, id)?;
     let name = link_name(&request.bucket, id)?;
     let rule = new_rule(service, &request, &bucket, &name, rules(&view, id)?)?;
     record(admin, &request.bucket, "setup");
@@ -206,6 +207,7 @@ pub(super) async fn remove(
     bucket: &str,
 ) -> Result<ReplicatedBucket, Error> {
     let (view, id, _) = service.tenants_bucket(bucket).await?;
+    refuse_covered(service, id)?;
     let before = inspect::summary(&service.gateway, &view, id)?;
     // The rule goes first: without a role, it could treat the other side as a plain S3 bucket.
     put_rule(service, id, String::new()).await?;

@@ -1,0 +1,256 @@
+//! Covers buckets, and passes their removals on to the standby.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_admin::port::Error;
+use api_s3::documents::replication::ReplicationRules;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use node_storage::replication::{Link, is_retried};
+use raft::View;
+use raft_machine::{Fault, pair, queries, replication};
+use raft_types::current::{DeleteResult, DocumentKind, Outcome, Rejection};
+use raft_types::pair::peer::SiteRequest;
+use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, QueueEdits, Removal, Removals, UnsentRemovalKey};
+use raft_types::pair::{PairChange, PairRecord};
+use raft_types::records::{BucketRecord, TransferPhase, TransferRecord};
+use raft_types::replication::{PendingRecord, Role};
+use raft_types::{BucketId, ObjectKey, Record, VersionId};
+
+use super::channel::Channel;
+use crate::service::{AdminService, fault};
+
+/// The removals of each bucket that one step reads, and the failed versions that it passes over.
+const STEP: usize = 4096;
+
+type Rows = Vec<(UnsentRemovalKey, Removal)>;
+
+/// The reason for each bucket that the pair will not cover.
+pub(super) fn uncovered(
+    service: &AdminService,
+    view: &View,
+    pair: &PairRecord,
+) -> Result<BTreeMap<String, String>, Error> {
+    let mut found = BTreeMap::new();
+    for (id, record) in queries::buckets_after(view, None, usize::MAX).map_err(fault)? {
+        let reason = obstacle(view, pair, id, &record).map_err(fault)?;
+        found.extend(reason.map(|reason| (record.name.to_string(), reason.to_owned())));
+    }
+    if let Some(passed) = &service.config.lock().node.pass_through {
+        for name in passed.buckets.iter().flatten() {
+            found.insert(name.clone(), "it passes through".to_owned());
+        }
+    }
+    Ok(found)
+}
+
+fn obstacle(
+    view: &View,
+    pair: &PairRecord,
+    id: BucketId,
+    record: &BucketRecord,
+) -> Result<Option<&'static str>, Fault> {
+    let site = replication::site(view, id)?.unwrap_or_default();
+    if site.is_covered() {
+        return Ok(None);
+    }
+    let name = record.name.as_str();
+    let excludes = |pattern: &String| match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => pattern == name,
+    };
+    if pair.excluded.iter().any(excludes) {
+        return Ok(Some("it is excluded"));
+    }
+    let document = queries::document(view, id, DocumentKind::Replication)?;
+    let rules = document.and_then(|document| ReplicationRules::parse(&document.text).ok());
+    let instance = site.compared.and_then(|last| last.instance).unwrap_or_default();
+    let cluster = pair.peer.as_ref().map(|peer| peer.cluster.to_string());
+    let is_convertible = site.role == Some(Role::Primary)
+        && rules.is_some_and(|rules| rules.destination() == name)
+        && cluster.is_some_and(|cluster| instance.starts_with(&cluster));
+    if (site.has_rule || site.role.is_some()) && !is_convertible {
+        return Ok(Some("it has its own replication"));
+    }
+    let transfers = queries::transfers_of(view, id, record)?;
+    let has_import = transfers.iter().any(|(_, row)| is_live_import(row));
+    Ok(has_import.then_some("it serves from an import"))
+}
+
+fn is_live_import(row: &TransferRecord) -> bool {
+    let is_running = row.progress.phase != TransferPhase::Done || row.spec.follow_ms > 0;
+    row.external.objects > 0 || (is_running && !row.spec.is_export && !row.is_cancelled)
+}
+
+/// A sender covers its new buckets, and a receiver protects the history of the covered ones.
+pub(super) async fn cover(service: &AdminService, pair: &PairRecord) -> Result<(), Error> {
+    let view = service.metadata.local();
+    let left_out = uncovered(service, &view, pair)?;
+    for (id, record) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
+        let is_due = match replication::site(&view, id).map_err(fault)? {
+            Some(site) if site.is_covered() => pair.state.receives() && !site.is_protected,
+            _ => pair.state.sends() && !left_out.contains_key(record.name.as_str()),
+        };
+        if is_due {
+            execute(service, PairChange::Cover(id)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Uncovers every bucket, and drops the unsent removals.
+pub(super) async fn release(service: &AdminService) -> Result<(), Error> {
+    for id in service.query(covered).await? {
+        execute(service, PairChange::Uncover(id)).await?;
+    }
+    loop {
+        let read = |view: &View| pair::removals(view, None, STEP).map_err(fault);
+        let rows = service.query(read).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        dequeue(service, &rows).await?;
+    }
+}
+
+fn covered(view: &View) -> Result<Vec<BucketId>, Error> {
+    let mut sites = replication::sites(view).map_err(fault)?;
+    sites.retain(|(_, site)| site.is_covered());
+    Ok(sites.into_iter().map(|(id, _)| id).collect())
+}
+
+async fn execute(service: &AdminService, change: PairChange) -> Result<Outcome, Error> {
+    service.change_bucket(change.command()).boxed().await
+}
+
+async fn dequeue(service: &AdminService, rows: &[(UnsentRemovalKey, Removal)]) -> Result<(), Error> {
+    for rows in rows.chunks(MAX_REMOVALS) {
+        let edits = Vec::from_iter(rows.iter().map(|(row, _)| QueueEdit {
+            bucket: row.bucket,
+            position: row.position,
+            version: row.version,
+            removal: None,
+        }));
+        execute(service, PairChange::EditQueue(QueueEdits { edits })).await?;
+    }
+    Ok(())
+}
+
+/// Sends the removals that are due, and returns a problem for each bucket in which the standby refuses some.
+pub(super) async fn send(
+    service: &AdminService,
+    _: &PairRecord,
+    channel: &Channel,
+) -> Result<Vec<String>, Error> {
+    let mut problems = Vec::new();
+    let mut after = None;
+    loop {
+        let next = pair::removals(&service.metadata.local(), after.as_ref(), 1).map_err(fault)?;
+        let Some(bucket) = next.first().map(|(row, _)| row.bucket) else {
+            return Ok(problems);
+        };
+        let read = move |view: &View| plan(view, bucket).map_err(fault);
+        let (due, obsolete) = service.query(read).await?;
+        dequeue(service, &obsolete).await?;
+        let mut locked = BTreeSet::<ObjectKey>::new();
+        for rows in due.chunks(MAX_REMOVALS) {
+            let mut rows = rows.to_vec();
+            rows.retain(|(_, removal)| !locked.contains(&removal.key));
+            let request = Removals {
+                removals: rows.iter().map(|(_, removal)| removal.clone()).collect(),
+                ..Removals::default()
+            };
+            let request = SiteRequest::Removals(request.encode());
+            let refused = channel.call::<Removals>(request).boxed().await?.removals;
+            rows.retain(|(_, removal)| !refused.contains(removal));
+            locked.extend(refused.into_iter().map(|removal| removal.key));
+            dequeue(service, &rows).await?;
+        }
+        if let Some((_, first)) = due.iter().find(|(_, removal)| locked.contains(&removal.key)) {
+            problems.push(format!(
+                "bucket {}: the standby keeps deleted versions until their locks end, such as one of {:?}",
+                first.bucket,
+                first.key.as_str()
+            ));
+        }
+        let position = VersionId::from_bytes([0xff; 16]);
+        after = Some(UnsentRemovalKey {
+            bucket,
+            position,
+            version: position,
+        });
+    }
+}
+
+/// The removals of a bucket to send now, and those to discard. Role and period come from the same view as the rows.
+fn plan(view: &View, bucket: BucketId) -> Result<(Rows, Rows), Fault> {
+    let sender = pair::get(view)?.filter(|pair| pair.state.sends());
+    let period = sender.map(|pair| pair.period);
+    let site = replication::site(view, bucket)?.unwrap_or_default();
+    let pending = replication::pending(view, bucket, None, STEP.min(site.failed as usize) + 1)?;
+    let is_queue_known = !replication::is_comparing(view, &site)?
+        && (site.pending == site.failed || pending.iter().any(|(_, row)| row.failure.is_none()));
+    let mut due = Vec::new();
+    let mut obsolete = Vec::new();
+    for (row, removal) in pair::removals_of(view, bucket, STEP)? {
+        // Earlier uploads go first, because they may hold the removed data in a new form.
+        let precedes = |(version, upload): &(VersionId, PendingRecord)| {
+            let holds_key = |failure: &str| upload.key == removal.key && is_retried(failure);
+            *version < row.position && upload.failure.as_deref().is_none_or(holds_key)
+        };
+        let is_due = is_queue_known && !pending.iter().any(precedes);
+        if period != Some(removal.period)
+            || (is_due && replication::entry_by_origin(view, bucket, &removal.key, removal.origin)?.is_some())
+        {
+            obsolete.push((row, removal));
+        } else if is_due {
+            due.push((row, removal));
+        }
+    }
+    Ok((due, obsolete))
+}
+
+/// Applies the primary's removals, and responds with those that a lock refuses.
+pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: Bytes) -> Result<Bytes, Error> {
+    require_standby(pair)?;
+    let mut batch = Removals::decode(request).map_err(|error| Error::Invalid(error.to_string()))?;
+    batch.now = service.metadata.agreed_now();
+    let Outcome::Deleted(deletions) = execute(service, PairChange::Remove(batch.clone())).await? else {
+        return Err(Error::Internal("the removals have no results".to_owned()));
+    };
+    let locked = DeleteResult::Rejected(Rejection::Locked);
+    let mut results = deletions.results.iter();
+    batch.removals.retain(|_| results.next() == Some(&locked));
+    Ok(batch.encode())
+}
+
+fn require_standby(pair: &PairRecord) -> Result<(), Error> {
+    if !pair.state.receives() {
+        let why = "only the standby does this; see `holdfast admin site status`";
+        return Err(Error::Refused(why.to_owned()));
+    }
+    Ok(())
+}
+
+/// Makes the versions that only this standby has its unsent writes, or moves them into history.
+pub(super) async fn resolve(service: &AdminService, pair: &PairRecord, keeps: bool) -> Result<(), Error> {
+    require_standby(pair)?;
+    let mut problems = Vec::new();
+    for id in service.query(covered).await? {
+        let resolved = async {
+            let link = Link::open(&service.gateway, id).boxed().await?;
+            link.resolve_extras(keeps).boxed().await
+        };
+        let problem = match resolved.await {
+            Ok(0) => continue,
+            Ok(locked) => format!("{locked} versions are locked; use `--versions keep`"),
+            Err(error) => error.to_string(),
+        };
+        let record = queries::bucket(&service.metadata.local(), id).map_err(fault)?;
+        problems.extend(record.map(|record| format!("bucket {}: {problem}", record.name)));
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Refused(problems.join("; ")))
+}
