@@ -31,6 +31,8 @@ pub(super) struct Site {
     pub(super) public: BTreeMap<VersionId, VersionId>,
     /// The origin time of every version that has ever arrived.
     arrivals: Vec<MillisUtc>,
+    /// The latest future origin time of a client's write.
+    latest_write: Option<MillisUtc>,
     late_versions: u32,
 }
 
@@ -122,16 +124,24 @@ impl Model {
         let Some(identity) = &self.identity else {
             return Ok(());
         };
+        let leaves_gaps = !is_expiry && self.has(Feature::ReplicatedDeletes);
         self.sites.retain(|bucket, _| self.buckets.contains_key(bucket));
         for (bucket, site) in &mut self.sites {
             let later = site.arrivals.iter().map(|time| time.plus_millis(1));
-            let time = later.fold(self.now, Ord::max);
+            let time = later.chain(site.latest_write).fold(self.now, Ord::max);
             let mut known = std::mem::take(&mut site.tracked);
             let keys = self.versions.iter().filter(|((of, _), _)| of == bucket);
             let mut previous: Option<Origin> = None;
             for (index, entry) in keys.flat_map(|(_, entries)| entries.iter().enumerate()) {
                 let version = entry.version();
                 let time = match previous.filter(|_| index > 0) {
+                    Some(older) if leaves_gaps && older.time.min(time) > self.now && !entry.is_null() => {
+                        let time = time.max(older.time.plus_millis(2));
+                        if !known.contains_key(&version) {
+                            site.latest_write = site.latest_write.max(Some(time));
+                        }
+                        time
+                    }
                     _ if !is_expiry => time,
                     Some(older) => {
                         let loses_tie = (identity.cluster, version) < (older.cluster, older.version);

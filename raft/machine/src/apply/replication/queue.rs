@@ -26,6 +26,7 @@ pub(in crate::apply) fn record<T: ReadTables>(
         return Ok(());
     };
     let mut replaced = None;
+    let mut latest = site.earliest_origin;
     for change in changes {
         let version = change.version;
         let tracked = match change.kind {
@@ -63,6 +64,12 @@ pub(in crate::apply) fn record<T: ReadTables>(
                 } else if queries::clock_rewind(&*context.tx)?.is_some() {
                     // Raising `earliest_origin` instead would make a receiver below level 8 refuse every key.
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
+                    outrank_expiry(context, change, &mut tracked)?;
+                } else if time > context.now
+                    && queries::has_feature(&*context.tx, Feature::ReplicatedDeletes)?
+                {
+                    outrank_expiry(context, change, &mut tracked)?;
+                    latest = latest.max(tracked.origin.time);
                 }
                 // The standby keeps the later of two null versions.
                 if let Some(old) = replaced.take().filter(|old| *old > tracked.origin) {
@@ -87,6 +94,7 @@ pub(in crate::apply) fn record<T: ReadTables>(
             }
         }
     }
+    site.earliest_origin = site.earliest_origin.max(latest);
     context.put(&SiteKey { bucket }, &site);
     Ok(())
 }
@@ -192,6 +200,24 @@ fn outrank_previous(
         tracked.origin.time = tracked.origin.time.max(older.time);
         if tracked.origin < older {
             tracked.origin.time = older.time.plus_millis(1);
+        }
+    }
+    Ok(())
+}
+
+/// Writes after a future origin would share its time. The other site's lifecycle marker can be 1 ms above that.
+fn outrank_expiry<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    change: &Change,
+    tracked: &mut TrackedRecord,
+) -> Result<(), Stop> {
+    let tables = &*context.tx;
+    if !change.is_null
+        && let Some(older) = replication::entry_before(tables, change.bucket, &change.key, change.version)?
+    {
+        let older = replication::tracked(tables, change.bucket, older.version(), older.modified())?.origin;
+        if older.time > context.now {
+            tracked.origin.time = tracked.origin.time.max(older.time.plus_millis(2));
         }
     }
     Ok(())

@@ -249,6 +249,35 @@ fn expiry_hides_no_write_of_the_other_site() {
 }
 
 #[test]
+fn expiry_hides_no_write_after_a_future_origin() {
+    for (id, is_rewound) in [(1, false), (3, false), (1, true), (3, true)] {
+        let mut writer = cluster(id);
+        let right = writer.now;
+        if is_rewound {
+            writer.now.0 += 2 * MAX_AHEAD;
+            put(&mut writer);
+            super::rewinds::rewind(&mut writer, right);
+        } else {
+            let mut ahead = cluster(4);
+            ahead.now.0 += 5000;
+            demote(&mut writer);
+            send(&mut writer, &put(&mut ahead), false);
+            change(&mut writer, ReplicationChange::Promote);
+        }
+        let [old, unsent] = [(); 2].map(|()| put(&mut writer));
+        let (_, mut other) = pair();
+        send(&mut other, &old, false);
+        change(&mut other, ReplicationChange::Promote);
+        let stored = versions(&other).remove(0);
+        other.done(sent(&other, &stored));
+        assert!(expires(&mut other, stored.version, true));
+        demote(&mut other);
+        send(&mut other, &unsent, false);
+        assert_eq!(origins(&other)[0], unsent.replica.origin);
+    }
+}
+
+#[test]
 fn a_removal_uncovers_only_the_senders_current_version() {
     let (mut primary, mut standby) = pair();
     let [old, new] = [(); 2].map(|()| put(&mut primary).replica.origin);
