@@ -1,6 +1,6 @@
 //! What only the link of a site pair does.
 
-use raft_machine::{queries, replication};
+use raft_machine::replication;
 use raft_types::ObjectKey;
 use raft_types::current::{DeleteResult, Outcome, Rejection};
 use raft_types::pair::PairChange;
@@ -14,9 +14,10 @@ use super::{Error, Link};
 
 impl Link {
     fn removal(&self, key: &ObjectKey, tracked: &TrackedRecord) -> Result<Removal, Error> {
-        let record = queries::bucket(&self.gateway.parts.metadata.local(), self.bucket)?;
+        // The bucket may have been deleted here.
+        let name = self.destination.bucket.parse().ok();
         Ok(Removal {
-            bucket: record.ok_or_else(|| Error::bucket("the bucket is deleted"))?.name,
+            bucket: name.ok_or_else(|| Error::bucket("the bucket name is not valid"))?,
             key: key.clone(),
             origin: tracked.origin,
             period: self.pair.as_ref().map_or(0, |pair| pair.period),

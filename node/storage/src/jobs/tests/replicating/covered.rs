@@ -2,6 +2,7 @@
 
 use raft_types::current::Mirror;
 use raft_types::pair::catalog::MirroredRecord;
+use raft_types::pair::removals::{QueueEdit, QueueEdits};
 use raft_types::pair::{PairChange, PairRecord, PairState, SITE_USER, SetPair, SiteAddress};
 use raft_types::records::AccessKeyRecord;
 use raft_types::replication::{Finding, Kind};
@@ -109,8 +110,27 @@ async fn versions_wait_for_the_catalog_and_lost_ones_are_repaired() {
     );
     // An upload that ends after the delete queues the removal again.
     Box::pin(link.send(&item)).await.unwrap();
-    let queued = raft_machine::pair::removals(&source.world.metadata.local(), None, 9);
-    assert_eq!(queued.unwrap().len(), 2);
+    let queued = || raft_machine::pair::removals(&source.world.metadata.local(), None, 9).unwrap();
+    assert_eq!(queued().len(), 2);
+
+    // A version that outlives its removals is reported.
+    let bucket = source.bucket;
+    let edits = Vec::from_iter(queued().into_iter().map(|(row, _)| QueueEdit {
+        bucket,
+        position: row.position,
+        version: row.version,
+        removal: None,
+    }));
+    source
+        .execute(PairChange::EditQueue(QueueEdits { edits }).command())
+        .await;
+    assert_eq!(source.verify().await.counts.get(&Kind::OnlyThere), Some(&1));
+
+    let delete = raft_types::commands::DeleteBucket { bucket };
+    source.execute(Command::DeleteBucket(delete)).await;
+    // Even a failed upload may have arrived.
+    let _ = Box::pin(link.send(&item)).await;
+    assert_eq!(queued().len(), 1);
 }
 
 #[tokio::test]

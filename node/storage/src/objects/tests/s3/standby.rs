@@ -1,9 +1,10 @@
 //! A standby bucket that Alice owns, and to which Bob replicates.
 
 use raft_machine::queries;
-use raft_types::commands::{BucketTarget, ConfigureBucket};
+use raft_types::commands::{BucketTarget, ConfigureBucket, MarkSuspect};
 use raft_types::current::{Command, Outcome};
-use raft_types::records::{BucketLock, MetadataPair, Retention, RetentionMode};
+use raft_types::pair::{PairChange, PairRecord, PairState, SITE_USER, SetPair};
+use raft_types::records::{AccessKeyRecord, BucketLock, MetadataPair, Retention, RetentionMode};
 use raft_types::replication::{
     CheckRequest, ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal,
     Replica, ReplicaAttributes, ReplicationChange, Report, Revisions,
@@ -11,7 +12,7 @@ use raft_types::replication::{
 use raft_types::{ClusterId, ETag, MillisUtc, Record, VersionId};
 
 use super::support::House;
-use super::support::ask::{Ask, BOB};
+use super::support::ask::{Ask, BOB, User};
 use super::support::xml::values;
 
 const ETAG: ETag = ETag::of_parts([7; 16], 3);
@@ -362,4 +363,103 @@ async fn a_compliance_retention_stays_while_the_lock_clock_is_ahead() {
     }
     let object = queries::current(&metadata.local(), bucket, &"a".parse().unwrap());
     assert_eq!(object.unwrap().unwrap().attributes().unwrap().retention, held);
+}
+
+const LINK: User = User {
+    access_key: "AKLINK",
+    secret: "link",
+};
+const INVITED: User = User {
+    access_key: "AKINVITED",
+    secret: "invited",
+};
+
+/// Gives the site this state in a pair that covers the bucket.
+async fn cover(house: &House, state: PairState) {
+    let metadata = &house.gateway.world().metadata;
+    let keys = [(INVITED, Some(MillisUtc(1 << 50))), (LINK, None)].map(|(user, expires)| {
+        house.gateway.add_user(user.access_key, user.secret, SITE_USER);
+        AccessKeyRecord {
+            id: user.access_key.to_owned(),
+            secret: Default::default(),
+            created: MillisUtc(0),
+            disabled: false,
+            expires,
+            actions: Vec::new(),
+            scopes: Vec::new(),
+            description: String::new(),
+        }
+    });
+    let old = raft_machine::pair::get(&metadata.local()).unwrap();
+    let revision = old.map_or(0, |pair| pair.revision);
+    let pair = Some(Box::new(PairRecord {
+        revision,
+        state,
+        period: 1,
+        peer: None,
+        keys: keys.into(),
+        excluded: Vec::new(),
+        drain_until: None,
+        history_millis: 60_000,
+    }));
+    let found = queries::bucket_by_name(&metadata.local(), &"books".parse().unwrap());
+    let bucket = found.unwrap().unwrap().0;
+    for step in [
+        PairChange::Set(SetPair { revision, pair }),
+        PairChange::Cover(bucket),
+    ] {
+        assert_eq!(metadata.execute(step.command()).await, Ok(Outcome::Done));
+    }
+}
+
+#[tokio::test]
+async fn a_covered_bucket_admits_only_the_link_key_despite_a_deny() {
+    let house = standby().await;
+    let policy = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "*"}]}"#;
+    let stored = Ask::put("/books?policy", policy).ask(&house).await;
+    assert!(stored.status.is_success());
+    for (state, user, status) in [
+        (PairState::Standby, BOB, 403),
+        (PairState::Standby, INVITED, 403),
+        (PairState::Primary, LINK, 409),
+        (PairState::Draining, LINK, 409),
+        (PairState::Fenced, LINK, 409),
+        (PairState::Standby, LINK, 200),
+    ] {
+        cover(&house, state).await;
+        for (_, ask) in writes() {
+            ask.by(&house, user).await.expect(status);
+        }
+    }
+    for ask in [Ask::get("/books/a"), Ask::delete("/books?policy")] {
+        ask.by(&house, LINK).await.expect(403);
+    }
+}
+
+#[tokio::test]
+async fn the_link_replaces_only_lost_content() {
+    let house = standby().await;
+    cover(&house, PairState::Standby).await;
+    let world = house.gateway.world();
+    let blob = world.rows().blobs.keys().next().unwrap().blob;
+    let before = house.gateway.contents();
+    let mut claimed = replica(1);
+    claimed.replaces_lost = true;
+    let again = || Ask::put("/books/a", "one").header(REPLICA_HEADER, hex::encode(claimed.encode()));
+    again().by(&house, LINK).await.expect(200);
+    assert_eq!(house.gateway.contents(), before);
+
+    for file in world.blob(blob).replicas {
+        let address = file.address();
+        let lose = Command::MarkSuspect(MarkSuspect { blob, address });
+        world.metadata.execute(lose).await.unwrap();
+    }
+    let forged = replicated(Ask::put("/books/a", "longer"), 1)
+        .by(&house, LINK)
+        .await;
+    assert!(!forged.status.is_success());
+    assert_eq!(house.gateway.contents(), before);
+    again().by(&house, LINK).await.expect(200);
+    assert_ne!(house.gateway.contents(), before);
+    assert_eq!(Ask::get("/books/a").ask(&house).await.expect(200).text(), "one");
 }
