@@ -352,7 +352,10 @@ impl Model {
         }
         self.begin(at, *id);
         let outcome = self
-            .attempt(|model| model.perform(*seq, floor, command))
+            .attempt(|model| {
+                model.admit_local(command)?;
+                model.perform(*seq, floor, command)
+            })
             .unwrap_or_else(|rejection| {
                 // The attempts of what does not happen are to be deleted.
                 for attempt in command.attempts().iter().take(limits::ATTEMPTS) {

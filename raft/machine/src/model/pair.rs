@@ -1,7 +1,7 @@
 //! A site pair: one role for all covered buckets, and removals that follow. Only empty, versioned buckets are covered.
 
-use raft_types::commands::{ChangeObject, ObjectChange};
-use raft_types::current::{DeleteResult, Deletions, Feature, Outcome, Rejection};
+use raft_types::commands::{BucketTarget, ChangeObject, ObjectChange};
+use raft_types::current::{Command, DeleteResult, Deletions, Feature, Outcome, Rejection};
 use raft_types::history::{HistoryChange, Window};
 use raft_types::pair::removals::{Removal, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState};
@@ -20,6 +20,30 @@ impl Model {
     /// Whether the bucket takes the other site's changes.
     pub(super) fn follows_site(&self, bucket: BucketId) -> bool {
         self.is_covered(bucket) && self.pair.as_ref().is_some_and(|pair| pair.state.receives())
+    }
+
+    /// Only the primary creates buckets and changes the covered ones.
+    pub(super) fn admit_local(&self, command: &Command) -> Result<(), No> {
+        let Some(pair) = self.pair.as_ref().filter(|pair| pair.state != PairState::Primary) else {
+            return Ok(());
+        };
+        let is_refused = match command {
+            Command::IfUnchanged(guarded) => return self.admit_local(&guarded.edit.clone().into()),
+            Command::CreateBucket(_) => pair.peer.is_some(),
+            Command::ConfigureBucket(configure) => match configure.bucket {
+                BucketTarget::Existing(bucket) => self.is_covered(bucket),
+                BucketTarget::New(_) => pair.peer.is_some(),
+            },
+            Command::DeleteBucket(delete) => self.is_covered(delete.bucket),
+            Command::SetVersioning(set) => self.is_covered(set.bucket),
+            Command::SetBucketOwner(set) => self.is_covered(set.bucket),
+            Command::PutDocument(put) => put.kind.follows_primary() && self.is_covered(put.bucket),
+            _ => false,
+        };
+        if is_refused {
+            return Err(Rejection::Standby.into());
+        }
+        Ok(())
     }
 
     pub(super) fn change_pair(&mut self, change: &PairChange) -> Result<Outcome, No> {

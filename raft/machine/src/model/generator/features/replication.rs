@@ -1,11 +1,11 @@
 //! Histories of one bucket that alternates between standby and primary, with replicated and local writes.
 
 use proptest::prelude::*;
-use raft_types::commands::SetVersioning;
+use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
 use raft_types::current::{Command, Outcome};
 use raft_types::pair::removals::{self, QueueEdit, QueueEdits, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
-use raft_types::records::{VersionName, Versioning};
+use raft_types::records::{BucketLock, VersionName, Versioning};
 use raft_types::replication::{
     MAX_CLOCK_ERROR, Origin, Removal, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
     ReplicationChange, Revisions, SiteAttributes,
@@ -119,6 +119,13 @@ impl History {
     /// Converts a bucket pair.
     pub(crate) fn make_site_standby(&mut self) {
         self.make_standby();
+        // A standby site refuses this, so few histories would have locks.
+        let lock = Command::ConfigureBucket(Box::new(ConfigureBucket {
+            bucket: BucketTarget::Existing(BUCKET),
+            documents: Vec::new(),
+            lock: Some(BucketLock::default()),
+        }));
+        assert_eq!(self.send_first(lock), Outcome::Done);
         for change in [self.set_pair(PairState::Standby), PairChange::Cover(BUCKET)] {
             assert_eq!(self.send_first(change.command()), Outcome::Done);
         }
