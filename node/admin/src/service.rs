@@ -42,6 +42,8 @@ pub struct AdminService {
     pub access: node_cluster::attachment::access::BackendAccess,
     pub config: node_cluster::settings::managed::LoadedConfig,
     pub census: CensusCache,
+    /// The revisions of the site pair and of both catalogs when those were last found equal.
+    pub catalogs_agreed: parking_lot::Mutex<Option<([u64; 3], Instant)>>,
     pub agreement: Arc<Agreement>,
     pub keys: Arc<BucketKeys>,
     pub backends: Arc<Backends>,

@@ -7,6 +7,7 @@ use raft_types::pair::catalog::{MirroredKey, MirroredRecord};
 use raft_types::pair::removals::{Removal, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord};
 use raft_types::replication::SiteKey;
+use raft_types::rules::InPair;
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -28,6 +29,18 @@ pub fn covering(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Pai
 /// Every catalog entry that was sent or received.
 pub fn mirrored(tables: &impl ReadTables) -> Result<Vec<(MirroredKey, MirroredRecord)>, Fault> {
     rows::page(tables, &KeyRange::of_table(Table::Mirrored), None, usize::MAX)
+}
+
+/// Rises when the pair, a catalog entry or its row changes.
+pub fn catalog_revision(tables: &impl ReadTables) -> Result<u64, Fault> {
+    let mut latest = queries::revision(tables, Table::Mirrored)?;
+    for &table in Table::ALL
+        .iter()
+        .filter(|table| table.in_pair() == InPair::Catalog)
+    {
+        latest = latest.max(queries::revision(tables, table)?);
+    }
+    Ok(latest)
 }
 
 /// The row of a catalog entry, which is empty until the entry is sent or received.

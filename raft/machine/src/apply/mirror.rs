@@ -1,7 +1,7 @@
 //! Records the catalog entries of a site pair.
 
 use raft_types::commands::{BucketTarget, PutUser};
-use raft_types::current::{Command, Feature, Mirror, Rejection};
+use raft_types::current::{Command, Feature, Mirror, Rejection, Table};
 use raft_types::pair::catalog::MirroredKey;
 use raft_types::pair::{PairKey, PairState};
 use raft_types::secrets::Credential;
@@ -26,6 +26,7 @@ pub(super) fn record<T: ReadTables>(context: &mut Context<'_, '_, T>, mirror: &M
         Some(record) => context.put(&key, record),
         None => context.delete(&key),
     }
+    context.changed(Table::Mirrored);
     Ok(())
 }
 
@@ -37,6 +38,11 @@ pub(super) fn admit_local<T: ReadTables>(
     let bucket = match command {
         Command::PutUser(put) => return revoke_dropped_keys(context, put),
         Command::IfUnchanged(guarded) => return admit_local(context, &guarded.edit.clone().into()),
+        // Their tables have no revision for `pair::catalog_revision`.
+        Command::PutFormerName(_) | Command::AssignHost(_) if pair::get(&*context.tx)?.is_some() => {
+            context.changed(Table::Mirrored);
+            return Ok(());
+        }
         Command::CreateBucket(_) => None,
         Command::ConfigureBucket(configure) => match configure.bucket {
             BucketTarget::Existing(bucket) => Some(bucket),

@@ -137,6 +137,8 @@ choice! {
         2 => Put(Put),
         /// Asks for a `Put` with this name and ticket, and returns its [`Verdict`].
         3 => Resend(Put),
+        /// Returns a `RevisionRecord`, which changes whenever the receiver's [`Index`] does.
+        4 => Revision,
     }
 }
 

@@ -18,12 +18,16 @@ use raft_machine::{pair, replication};
 use raft_types::current::Mirror;
 use raft_types::pair::PairRecord;
 use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
-use raft_types::records::AccessKeyRecord;
+use raft_types::records::{AccessKeyRecord, RevisionRecord};
 use raft_types::{Digest, Record};
 use store::{Site, invalid};
+use tokio::time::{Duration, Instant};
 
 use super::channel::{Channel, cipher, decode, internal, secret_of};
 use crate::service::{AdminService, fault};
+
+/// Equal catalogs are compared this often even without a new revision, because a restore can reuse one.
+const RECHECK: Duration = Duration::from_secs(60);
 
 /// Exchanges revocations and, at the primary, sends what has changed. Returns what still differs.
 pub(super) async fn sync(
@@ -31,6 +35,12 @@ pub(super) async fn sync(
     pair: &PairRecord,
     channel: &Channel,
 ) -> Result<Vec<String>, Error> {
+    let remote: RevisionRecord = call(channel, CatalogRequest::Revision).await?;
+    let revisions = [pair.revision, revision(service).await?, remote.index];
+    let last = *service.catalogs_agreed.lock();
+    if last.is_some_and(|(seen, at)| seen == revisions && at.elapsed() < RECHECK) {
+        return Ok(Vec::new());
+    }
     let site = Site { service, pair };
     let (catalog, mut items) = survey(service).await?;
     let mut gone = Vec::new();
@@ -60,6 +70,7 @@ pub(super) async fn sync(
             Ok(()) => {}
         }
     }
+    *service.catalogs_agreed.lock() = problems.is_empty().then(|| (revisions, Instant::now()));
     Ok(problems)
 }
 
@@ -93,6 +104,10 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
                 blocks_public_access: catalog.settings.blocks_public_access,
             };
             Ok(index.encode())
+        }
+        CatalogRequest::Revision => {
+            let index = revision(service).await?;
+            Ok(RevisionRecord { index }.encode())
         }
         CatalogRequest::Put(put) => Ok(Box::pin(site.receive(put)).await?.encode()),
         // Secrets travel only in requests to the stored endpoint.
@@ -224,6 +239,12 @@ pub(super) async fn forget(service: &AdminService) -> Result<(), Error> {
         store::execute(service, mirror).await?;
     }
     Ok(())
+}
+
+async fn revision(service: &AdminService) -> Result<u64, Error> {
+    service
+        .query(|view| pair::catalog_revision(view).map_err(fault))
+        .await
 }
 
 async fn survey(service: &AdminService) -> Result<(Box<Catalog>, Vec<Item>), Error> {

@@ -430,6 +430,10 @@ async fn every_declared_table_follows() {
     let before = rows();
     assert!(a.sync().await.is_empty() && b.sync().await.is_empty());
     assert_eq!(rows(), before);
+    let compared = || [&a, &b].map(|node| node.service.catalogs_agreed.lock().unwrap());
+    let before = compared();
+    assert!(a.sync().await.is_empty() && b.sync().await.is_empty());
+    assert_eq!(compared(), before, "idle sites read no catalog");
     shut_down([a, b]).await;
 }
 

@@ -13,6 +13,9 @@ pub(super) fn change<T: ReadTables>(
     change: PairChange,
 ) -> Result<Outcome, Stop> {
     context.require(Feature::SitePairs)?;
+    if matches!(change, PairChange::Cover(_) | PairChange::Uncover(_)) {
+        context.changed(Table::Mirrored);
+    }
     match change {
         PairChange::Set(set) => {
             if context.get(&PairKey {})?.map_or(0, |pair| pair.revision) != set.revision {
