@@ -7,6 +7,7 @@ use raft_types::keys::{
     BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
     KeyVersionKey, Table, UploadKey, VersionKey,
 };
+use raft_types::pair::catalog::MirroredKey;
 use raft_types::records::{BucketNameRecord, BucketRecord, ReleaseSubject, Versioning};
 use raft_types::{BucketId, rules};
 
@@ -179,6 +180,13 @@ pub(super) fn set_owner<T: ReadTables>(
     let old = open(context, bucket)?;
     if old.owner != owner {
         super::document::delete_rules(context, bucket)?;
+        // The previous owner could read new versions at the other site, so they wait for the catalog.
+        let key = MirroredKey::of_bucket(&old.name);
+        if let Some(mut row) = context.get(&key)?.filter(|row| row.bucket == Some(bucket)) {
+            row.documents_revision = u64::MAX;
+            row.revision += 1;
+            context.put(&key, &row);
+        }
     }
     let record = BucketRecord { owner, ..old };
     context.put(&BucketKey { bucket }, &record);

@@ -216,15 +216,19 @@ impl Site<'_> {
         if verdict.has_diverged {
             self.narrow(&catalog, &mut item, verdict.entry.as_ref()).await?;
         }
-        if let Some(why) = verdict.failure {
-            return Err(invalid(why));
-        }
         let is_safe = match (&item.entry, &verdict.entry) {
             (Some(Entry::Bucket(own)), Some(Entry::Bucket(other))) => own.owner == other.owner,
             _ => !verdict.differs,
         };
-        if sends && is_safe {
+        if sends && is_safe && verdict.failure.is_none() {
             self.announce(&mut item).await?;
+        } else if sends && item.bucket.is_some() && item.is_announced() {
+            // A restore brings back a row from when the sites agreed.
+            item.row.documents_revision = u64::MAX;
+            self.commit(&mut item, Vec::new()).await?;
+        }
+        if let Some(why) = verdict.failure {
+            return Err(invalid(why));
         }
         ensure(!verdict.differs, DIFFERS)
     }

@@ -11,7 +11,9 @@ use node_storage::objects::site_handler::SiteHandler;
 use node_storage::objects::{AccessPolicy, ReadGranted, SessionRequest};
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
-use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, PutFormerName};
+use raft_types::commands::{
+    BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, PutFormerName, SetBucketOwner,
+};
 use raft_types::current::{Command, DocumentKind, Outcome, Rejection, Table};
 use raft_types::named_key::{Grantee, KeyName, NamedKeyChange};
 use raft_types::pair::catalog::UserEntry;
@@ -218,6 +220,7 @@ impl Node {
         site.commit(&mut item, vec![command]).await.unwrap();
         let (_, mut item) = site.read(name).await.unwrap();
         item.row.stamps.pop();
+        item.row.documents_revision = item.documents_revision;
         item.row.digest = item.digest;
         item.row.keys = key_ids(item.entry.as_ref());
         site.commit(&mut item, Vec::new()).await.unwrap();
@@ -453,6 +456,27 @@ async fn only_the_primary_changes_buckets() {
     assert!(a.sync().await.is_empty());
     assert!(b.photos() != earlier && !b.is_public());
     assert!(pair::is_announced(a.world.view().await.tables(), bucket).unwrap());
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn versions_wait_while_the_owners_differ() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let bucket = a.photos();
+    let give = |owner: &str| {
+        Command::SetBucketOwner(SetBucketOwner::new(bucket, PrincipalName::new(owner).unwrap()))
+    };
+    let sends = || pair::is_announced(&a.world.metadata.local(), bucket).unwrap();
+    a.done(give("heir")).await;
+    assert!(!sends());
+    assert!(a.sync().await.is_empty());
+    assert!(sends());
+    a.roll_back("bucket/photos", give("app")).await;
+    assert_eq!(a.sync().await, ["bucket/photos"]);
+    assert!(!sends());
+    b.resolve(true).await.unwrap();
+    assert!(a.sync().await.is_empty());
+    assert!(sends());
     shut_down([a, b]).await;
 }
 
