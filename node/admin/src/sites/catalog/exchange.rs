@@ -53,6 +53,11 @@ pub(super) fn is_empty(catalog: &Catalog, bucket: BucketId) -> Result<bool, Faul
     Ok(counters.objects == 0 && counters.versions == 0)
 }
 
+/// Whether a bucket has received from a site pair. `unpair` leaves that mark.
+pub(super) fn was_replica(catalog: &Catalog, bucket: BucketId) -> Result<bool, Fault> {
+    Ok(replication::site(&catalog.view, bucket)?.is_some_and(|site| site.is_protected))
+}
+
 /// Whether the other site's entry may replace one that was never shared.
 fn may_adopt(catalog: &Catalog, item: &Item, new: Option<&Entry>) -> Result<bool, Fault> {
     let (Some(own), Some(new), None) = (&item.entry, new, item.row.digest) else {
@@ -62,8 +67,9 @@ fn may_adopt(catalog: &Catalog, item: &Item, new: Option<&Entry>) -> Result<bool
         return Ok(identity(own) == identity(new));
     };
     // A demoted primary's unsent bucket is a standby too, but may be another tenant's.
-    let is_replica =
-        replication::is_standby(&catalog.view, bucket)? && (item.is_local || own.owner == new.owner);
+    let is_replica = replication::is_standby(&catalog.view, bucket)?
+        && (item.is_local || own.owner == new.owner)
+        || was_replica(catalog, bucket)? && own.owner == new.owner;
     Ok(!item.row.is_local && (is_replica || is_empty(catalog, bucket)?))
 }
 

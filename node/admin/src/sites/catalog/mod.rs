@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_admin::port::Error;
 use bytes::Bytes;
-use exchange::{CLASH, call, identity, is_empty};
+use exchange::{CLASH, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
 use raft_machine::{pair, replication};
@@ -162,10 +162,11 @@ pub(super) async fn check_offer(
         if let (Subject::Bucket(name), Some(bucket)) = (&item.subject, item.bucket) {
             let is_declared = catalog.settings.buckets.iter().any(|own| own.name == *name);
             let may_follow = is_declared && is_empty(&catalog, bucket).map_err(fault)?
-                || convert && replication::is_standby(&catalog.view, bucket).map_err(fault)?;
+                || convert && replication::is_standby(&catalog.view, bucket).map_err(fault)?
+                || convert && was_replica(&catalog, bucket).map_err(fault)?;
             let is_accepted = !item.is_local || item.row.is_local || may_follow && other.is_some();
             if !is_accepted {
-                let why = "it is the standby's own; delete it, or invite with --convert if it replicates the primary's";
+                let why = "it is the standby's own; delete it, or invite with --convert if it is or was a replica of the primary's";
                 clashes.push(problem(&item.name, why));
             }
         } else if let Some(other) = other {

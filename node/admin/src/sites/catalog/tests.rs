@@ -609,6 +609,30 @@ async fn a_stolen_link_key_changes_no_primary_and_gains_no_admin() {
 }
 
 #[tokio::test]
+async fn former_replicas_are_converted() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let replica = b.photos();
+    for node in [&a, &b] {
+        node.done(PairChange::Uncover(node.photos()).command()).await;
+        let revision = node.pair().revision;
+        node.done(PairChange::Set(SetPair { revision, pair: None }).command())
+            .await;
+        forget(&node.service).await.unwrap();
+    }
+    let offered = offer(&a.service, &a.key("link")).await.unwrap();
+    for convert in [false, true] {
+        let checked = check_offer(&b.service, &b.key("link"), offered.clone(), convert).await;
+        assert_eq!(checked.is_ok(), convert, "{checked:?}");
+    }
+    a.join(&b, PairState::Primary).await;
+    b.join(&a, PairState::Standby).await;
+    a.done(PairChange::Cover(a.photos()).command()).await;
+    assert!(a.sync().await.is_empty());
+    assert!(replication::is_standby(&b.world.metadata.local(), replica).unwrap());
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
 async fn an_offer_is_refused_for_clashes_and_own_buckets() {
     let file = format!("{ANN}buckets: [{{name: declared}}]");
     let a = Box::pin(Node::new(1, &file)).await;
