@@ -25,7 +25,7 @@ pub(crate) enum SiteCommand {
     Invite {
         #[command(flatten)]
         site: SiteArgs,
-        /// Let the standby buckets of existing bucket pairs join.
+        /// Let the standby buckets of bucket pairs, or of an ended site pair, join.
         #[arg(long)]
         convert: bool,
     },
