@@ -10,6 +10,7 @@ mod explain;
 mod issuer;
 mod server;
 mod sessions;
+mod site_link;
 mod standby;
 mod table;
 mod teams;

@@ -171,7 +171,7 @@ impl Server {
             folder,
         };
         for user in users {
-            let session = server.log_in(user).await.unwrap();
+            let session = server.log_in(user, SECRET).await.unwrap();
             server.sessions.insert(user.to_owned(), session);
         }
         server
@@ -198,8 +198,8 @@ impl Server {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    async fn log_in(&self, user: &str) -> Result<HeaderMap, String> {
-        let form = format!("access_key={user}&secret_key={SECRET}");
+    pub(super) async fn log_in(&self, key: &str, secret: &str) -> Result<HeaderMap, String> {
+        let form = serde_urlencoded::to_string([("access_key", key), ("secret_key", secret)]).unwrap();
         let login = self
             .exchange(&self.tls_1_3, "POST", "/ui/login", HeaderMap::new(), form)
             .await?;
