@@ -2,6 +2,7 @@
 
 use api_admin::port::Error;
 use futures_util::FutureExt;
+use node_config::EncryptionMode;
 use node_config::tls::shut_out::{is_replaced, roots};
 use raft_types::Record;
 use raft_types::pair::control::{ControlRequest, Greeting};
@@ -75,6 +76,18 @@ pub(super) async fn call(channel: &Channel, request: ControlRequest) -> Result<G
         .boxed();
     let late = |_| Error::Unavailable(format!("the other site did not respond within {limit:?}"));
     timeout(limit, response).await.map_err(late)?
+}
+
+pub(super) fn encrypts(service: &AdminService) -> Result<bool, Error> {
+    Ok(service.current_settings()?.encryption.mode == EncryptionMode::On)
+}
+
+/// A site without encryption refuses encrypted versions, at the latest in a fail-back.
+pub(super) fn check_encryption(service: &AdminService, other: &Greeting) -> Result<(), Error> {
+    if other.encrypts != encrypts(service)? {
+        return Err(refused("only one site encrypts; set encryption.enabled at both"));
+    }
+    Ok(())
 }
 
 /// Asks for the other site's role, and stores what follows from it.
@@ -154,6 +167,7 @@ mod tests {
                     period,
                     authorities: String::new(),
                     notes: Vec::new(),
+                    encrypts: true,
                 };
                 let pair = adapted(pair, &other);
                 assert_eq!((pair.state, pair.period), expected);

@@ -148,6 +148,7 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
         period: pair.period,
         authorities: pairing::own_authorities(service).await,
         notes,
+        encrypts: control::encrypts(service)?,
     };
     Ok(greeting.encode())
 }

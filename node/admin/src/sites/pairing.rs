@@ -72,6 +72,7 @@ pub(super) async fn pair(
                 "the other site is the primary; invite here, and pair there",
             ));
         }
+        control::check_encryption(service, &other)?;
         pair.state = PairState::Primary;
         pair.period = other.period + 1;
     }

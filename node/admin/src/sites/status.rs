@@ -177,5 +177,5 @@ async fn add_other(service: &AdminService, status: &mut SiteStatus) -> Result<()
         let holds = service.held_by(&[JobId::ReplicateBuckets]).await?;
         problems.extend(holds.into_iter().map(|hold| hold.reason));
     }
-    Ok(())
+    control::check_encryption(service, &other)
 }

@@ -54,9 +54,7 @@ async fn switch(
     if let Some(why) = status::hold(service)? {
         return Err(refused(why));
     }
-    control::call(channel, ControlRequest::Check)
-        .await
-        .map_err(refused)?;
+    check_standby(service, channel).await.map_err(refused)?;
     if let Some(why) = catalog_delay(service, &pair, channel).await {
         return waiting(service, why, options.is_comparing).await;
     }
@@ -125,7 +123,15 @@ async fn drain(
             }
         }
     }
-    control::call(channel, ControlRequest::Check).await.map(drop)
+    check_standby(service, channel).await
+}
+
+async fn check_standby(service: &AdminService, channel: &Channel) -> Result<(), Error> {
+    let other = control::call(channel, ControlRequest::Check).await?;
+    if !other.state.receives() {
+        return Err(refused("the other site is no longer a standby"));
+    }
+    control::check_encryption(service, &other)
 }
 
 /// Sends the catalog, and returns what still differs.

@@ -43,5 +43,6 @@ record! {
         /// The cluster's CA file, if that verifies its S3 certificate.
         3 => authorities: String,
         4 => notes: Vec<String>,
+        5 => encrypts: bool,
     }
 }
