@@ -94,7 +94,10 @@ async fn exchange(service: &AdminService) -> Result<Option<String>, Error> {
     let (mut pair, channel) = control::connect(service).await?;
     let other = control::greet(service, &mut pair, &channel).await?;
     let mut problems = Vec::from_iter(status::role_problem(pair.state, other.state));
-    removals::cover(service, &pair).boxed().await?;
+    // `unpair` may have begun during the greeting.
+    if service.local_pair().as_ref() == Some(&pair) {
+        removals::cover(service, &pair).boxed().await?;
+    }
     problems.extend(catalog::sync(service, &pair, &channel).boxed().await?);
     if status::hold(service)?.is_none() {
         problems.extend(removals::send(service, &pair, &channel).boxed().await?);

@@ -53,7 +53,7 @@ impl Sites for Administrator {
         let step = if request.get_ref().force {
             switching::fail_over(self.service()?, &admin).boxed()
         } else {
-            switching::promote(self.service()?, &admin).boxed()
+            switching::promote(self.service()?, &admin, request.get_ref().is_comparing).boxed()
         };
         Ok(Response::new(step.await?))
     }
@@ -77,8 +77,11 @@ impl Sites for Administrator {
     async fn unpair_site(&self, request: Request<SiteOptions>) -> Reply {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
-        if let Some(pair) = control::read(service).await? {
+        if let Some(mut pair) = control::read(service).await? {
             audit!(WARN, "admin.site", %admin, "admin is ending the site pair");
+            // This ends the exchanges, which would cover the released buckets again.
+            pair.keys.clear();
+            control::store(service, &mut pair).await?;
             removals::release(service).boxed().await?;
             control::replace(service, pair.revision, None).await?;
         }

@@ -28,7 +28,7 @@ pub(super) struct Bucket {
     /// Whether it is covered, and the last requested comparison has finished.
     pub(super) is_compared: bool,
     pub(super) failure: Option<String>,
-    /// Whether only the standby had some versions. Their removals may have been queued.
+    /// Whether only the standby had some versions. That blocks only a switch.
     pub(super) has_extras: bool,
 }
 
@@ -69,16 +69,21 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
         bucket.is_compared = last.request >= sender::wake_count(view, id)?;
         bucket.has_extras = last.count(Kind::OnlyThere) > 0;
         let failed = "versions cannot be sent; see `buckets replication status`";
-        let deleted = "the standby has deleted versions; run `buckets replication verify --repair`";
         let causes = [
             (queue.site.failed, failed),
-            (last.count(Kind::Deleted), deleted),
             (last.count(Kind::Forgotten), ONLY_THERE),
         ];
         let cause = causes.into_iter().find(|(count, _)| *count > 0);
         bucket.failure = last.failure().or(cause.map(|(_, why)| why.to_owned()));
     }
     Ok(bucket)
+}
+
+/// Names a bucket if more than `allowed` removals are queued.
+pub(super) fn unsent_removals(service: &AdminService, allowed: usize) -> Result<Option<String>, Error> {
+    let rows = pair::removals(&service.metadata.local(), None, allowed + 1).map_err(fault)?;
+    let excess = rows.get(allowed);
+    Ok(excess.map(|(_, one)| format!("bucket {} has unsent removals", one.bucket)))
 }
 
 /// Why this site sends no versions or removals.
@@ -119,6 +124,7 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
     status.other_endpoint.clone_from(&peer.endpoint);
     status.period = pair.period;
     status.problems.extend(hold(service)?);
+    status.warnings.extend(unsent_removals(service, 0)?);
     for bucket in buckets(service, pair)? {
         let shown = bucket.shown;
         let named = |what: &str| format!("bucket {}: {what}", shown.bucket);
@@ -127,8 +133,9 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
             let late = (bucket.lag_ms > MAX_LAG_MS).then_some("it is over 15 minutes behind");
             let problem = bucket.failure.as_deref().or(uncompared).or(late);
             status.problems.extend(problem.map(named));
-            let extras = "some versions were only at the standby; see `buckets replication verify`";
-            status.warnings.extend(bucket.has_extras.then(|| named(extras)));
+            status
+                .warnings
+                .extend(bucket.has_extras.then(|| named(ONLY_THERE)));
         } else if shown.pending > 0 {
             let unsent = counted(shown.pending, "version") + " will be sent at the next switch";
             status.warnings.push(named(&unsent));
@@ -150,10 +157,10 @@ pub(super) async fn stored(service: &AdminService) -> Result<SiteStatus, Error> 
 }
 
 pub(super) async fn checked(service: &AdminService) -> Result<SiteStatus, Error> {
-    let Some(pair) = control::read(service).await? else {
-        return stored(service).await;
+    let mut status = match control::read(service).await? {
+        Some(pair) => describe(service, &pair)?,
+        None => stored(service).await?,
     };
-    let mut status = describe(service, &pair)?;
     if let Err(error) = add_other(service, &mut status).boxed().await {
         status.problems.push(error.to_string());
     }
@@ -172,7 +179,13 @@ async fn add_other(service: &AdminService, status: &mut SiteStatus) -> Result<()
             .iter()
             .map(|what| format!("at the other site, {what}")),
     );
-    problems.extend(catalog::differences(service, &pair, &channel).boxed().await?);
+    let differences = catalog::differences(service, &pair, &channel).boxed().await?;
+    let remedy =
+        "if users or buckets keep differing, see `holdfast admin status` and `site resolve --catalog`";
+    status
+        .warnings
+        .extend(differences.first().map(|_| remedy.to_owned()));
+    problems.extend(differences);
     if pair.state.sends() {
         let holds = service.held_by(&[JobId::ReplicateBuckets]).await?;
         problems.extend(holds.into_iter().map(|hold| hold.reason));

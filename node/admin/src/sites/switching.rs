@@ -7,20 +7,22 @@ use api_admin::proto::{SiteOptions, SiteStatus};
 use futures_util::FutureExt;
 use node_common::audit;
 use node_storage::jobs::JobId;
-use node_storage::replication::{Link, wake_command};
+use node_storage::replication::wake_command;
 use raft_types::MillisUtc;
 use raft_types::commands::JobChange;
 use raft_types::pair::control::ControlRequest;
 use raft_types::pair::{PairRecord, PairState};
-use raft_types::replication::Kind;
 use tokio::time::{sleep, timeout};
 
 use super::channel::Channel;
 use super::control::{self, refused};
 use super::status::{self, Bucket, ONLY_THERE};
 use super::{catalog, removals};
-use crate::service::{AdminService, fault};
+use crate::service::AdminService;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
+
+/// A longer queue would prolong the drain, and the comparison could take its versions for the standby's own.
+const MAX_UNSENT_REMOVALS: usize = 10_000;
 
 pub(super) async fn demote(
     service: &AdminService,
@@ -37,10 +39,23 @@ pub(super) async fn demote(
             };
         }
     }
-    if !pair.state.receives() {
+    if pair.state == PairState::Fenced && !options.force {
+        rejoin(service, admin, &mut pair, &channel).await?;
+    } else if !pair.state.receives() {
         enter(service, admin, &mut pair, PairState::Standby).await?;
     }
     status::stored(service).await
+}
+
+/// Demotes a fenced site. Without the exchange, the users that it never sent would become local.
+async fn rejoin(
+    service: &AdminService,
+    admin: &Admin,
+    pair: &mut PairRecord,
+    channel: &Channel,
+) -> Result<(), Error> {
+    catalog::sync(service, pair, channel).boxed().await?;
+    enter(service, admin, pair, PairState::Standby).await
 }
 
 /// One step of a planned switch. Only the last one stops writes.
@@ -57,6 +72,9 @@ async fn switch(
     check_standby(service, channel).await.map_err(refused)?;
     if let Some(why) = catalog_delay(service, &pair, channel).await {
         return waiting(service, why, options.is_comparing).await;
+    }
+    if let Some(why) = status::unsent_removals(service, MAX_UNSENT_REMOVALS)? {
+        return waiting(service, why, false).await;
     }
     if !options.is_comparing {
         for bucket in covered(service, &pair).await? {
@@ -95,35 +113,17 @@ async fn drain(
     channel: &Channel,
     delay: &mut String,
 ) -> Result<(), Error> {
-    let buckets = loop {
+    loop {
         let catalog = catalog_delay(service, pair, channel).await;
         let buckets = covered(service, pair).await?;
         let queue = queue_delay(&buckets, |bucket| bucket.shown.pending > 0)?;
-        let unsent = raft_machine::pair::removals(&service.metadata.local(), None, 1).map_err(fault)?;
-        let removal = unsent
-            .first()
-            .map(|(_, one)| format!("bucket {} has unsent removals", one.bucket));
+        let removal = status::unsent_removals(service, 0)?;
         match queue.or(removal).or(catalog) {
             Some(why) => *delay = why,
-            None => break buckets,
+            None => return check_standby(service, channel).await,
         }
         sleep(LOOK_EVERY).await;
-    };
-    for bucket in buckets {
-        // No queued removal can explain such versions now.
-        if bucket.has_extras {
-            *delay = format!("bucket {} is being compared again", bucket.shown.bucket);
-            let link = Link::open(&service.gateway, bucket.id)
-                .boxed()
-                .await
-                .map_err(refused)?;
-            let found = link.verify(None, Duration::MAX).boxed().await.map_err(refused)?;
-            if found.counts.contains_key(&Kind::OnlyThere) {
-                return Err(refused(format!("bucket {}: {ONLY_THERE}", bucket.shown.bucket)));
-            }
-        }
     }
-    check_standby(service, channel).await
 }
 
 async fn check_standby(service: &AdminService, channel: &Channel) -> Result<(), Error> {
@@ -138,7 +138,11 @@ async fn check_standby(service: &AdminService, channel: &Channel) -> Result<(), 
 async fn catalog_delay(service: &AdminService, pair: &PairRecord, channel: &Channel) -> Option<String> {
     let differences = async {
         removals::cover(service, pair).boxed().await?;
-        catalog::sync(service, pair, channel).boxed().await?;
+        // Unlike the differences, these name cause and remedy.
+        let problems = catalog::sync(service, pair, channel).boxed().await?;
+        if !problems.is_empty() {
+            return Ok(problems);
+        }
         catalog::differences(service, pair, channel).boxed().await
     };
     match differences.await {
@@ -154,6 +158,7 @@ fn queue_delay(buckets: &[Bucket], is_behind: impl Fn(&Bucket) -> bool) -> Resul
         match &bucket.failure {
             _ if !bucket.is_compared => return Ok(Some(format!("bucket {name} is being compared"))),
             Some(why) => return Err(refused(format!("bucket {name}: {why}"))),
+            None if bucket.has_extras => return Err(refused(format!("bucket {name}: {ONLY_THERE}"))),
             None if is_behind(bucket) => return Ok(Some(format!("bucket {name} has unsent versions"))),
             None => {}
         }
@@ -185,16 +190,24 @@ pub(super) async fn resume_writes(service: &AdminService, end: MillisUtc) -> Res
     Ok(())
 }
 
-pub(super) async fn promote(service: &AdminService, admin: &Admin) -> Result<SiteStatus, Error> {
+pub(super) async fn promote(
+    service: &AdminService,
+    admin: &Admin,
+    is_waiting: bool,
+) -> Result<SiteStatus, Error> {
     let (mut pair, channel) = control::connect(service).await?;
-    let other = control::greet(service, &mut pair, &channel).await;
-    let other = other.map_err(|why| refused(format!("{why}. To fail over regardless, add --force")))?;
+    let other = match control::greet(service, &mut pair, &channel).await {
+        Ok(other) => other,
+        // If this gave up, a later handover would leave no primary.
+        Err(why) if is_waiting => return waiting(service, why.to_string(), true).await,
+        Err(why) => return Err(refused(format!("{why}. To fail over regardless, add --force"))),
+    };
     if pair.state == PairState::Fenced {
-        enter(service, admin, &mut pair, PairState::Standby).await?;
+        rejoin(service, admin, &mut pair, &channel).await?;
     }
     if other.state.sends() {
         let why = "the other site is the primary; run `holdfast admin site demote` there";
-        return waiting(service, why.to_owned(), false).await;
+        return waiting(service, why.to_owned(), true).await;
     }
     if pair.state != PairState::Primary {
         if other.state != PairState::HandedOver || other.period != pair.period {

@@ -5,6 +5,7 @@ use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, PutUser};
 use raft_types::current::{Command, Proposal};
 use raft_types::history::{HistoryChange, HistoryKey};
+use raft_types::pair::PairChange;
 use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, ObjectKey};
 
@@ -88,7 +89,10 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         }
         Command::RevokeToken(revoke) => ("access", format!("revoked or used join token {}", revoke.id)),
         Command::ChangeSecrets(_) => ("access", "replaced, revoked or reloaded secrets".to_owned()),
-        Command::ChangePair(_) => ("access", "the site pair; check `admin site status`".to_owned()),
+        // The sites repeat the other changes by themselves, or a comparison reports their loss.
+        Command::ChangePair(change) if matches!(*change, PairChange::Set(_)) => {
+            ("access", "the site pair; check `admin site status`".to_owned())
+        }
         Command::Mirror(mirror) => ("access", format!("site pair entry {:?}", mirror.name)),
         Command::LogOut(_) => ("access", "ended a console session".to_owned()),
         Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => (
@@ -152,6 +156,7 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         | Command::RetireReplica(_)
         | Command::PutPerson(_)
         | Command::ChangeHistory(_)
+        | Command::ChangePair(_)
         | Command::ChangeFeed(_) => return Vec::new(),
         // Listed by default, so that the loss of a new command is not hidden.
         _ => ("admin", name.to_owned()),

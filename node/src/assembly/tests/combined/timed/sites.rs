@@ -248,18 +248,8 @@ fn rejoin(world: &mut World) {
     change_role(world, First, "demote");
     sim::sleep(SECOND * 5);
     // Both sites have changed users. Giving way must not bring a revoked key back.
-    if Second
-        .admin(world, "site status")
-        .is_err_and(|report| report.contains("--catalog"))
-    {
+    if Second.admin(world, "site status").is_err() {
         First.require(world, "site resolve --catalog primary --yes");
-    }
-    // The first site has discarded the removals of what it expired meanwhile. `demote` would ask for this repair.
-    for target in world.timed.expiring.clone() {
-        if First.get(world, &target).status != Second.get(world, &target).status {
-            let bucket = target.split('/').nth(1).unwrap();
-            Second.require(world, &format!("buckets replication verify {bucket} --repair"));
-        }
     }
     Second.require(world, "jobs resume lifecycle");
 }
