@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster_tests::admin::Said;
 use cluster_tests::machine::{Machine, PATIENCE, grown};
+use cluster_tests::proxy::Link;
 use cluster_tests::{Client, tools, wait};
 use http::Method;
 
@@ -251,6 +252,7 @@ async fn slow_pairing_refuses_clashes_and_keeps_local_users() {
     let preview = join(&a, &token, &format!("{flags} --dry-run")).expect(0);
     assert!(preview.out.contains("bea"), "{preview:?}");
     until_role(&a, "unpaired").await;
+    a.admin("site status").expect(1);
 
     join(&a, &token, &flags).expect(0);
     assert!(join(&a, &token, &flags).expect(1).words.contains("works once"));
@@ -363,4 +365,90 @@ async fn slow_writes_resume_after_a_drain_times_out() {
             .words
             .contains("not handed over")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_pairing_refuses_unequal_encryption() {
+    let (a, _) = empty_site("").await;
+    let mut b = Machine::new("node-1");
+    b.init("");
+    let yaml = fs::read_to_string(b.path("etc/config.yaml")).unwrap();
+    let (_, section) = yaml.split_once("\nencryption:").unwrap();
+    b.configure(section, &section.replacen("enabled: true", "enabled: false", 1));
+    b.serve();
+    b.until_admin("buckets list").await;
+    for (primary, standby) in [(&a, &b), (&b, &a)] {
+        let refusal = join(primary, &invite(standby, "http"), &endpoint(primary, "http")).expect(1);
+        assert!(refusal.words.contains("only one site encrypts"), "{refusal:?}");
+        standby.admin("site unpair --yes").expect(0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_bucket_pair_is_converted() {
+    let ([a], key) = grown::<1>().await;
+    let (b, _) = empty_site("").await;
+    create_versioned(&a.client(&key), 0).await;
+    a.client(&key).put("/app-0/old", "old").await.expect(200);
+    let [to_a, to_b] = [&a, &b].map(|site| endpoint(site, "http"));
+    let setup = "buckets replication setup app-0";
+    let created = b
+        .admin(&format!("{setup} --standby {to_a} --json"))
+        .expect(0)
+        .json();
+    let id = created["key"]["access_key_id"].as_str().unwrap();
+    let file = a.path("secret");
+    fs::write(&file, created["key"]["secret_access_key"].as_str().unwrap()).unwrap();
+    let login = format!("--access-key-id {id} --secret-file {}", file.display());
+    a.admin(&format!("{setup} {to_b} {login}")).expect(0);
+    a.until_admin("buckets replication verify app-0").await;
+
+    assert!(
+        join(&a, &invite(&b, "http"), &to_a)
+            .expect(1)
+            .words
+            .contains("--convert")
+    );
+    let token = b.admin(&format!("site invite {to_b} --convert")).expect(0).out;
+    join(&a, &token, &to_a).expect(0);
+    until_get(&b.client(&key), "/app-0/old", 200).await;
+    switch(&a, &b);
+    b.client(&key).put("/app-0/new", "new").await.expect(200);
+    until_get(&a.client(&key), "/app-0/new", 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_fail_back_repairs_and_outlasts_a_broken_link() {
+    let ([a], key) = grown::<1>().await;
+    let (b, _) = empty_site("").await;
+    let to_b = Link::open(b.ports[0].address()).await;
+    let invitation = b.admin(&format!("site invite --endpoint http://{}", to_b.address()));
+    join(&a, &invitation.expect(0).out, &endpoint(&a, "http")).expect(0);
+    for path in ["/bucket/kept", "/bucket/deleted"] {
+        a.client(&key).put(path, "x").await.expect(200);
+    }
+    until_sent(&a).await;
+
+    to_b.cut();
+    b.admin("site promote --force --yes").expect(0);
+    a.client(&key).delete("/bucket/kept").await.expect(204);
+    a.client(&key).put("/bucket/unsent", "x").await.expect(200);
+    b.client(&key).delete("/bucket/deleted").await.expect(204);
+    to_b.heal();
+    until_role(&a, "fenced").await;
+    until_linked(&a).await;
+
+    let mut promote = a.command("admin --data-dir var/metadata site promote --wait 3m");
+    let promotion = tokio::task::spawn_blocking(move || tools::succeed(&mut promote));
+    until_role(&a, "standby").await;
+    to_b.cut();
+    // Longer than a greeting may take.
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    to_b.heal();
+    until_linked(&b).await;
+    b.admin("site demote --wait 2m").expect(0);
+    promotion.await.unwrap();
+    a.client(&key).get("/bucket/kept").await.expect(200);
+    a.client(&key).get("/bucket/deleted").await.expect(404);
+    until_get(&b.client(&key), "/bucket/unsent", 200).await;
 }

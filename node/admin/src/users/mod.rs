@@ -3,7 +3,7 @@
 mod import;
 mod list;
 mod own;
-mod site;
+pub(crate) mod site;
 pub(crate) mod validate;
 
 use api_admin::authenticated_caller;

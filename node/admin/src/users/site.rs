@@ -9,6 +9,12 @@ use raft_types::records::{AccessKeyRecord, UserRecord};
 use super::import::key_problem;
 use crate::service::AdminService;
 
+const DESCRIPTION: &str = "bucket replication";
+
+pub(crate) fn is_site_user(name: &PrincipalName, user: &UserRecord) -> bool {
+    name.as_str().starts_with("site-") && matches!(&user.keys[..], [key] if key.description == DESCRIPTION)
+}
+
 impl AdminService {
     /// Replaces the user with one that has the given key, or a new one.
     pub(crate) async fn put_site_user(
@@ -34,7 +40,7 @@ impl AdminService {
         } else {
             self.add_key(&mut user, AccessKeyRecord::default())?
         };
-        user.keys[0].description = "bucket replication".to_owned();
+        user.keys[0].description = DESCRIPTION.to_owned();
         user.keys[0].scopes = vec![bucket.to_owned()];
         Box::pin(self.put_user(name, |row| Ok(row.replace(user.clone())))).await?;
         Ok(key)

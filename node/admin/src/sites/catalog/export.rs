@@ -137,8 +137,11 @@ impl Catalog {
         }
         names.extend(self.declared.keys().map(|name| format!("user/{name}")));
         names.extend(self.named_keys.keys().map(|name| format!("key/{name}")));
-        for (name, _) in queries::users(view)? {
-            names.insert(format!("user/{name}"));
+        for (name, user) in queries::users(view)? {
+            // Both sides of a bucket pair have its key, under different names.
+            if !crate::users::site::is_site_user(&name, &user) {
+                names.insert(format!("user/{name}"));
+            }
         }
         for role in &self.settings.oidc.roles {
             names.insert(format!("role/{}", role.name));
