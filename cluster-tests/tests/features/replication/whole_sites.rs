@@ -370,13 +370,13 @@ async fn slow_writes_resume_after_a_drain_times_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_pairing_refuses_unequal_encryption() {
     let (a, _) = empty_site("").await;
-    let mut b = Machine::new("node-1");
-    b.init("");
-    let yaml = fs::read_to_string(b.path("etc/config.yaml")).unwrap();
-    let (_, section) = yaml.split_once("\nencryption:").unwrap();
-    b.configure(section, &section.replacen("enabled: true", "enabled: false", 1));
-    b.serve();
-    b.until_admin("buckets list").await;
+    let (b, _) = empty_site("").await;
+    let mut settings = b.admin("settings show --json").expect(0).json()["settings"].take();
+    settings["encryption"]["enabled"] = false.into();
+    let file = b.path("settings.yaml");
+    fs::write(&file, settings.to_string()).unwrap();
+    b.admin(&format!("settings apply {} --yes", file.display()))
+        .expect(0);
     for (primary, standby) in [(&a, &b), (&b, &a)] {
         let refusal = join(primary, &invite(standby, "http"), &endpoint(primary, "http")).expect(1);
         assert!(refusal.words.contains("only one site encrypts"), "{refusal:?}");
