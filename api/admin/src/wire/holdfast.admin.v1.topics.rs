@@ -13024,7 +13024,7 @@ pub struct SiteOptions {
     /// For DemoteSite: how long writes may stop.
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
-    /// For DemoteSite: `is_comparing` of the previous response. Without it, a new comparison starts.
+    /// `is_comparing` of the previous response. Without it, DemoteSite starts a new comparison.
     #[prost(bool, tag = "3")]
     pub is_comparing: bool,
     /// For ResolveSite: whose entries stay, "primary" or "standby".
@@ -13049,7 +13049,7 @@ pub struct SiteStatus {
     pub other_endpoint: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub period: u64,
-    /// DemoteSite has requested its comparison.
+    /// DemoteSite has requested its comparison, or PromoteSite has reached the other site.
     #[prost(bool, tag = "5")]
     pub is_comparing: bool,
     #[prost(message, repeated, tag = "6")]

@@ -179,7 +179,7 @@ async fn prepare(service: &AdminService, request: &SitePairing) -> Result<(PairR
         return Err(refused(format!("--history must be from 1s to {longest}")));
     }
     let own = own_authorities(service).await;
-    let region = service.current_settings()?.region;
+    let region = service.current_settings()?.region.clone();
     let address = SiteAddress {
         cluster: service.identity.cluster,
         endpoint: request.endpoint.clone(),

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use api_s3::port::{self, Caller, ObjectGateway};
 use futures_util::future::BoxFuture;
-use node_backend::plain::{Attribute, Head, ListQuery, NewVersion, Page, PlainStore, VersionedStore};
+use node_backend::plain::{Attribute, Head, ListQuery, NewVersion, Page, PlainStore, Reread, VersionedStore};
 use node_backend::{ByteRange, ReadBody, Reply};
 use node_config::Loader;
 use node_storage::objects::site_handler::SiteHandler;
@@ -289,7 +289,13 @@ impl VersionedStore for Link {
         unreachable!()
     }
 
-    fn put_version<'a>(&'a self, _: &'a str, _: &'a NewVersion, _: ReadBody) -> Reply<'a, Option<String>> {
+    fn put_version<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a NewVersion,
+        _: ReadBody,
+        _: Option<Reread>,
+    ) -> Reply<'a, Option<String>> {
         unreachable!()
     }
 
