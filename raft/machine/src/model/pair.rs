@@ -166,16 +166,13 @@ impl Model {
         arrival: Arrival,
         new: ObjectRecord,
     ) -> Result<Committed, No> {
-        let wanted = (arrival.version, new.size, arrival.etag.unwrap_or(new.etag));
+        let wanted = (arrival.version, new.size, new.etag);
         let found = self
             .entries(bucket, key)
             .iter()
             .filter_map(as_object)
             .find(|old| (old.version, old.size, old.etag) == wanted);
         let old = found.cloned().ok_or(Rejection::Changed)?;
-        if new.etag != old.etag && self.is_locked(&old, false) {
-            return Err(Rejection::Locked.into());
-        }
         self.limit_backdating(bucket);
         for entry in self.versions.entry((bucket, key.clone())).or_default() {
             if let VersionEntry::Object(object) = entry

@@ -7,7 +7,7 @@ use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, Removal, Removals, Uns
 use raft_types::pair::{PairKey, PairRecord, SITE_USER};
 use raft_types::records::{ObjectRecord, VersionEntry, VersionName};
 use raft_types::replication::{SiteKey, SiteRecord, TrackedRecord};
-use raft_types::{BucketId, ETag, Gone, MillisUtc, ObjectKey, VersionId};
+use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, VersionId};
 
 use crate::apply::changes::Change;
 use crate::apply::context::Context;
@@ -223,22 +223,18 @@ pub(super) fn change_attribute<T: ReadTables>(
     configuration::change_object(context, command)
 }
 
-/// Gives a lost version the content of `record`. For a locked one, the ETag that the sender has `stated` is not enough.
+/// Gives a lost version the content of `record`. Only its computed ETag counts, because the old bytes enter no history.
 pub(super) fn replace_content<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     place: &Place<'_>,
     lost: VersionEntry,
     record: &mut ObjectRecord,
-    stated: Option<ETag>,
 ) -> Result<(), Stop> {
     let VersionEntry::Object(mut lost) = lost else {
         return Err(Rejection::Changed.into());
     };
-    if record.size != lost.size || stated.unwrap_or(record.etag) != lost.etag {
+    if record.size != lost.size || record.etag != lost.etag {
         return Err(Rejection::Changed.into());
-    }
-    if record.etag != lost.etag {
-        lock::check_removal(context, &lost, false)?;
     }
     removed::limit_backdating(context, place.bucket)?;
     context.references.let_go(&lost);

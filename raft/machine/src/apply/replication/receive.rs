@@ -191,7 +191,7 @@ pub(in crate::apply) fn put_object<T: ReadTables>(
         && let Some(lost) =
             replication::entry_by_origin(&*context.tx, place.bucket, place.key, replica.origin)?
     {
-        return covered::replace_content(context, place, lost, record, replica.etag);
+        return covered::replace_content(context, place, lost, record);
     }
     let place = &as_written(*place, replica);
     record.is_null = replica.is_null;

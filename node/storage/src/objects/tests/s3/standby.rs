@@ -441,25 +441,29 @@ async fn the_link_replaces_only_lost_content() {
     let house = standby().await;
     cover(&house, PairState::Standby).await;
     let world = house.gateway.world();
-    let blob = world.rows().blobs.keys().next().unwrap().blob;
-    let before = house.gateway.contents();
-    let mut claimed = replica(1);
+    let mut claimed = replica(2);
+    claimed.etag = None;
     claimed.replaces_lost = true;
-    let again = || Ask::put("/books/a", "one").header(REPLICA_HEADER, hex::encode(claimed.encode()));
+    let again = || Ask::put("/books/b", "one").header(REPLICA_HEADER, hex::encode(claimed.encode()));
+    again().by(&house, LINK).await.expect(200);
+    let before = house.gateway.contents();
     again().by(&house, LINK).await.expect(200);
     assert_eq!(house.gateway.contents(), before);
 
-    for file in world.blob(blob).replicas {
-        let address = file.address();
-        let lose = Command::MarkSuspect(MarkSuspect { blob, address });
-        world.metadata.execute(lose).await.unwrap();
+    let blobs = Vec::from_iter(world.rows().blobs.keys().map(|key| key.blob));
+    for blob in blobs {
+        for file in world.blob(blob).replicas {
+            let address = file.address();
+            let lose = Command::MarkSuspect(MarkSuspect { blob, address });
+            world.metadata.execute(lose).await.unwrap();
+        }
     }
-    let forged = replicated(Ask::put("/books/a", "longer"), 1)
-        .by(&house, LINK)
-        .await;
-    assert!(!forged.status.is_success());
+    for body in ["longer", "two"] {
+        let forged = replicated(Ask::put("/books/a", body), 1).by(&house, LINK).await;
+        assert!(!forged.status.is_success());
+    }
     assert_eq!(house.gateway.contents(), before);
     again().by(&house, LINK).await.expect(200);
     assert_ne!(house.gateway.contents(), before);
-    assert_eq!(Ask::get("/books/a").ask(&house).await.expect(200).text(), "one");
+    assert_eq!(Ask::get("/books/b").ask(&house).await.expect(200).text(), "one");
 }

@@ -169,23 +169,18 @@ fn lost_content_is_replaced_in_place() {
     let mut version = write(&mut primary);
     send(&mut standby, &version, false);
     version.replica.replaces_lost = true;
-    for in_parts in [true, false] {
-        let mut before = standby.current(KEY).unwrap();
-        send(&mut standby, &version, in_parts);
-        let after = standby.current(KEY).unwrap();
-        assert_ne!(after.content, before.content);
-        before.content = after.content.clone();
-        assert_eq!(after, before);
-    }
-    send_attributes(
-        &mut standby,
-        &edit(&mut primary, ObjectChange::LegalHold(true)),
-        None,
-    );
+    let mut before = standby.current(KEY).unwrap();
     assert_eq!(
         send(&mut standby, &version, true),
-        Outcome::Rejected(Rejection::Locked)
+        Outcome::Rejected(Rejection::Changed),
+        "its ETag is only stated"
     );
+    assert_eq!(standby.current(KEY).unwrap(), before);
+    send(&mut standby, &version, false);
+    let after = standby.current(KEY).unwrap();
+    assert_ne!(after.content, before.content);
+    before.content = after.content.clone();
+    assert_eq!(after, before);
     version.size += 1;
     assert_eq!(
         send(&mut standby, &version, false),
