@@ -34,6 +34,17 @@ const FIRST_REPORT_WAIT: Duration = Duration::from_millis(if cfg!(test) { 100 } 
 /// The cached result of the check for s3-orchestrator objects, and its expiry. A complete, empty result never expires.
 pub type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
 
+/// The result of comparing the catalogs of a site pair.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CatalogSync {
+    /// Of the pair and of both catalogs.
+    pub(crate) revisions: [u64; 3],
+    /// When these revisions were first compared.
+    pub(crate) since: Instant,
+    pub(crate) expires: Instant,
+    pub(crate) problems: Vec<String>,
+}
+
 /// The parts of a started node that admin requests use.
 #[derive(Debug)]
 pub struct AdminService {
@@ -42,8 +53,7 @@ pub struct AdminService {
     pub access: node_cluster::attachment::access::BackendAccess,
     pub config: node_cluster::settings::managed::LoadedConfig,
     pub census: CensusCache,
-    /// The revisions of the site pair and of both catalogs when those were last found equal.
-    pub catalogs_agreed: parking_lot::Mutex<Option<([u64; 3], Instant)>>,
+    pub last_catalog_sync: parking_lot::Mutex<Option<CatalogSync>>,
     pub agreement: Arc<Agreement>,
     pub keys: Arc<BucketKeys>,
     pub backends: Arc<Backends>,

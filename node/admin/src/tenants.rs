@@ -108,9 +108,13 @@ impl Tenants for Administrator {
             }],
             lock: None,
         };
-        service
-            .change_bucket(Command::ConfigureBucket(Box::new(command)))
-            .await?;
+        let mut command = Command::ConfigureBucket(Box::new(command));
+        if !request.get_ref().lift && service.local_pair().is_some() {
+            // A site admits a batch in every role, and the catalog keeps the narrower rights.
+            let commands = vec![command];
+            command = Command::Batch(raft_types::current::Batch { commands });
+        }
+        service.change_bucket(command).await?;
         audit!(INFO, "admin.bucket_configure", %admin, bucket = %bucket.name, owner = %bucket.owner, action = "s3:PutBucketPublicAccessBlock", lifted = request.get_ref().lift, "admin changed the configuration of a bucket");
         Ok(Response::new(request.into_inner()))
     }

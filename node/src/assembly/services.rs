@@ -75,7 +75,7 @@ impl Context<'_> {
             access,
             config: Arc::clone(config),
             census: Default::default(),
-            catalogs_agreed: Default::default(),
+            last_catalog_sync: Default::default(),
             stores: Arc::<ConfiguredStores>::clone(&data.stores),
             reader: Arc::clone(&data.reader),
             gateway: data.gateway.clone(),

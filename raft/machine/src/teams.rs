@@ -17,6 +17,11 @@ pub fn all(tables: &impl ReadTables) -> Result<Entities, Fault> {
     Ok(rows.into_iter().collect())
 }
 
+/// One entity.
+pub fn get(tables: &impl ReadTables, key: &EntityKey) -> Result<Option<EntityRecord>, Fault> {
+    rows::get(tables, key)
+}
+
 /// The index of the last entry that changed any entity, or 0.
 pub fn revision(tables: &impl ReadTables) -> Result<u64, Fault> {
     let table = Table::Entities;

@@ -452,3 +452,21 @@ async fn slow_a_fail_back_repairs_and_outlasts_a_broken_link() {
     a.client(&key).get("/bucket/deleted").await.expect(404);
     until_get(&b.client(&key), "/bucket/unsent", 200).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_forced_demotion_and_a_standbys_block_are_listed() {
+    let (a, mut b, _) = paired().await;
+    b.admin("buckets block-public-access bucket").expect(0);
+    b.admin("buckets block-public-access bucket --lift").expect(1);
+    b.admin("site promote --force --yes").expect(0);
+    until_role(&a, "fenced").await;
+    assert!(a.admin("site status --json").out.contains("bucket/bucket"));
+
+    b.process = None;
+    a.admin("buckets block-public-access bucket").expect(0);
+    create_user(&a, "unsent");
+    a.admin("site demote --force").expect(0);
+    b.serve();
+    until_linked(&a).await;
+    assert!(a.admin("site status --json").out.contains("user/unsent"));
+}

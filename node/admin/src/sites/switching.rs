@@ -42,6 +42,7 @@ pub(super) async fn demote(
     if pair.state == PairState::Fenced && !options.force {
         rejoin(service, admin, &mut pair, &channel).await?;
     } else if !pair.state.receives() {
+        catalog::keep_shared(service, &pair).boxed().await?;
         enter(service, admin, &mut pair, PairState::Standby).await?;
     }
     status::stored(service).await

@@ -46,7 +46,7 @@ pub(crate) fn admin_service(world: &World) -> AdminService {
         access: BackendAccess::new(&config).unwrap(),
         config: Arc::new(config.into()),
         census: Default::default(),
-        catalogs_agreed: Default::default(),
+        last_catalog_sync: Default::default(),
         reader: Arc::clone(&world.gateway.parts.reader),
         stores: Arc::clone(&world.gateway.parts.stores),
         gateway: world.gateway.clone(),

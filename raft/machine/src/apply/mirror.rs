@@ -31,6 +31,7 @@ pub(super) fn record<T: ReadTables>(context: &mut Context<'_, '_, T>, mirror: &M
 }
 
 /// Precedes a command that this site originates. Only the primary creates buckets and changes the covered ones.
+/// The commands in a `Mirror` or `Batch` are exempt.
 pub(super) fn admit_local<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     command: &Command,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_admin::port::Error;
 use node_common::audit;
-use raft_machine::{Fault, queries, replication};
+use raft_machine::{Fault, queries, replication, teams};
 use raft_types::pair::PairState;
 use raft_types::pair::catalog::{CatalogRequest, Entry, MirroredRecord, Put, Verdict};
 use raft_types::pair::peer::SiteRequest;
@@ -13,7 +13,7 @@ use raft_types::{BucketId, MillisUtc, Record};
 
 use super::super::channel::{Channel, internal};
 use super::export::{Catalog, Item, Subject, key_ids, keys};
-use super::narrow::narrower;
+use super::narrow::{adopted, narrower};
 use super::store::{Site, invalid, put_user};
 use crate::service::fault;
 use crate::users::validate::ensure;
@@ -194,7 +194,7 @@ impl Site<'_> {
     }
 
     async fn narrow(self, catalog: &Catalog, item: &mut Item, other: Option<&Entry>) -> Result<(), Error> {
-        let narrowed = narrower(catalog, item, other);
+        let narrowed = narrower(&teams::all(&catalog.view).map_err(fault)?, item, other);
         if narrowed != item.entry {
             let commands = Box::pin(self.prepare(catalog, item, narrowed.as_ref())).await?;
             self.commit(item, commands).await?;
@@ -270,7 +270,17 @@ impl Site<'_> {
                 failure: failure.map(|error| error.to_string()),
             });
         }
-        let commands = Box::pin(self.prepare(&catalog, &mut item, new)).await?;
+        let had_rights = match item.bucket {
+            Some(bucket) => was_replica(&catalog, bucket).map_err(fault)?,
+            None => true,
+        };
+        // What this site has withdrawn while unpaired stays withdrawn, and counts as its edit.
+        let mut kept = put.entry.clone();
+        if item.is_local && had_rights && !gives_way && kept != item.entry {
+            let all = teams::all(&catalog.view).map_err(fault)?;
+            kept = new.map(|new| adopted(&all, &item, new));
+        }
+        let commands = Box::pin(self.prepare(&catalog, &mut item, kept.as_ref())).await?;
         item.row = MirroredRecord {
             stamps: put.stamps,
             digest: catalog.digest(new),

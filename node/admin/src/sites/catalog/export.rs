@@ -100,7 +100,6 @@ pub(super) struct Catalog {
     pub(super) settings: ClusterSettings,
     /// The users of the settings, without their revoked keys.
     pub(super) declared: BTreeMap<String, UserRecord>,
-    pub(super) entities: teams::Entities,
     pub(super) revoked: BTreeSet<String>,
     pub(super) secret: Arc<ClusterSecret>,
     roles: Json,
@@ -117,7 +116,6 @@ impl Catalog {
         Ok(Box::new(Self {
             view: view.clone(),
             declared: declared_users(&settings, &revoked),
-            entities: teams::all(view).map_err(fault)?,
             secret: Arc::clone(&agreement.secret),
             roles: settings.to_json().map_err(internal)?["oidc"]["roles"].take(),
             named_keys: BTreeMap::from_iter(named_keys::all(view).map_err(fault)?),
@@ -132,7 +130,7 @@ impl Catalog {
     pub(super) fn items(&self) -> Result<Vec<Item>, Fault> {
         let view = &self.view;
         let mut names = BTreeSet::from_iter(pair::mirrored(view)?.into_iter().map(|(key, _)| key.name));
-        for key in self.entities.keys() {
+        for key in teams::all(view)?.keys() {
             names.insert(format!("{}/{}", key.kind.name(), key.name));
         }
         names.extend(self.declared.keys().map(|name| format!("user/{name}")));
@@ -175,7 +173,7 @@ impl Catalog {
         let mut bucket = None;
         let mut documents_revision = 0;
         let entry = match &subject {
-            Subject::Policy(key) | Subject::Group(key) => self.entity(key).map(Box::new).map(Entry::Entity),
+            Subject::Policy(key) | Subject::Group(key) => self.entity(key)?.map(Box::new).map(Entry::Entity),
             Subject::User(name) => self.user(name)?,
             Subject::Role(name) => self.role(name),
             Subject::FormerName(kind, name) => {
@@ -209,10 +207,12 @@ impl Catalog {
         entry.map(|entry| Digest(self.secret.mac(Purpose::Fingerprints, &entry.encode())))
     }
 
-    pub(super) fn entity(&self, key: &EntityKey) -> Option<EntityRecord> {
-        let mut entity = self.entities.get(key)?.clone();
-        entity.revision = 0;
-        Some(entity)
+    pub(super) fn entity(&self, key: &EntityKey) -> Result<Option<EntityRecord>, Fault> {
+        let mut entity = teams::get(&self.view, key)?;
+        if let Some(entity) = &mut entity {
+            entity.revision = 0;
+        }
+        Ok(entity)
     }
 
     fn user(&self, name: &PrincipalName) -> Result<Option<Entry>, Fault> {
@@ -229,7 +229,7 @@ impl Catalog {
             Some(declared) if !declared.keys.is_empty() || managed.is_none() => Some(declared.clone()),
             _ => managed,
         };
-        let entity = self.entity(&EntityKind::User.key(name.as_str()));
+        let entity = self.entity(&EntityKind::User.key(name.as_str()))?;
         Ok(user.map(|user| Entry::User(Box::new(UserEntry { user, entity }))))
     }
 

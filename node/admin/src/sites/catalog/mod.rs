@@ -16,15 +16,15 @@ use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
 use raft_machine::{pair, replication};
 use raft_types::current::Mirror;
-use raft_types::pair::PairRecord;
 use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
+use raft_types::pair::{PairRecord, PairState};
 use raft_types::records::{AccessKeyRecord, RevisionRecord};
 use raft_types::{Digest, Record};
 use store::{Site, invalid};
 use tokio::time::{Duration, Instant};
 
 use super::channel::{Channel, cipher, decode, internal, secret_of};
-use crate::service::{AdminService, fault};
+use crate::service::{AdminService, CatalogSync, fault};
 
 /// Equal catalogs are compared this often even without a new revision, because a restore can reuse one.
 const RECHECK: Duration = Duration::from_secs(60);
@@ -37,10 +37,12 @@ pub(super) async fn sync(
 ) -> Result<Vec<String>, Error> {
     let remote: RevisionRecord = call(channel, CatalogRequest::Revision).await?;
     let revisions = [pair.revision, revision(service).await?, remote.index];
-    let last = *service.catalogs_agreed.lock();
-    if last.is_some_and(|(seen, at)| seen == revisions && at.elapsed() < RECHECK) {
-        return Ok(Vec::new());
-    }
+    let last = service.last_catalog_sync.lock().clone();
+    let since = match last.filter(|last| last.revisions == revisions) {
+        Some(last) if Instant::now() < last.expires => return Ok(last.problems),
+        Some(last) => last.since,
+        None => Instant::now(),
+    };
     let site = Site { service, pair };
     let (catalog, mut items) = survey(service).await?;
     let mut gone = Vec::new();
@@ -70,8 +72,28 @@ pub(super) async fn sync(
             Ok(()) => {}
         }
     }
-    *service.catalogs_agreed.lock() = problems.is_empty().then(|| (revisions, Instant::now()));
+    // Exponential backoff, because some problems end without a new revision.
+    let wait = if problems.is_empty() {
+        RECHECK
+    } else {
+        since.elapsed().min(RECHECK)
+    };
+    *service.last_catalog_sync.lock() = Some(CatalogSync {
+        revisions,
+        since,
+        expires: Instant::now() + wait,
+        problems: problems.clone(),
+    });
     Ok(problems)
+}
+
+/// Precedes a demotion without a handover, at which unsent entries would become local. Sends no request.
+pub(super) async fn keep_shared(service: &AdminService, pair: &PairRecord) -> Result<(), Error> {
+    let mut fenced = pair.clone();
+    fenced.state = PairState::Fenced;
+    let pair = &fenced;
+    let (catalog, mut items) = survey(service).await?;
+    Box::pin(Site { service, pair }.settle(&catalog, &mut items, Vec::new())).await
 }
 
 pub(super) async fn differences(

@@ -2,6 +2,7 @@
 
 use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
 use node_identity::narrowing::{is_deny, merge, narrow};
+use raft_machine::teams::Entities;
 use raft_types::MillisUtc;
 use raft_types::current::DocumentKind;
 use raft_types::pair::catalog::{BucketEntry, Document, Entry};
@@ -10,22 +11,22 @@ use raft_types::rules::recovery::DocumentOnRestore;
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord};
 use serde_json::{Value as Json, json};
 
-use super::export::{Catalog, Item, Subject};
+use super::export::{Item, Subject};
 
-pub(super) fn narrower(catalog: &Catalog, item: &Item, other: Option<&Entry>) -> Option<Entry> {
+pub(super) fn narrower(all: &Entities, item: &Item, other: Option<&Entry>) -> Option<Entry> {
     let mut entry = item.entry.clone()?;
     match (&item.subject, &mut entry, other) {
         (Subject::User(name), Entry::User(own), Some(Entry::User(other))) => {
             own.user = user(&own.user, &other.user);
             let key = EntityKind::User.key(name.as_str());
-            let merged = entity(catalog, &key, other.entity.as_ref());
+            let merged = entity(all, &key, other.entity.as_ref());
             own.entity = (own.entity.is_some() || !merged.documents.is_empty()).then_some(merged);
         }
         (_, Entry::User(own), _) => own.user.disabled = true,
         (Subject::Policy(key) | Subject::Group(key), Entry::Entity(own), _) => {
             **own = match other {
-                Some(Entry::Entity(other)) => entity(catalog, key, Some(&**other)),
-                _ => entity(catalog, key, None),
+                Some(Entry::Entity(other)) => entity(all, key, Some(&**other)),
+                _ => entity(all, key, None),
             };
         }
         (_, Entry::Role(own), _) => {
@@ -43,6 +44,24 @@ pub(super) fn narrower(catalog: &Catalog, item: &Item, other: Option<&Entry>) ->
         _ => {}
     }
     Some(entry)
+}
+
+/// `new` within the rights of the unshared entry that it replaces.
+pub(super) fn adopted(all: &Entities, item: &Item, new: &Entry) -> Entry {
+    let mut entry = new.clone();
+    match (&item.subject, &mut entry, &item.entry) {
+        (Subject::User(name), Entry::User(new), Some(Entry::User(own))) => {
+            new.user = user(&new.user, &own.user);
+            if new.entity != own.entity {
+                let key = EntityKind::User.key(name.as_str());
+                new.entity = Some(entity(all, &key, new.entity.as_ref()));
+            }
+        }
+        (_, Entry::Bucket(new), Some(Entry::Bucket(own))) => bucket(new, Some(&**own)),
+        (Subject::Key(_), ..) => return narrower(all, item, Some(new)).unwrap_or(entry),
+        _ => {}
+    }
+    entry
 }
 
 /// A key that the other site lacks stays, because deletions travel as revoked ids.
@@ -71,10 +90,10 @@ fn confine<T: Clone + PartialEq>(own: &mut Vec<T>, other: &[T]) -> bool {
     overlaps || other.is_empty()
 }
 
-fn entity(catalog: &Catalog, key: &EntityKey, other: Option<&EntityRecord>) -> EntityRecord {
-    let mut theirs = catalog.entities.clone();
+fn entity(all: &Entities, key: &EntityKey, other: Option<&EntityRecord>) -> EntityRecord {
+    let mut theirs = all.clone();
     theirs.insert(key.clone(), other.cloned().unwrap_or_default());
-    let mut merged = merge(key, &catalog.entities, &theirs);
+    let mut merged = merge(key, all, &theirs);
     merged.revision = 0;
     merged
 }

@@ -118,7 +118,7 @@ impl Site<'_> {
         key: &EntityKey,
         new: Option<&EntityRecord>,
     ) -> Result<Vec<Command>, Error> {
-        if catalog.entity(key).as_ref() == new {
+        if catalog.entity(key).map_err(fault)?.as_ref() == new {
             return Ok(Vec::new());
         }
         if let Some(new) = new {
@@ -297,9 +297,16 @@ fn user(catalog: &Catalog, name: &PrincipalName, mut user: Option<UserRecord>) -
     ensure(is_free, "a site's settings declare it; change it there too")?;
     let is_reserved = [OPERATOR, SITE_USER].contains(&name.as_str());
     ensure(!is_reserved, "its name is reserved")?;
-    let mut others = BTreeMap::from_iter(queries::users(&catalog.view).map_err(fault)?);
-    let old = others.remove(name).unwrap_or_default();
+    let old = queries::user(&catalog.view, name)
+        .map_err(fault)?
+        .unwrap_or_default();
     if let Some(user) = &mut user {
+        let is_new = |key: &AccessKeyRecord| old.keys.iter().all(|own| own.id != key.id);
+        let mut others = BTreeMap::<PrincipalName, UserRecord>::new();
+        if user.keys.iter().any(is_new) {
+            others.extend(queries::users(&catalog.view).map_err(fault)?);
+            others.remove(name);
+        }
         // The other site must not choose who administers this one.
         user.role = old.role.filter(|_| user.disabled || !old.disabled);
         for key in &mut user.keys {

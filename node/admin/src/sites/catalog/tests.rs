@@ -439,7 +439,7 @@ async fn every_declared_table_follows() {
     let before = rows();
     assert!(a.sync().await.is_empty() && b.sync().await.is_empty());
     assert_eq!(rows(), before);
-    let compared = || [&a, &b].map(|node| node.service.catalogs_agreed.lock().unwrap());
+    let compared = || [&a, &b].map(|node| node.service.last_catalog_sync.lock().clone().unwrap());
     let before = compared();
     assert!(a.sync().await.is_empty() && b.sync().await.is_empty());
     assert_eq!(compared(), before, "idle sites read no catalog");
@@ -661,5 +661,47 @@ async fn an_offer_is_refused_for_clashes_and_own_buckets() {
     for name in ["user/app:", "user/root:", "bucket/own:"] {
         assert!(refusal.to_string().contains(name), "{refusal}");
     }
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn pairing_again_widens_no_rights() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    for node in [&a, &b] {
+        node.done(PairChange::Uncover(node.photos()).command()).await;
+        let revision = node.pair().revision;
+        node.done(PairChange::Set(SetPair { revision, pair: None }).command())
+            .await;
+        forget(&node.service).await.unwrap();
+    }
+    b.edit("app", |user| user.disabled = true).await;
+    b.done(set_policy(b.photos(), "")).await;
+    a.join(&b, PairState::Primary).await;
+    b.join(&a, PairState::Standby).await;
+    a.done(PairChange::Cover(a.photos()).command()).await;
+    assert_eq!(a.sync().await, ["user/app", "bucket/photos"]);
+    assert!(!b.accepts("app-key") && !b.is_public());
+    b.resolve(true).await.unwrap();
+    assert!(a.sync().await.is_empty());
+    assert!(b.accepts("app-key") && b.is_public());
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn a_lasting_difference_is_not_reread() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    b.edit("app", |user| user.disabled = true).await;
+    assert_eq!(a.sync().await, ["user/app"]);
+    let last = || a.service.last_catalog_sync.lock().clone().unwrap();
+    let mut aged = last();
+    aged.expires = aged.since;
+    aged.since -= RECHECK;
+    *a.service.last_catalog_sync.lock() = Some(aged);
+    a.sync().await;
+    let before = last();
+    assert_eq!(a.sync().await, ["user/app"]);
+    assert_eq!(last(), before);
+    b.resolve(true).await.unwrap();
+    assert!(a.sync().await.is_empty());
     shut_down([a, b]).await;
 }
