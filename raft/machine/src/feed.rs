@@ -6,11 +6,15 @@ use raft_types::current::{Row, Table};
 use raft_types::feed::{FeedEvent, FeedEventKey, FeedKey, FeedRecord, FormerRules, FormerRulesKey};
 use raft_types::history::Point;
 use raft_types::keys::KeyRange;
-use raft_types::{BucketId, Record};
+use raft_types::{BucketId, MillisUtc, Record};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
 use crate::rows;
+
+/// The warning for a site that cannot tell whether its sequencers exceed all earlier ones.
+pub const SEQUENCER_WARNING: &str =
+    "if a clock was ahead, new events have lower sequencers than earlier ones; make consumers forget theirs";
 
 /// Counted for each row beside its value.
 const ROW_OVERHEAD: u64 = 64;
@@ -28,6 +32,12 @@ pub fn record(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<FeedR
 pub fn buckets(tables: &impl ReadTables) -> Result<Vec<BucketId>, Fault> {
     let rows = rows::page::<FeedKey>(tables, &KeyRange::of_table(Table::Feeds), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, _)| key.bucket).collect())
+}
+
+/// The latest time in any sequencer, or 0 before the first. `None` without feeds.
+pub fn latest_clock(tables: &impl ReadTables) -> Result<Option<MillisUtc>, Fault> {
+    let rows = rows::page::<FeedKey>(tables, &KeyRange::of_table(Table::Feeds), None, usize::MAX)?;
+    Ok(rows.iter().map(|(_, feed)| feed.clock.unwrap_or_default()).max())
 }
 
 /// One event.

@@ -345,6 +345,7 @@ async fn slow_a_restored_primary_deletes_nothing_and_undoes_no_revocation() {
     a.client(&key).put("/bucket/resumed", "x").await.expect(200);
 
     b.admin("site resolve --versions keep --yes").expect(0);
+    until_sent(&a).await;
     switch(&a, &b);
     until_get(&a.client(&key), "/bucket/later", 200).await;
     b.client(&revoked).get("/bucket").await.expect(403);

@@ -168,6 +168,7 @@ mod tests {
                     authorities: String::new(),
                     notes: Vec::new(),
                     encrypts: true,
+                    event_clock: None,
                 };
                 let pair = adapted(pair, &other);
                 assert_eq!((pair.state, pair.period), expected);

@@ -11,16 +11,17 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use node_storage::jobs::next_tick;
 use node_storage::objects::site_handler::SiteHandler;
+use raft_machine::feed;
 use raft_types::Record;
-use raft_types::pair::PairRecord;
 use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::pair::peer::{SiteRequest, SiteResponse};
+use raft_types::pair::{PairRecord, PairState};
 use tokio::time::timeout;
 
 use super::control::{self, refused};
 use super::{catalog, channel, pairing, removals, status, switching};
 use crate::administrator::Administrator;
-use crate::service::AdminService;
+use crate::service::{AdminService, fault};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -100,7 +101,7 @@ async fn exchange(service: &AdminService) -> Result<Option<String>, Error> {
     }
     problems.extend(catalog::sync(service, &pair, &channel).boxed().await?);
     if status::hold(service)?.is_none() {
-        problems.extend(removals::send(service, &pair, &channel).boxed().await?);
+        problems.extend(removals::send(service, &channel).boxed().await?);
     }
     Ok(problems.into_iter().next())
 }
@@ -141,6 +142,10 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
             pairing::check_return_link(&channel).await?;
             status::describe(service, &pair)?.problems
         }
+        (ControlRequest::Compare, true) => {
+            removals::compare(service).boxed().await?;
+            Vec::new()
+        }
         (ControlRequest::Join(join), false) => {
             pairing::accept(service, pair.clone(), key, *join).boxed().await?
         }
@@ -152,6 +157,10 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
         authorities: pairing::own_authorities(service).await,
         notes,
         encrypts: control::encrypts(service)?,
+        event_clock: match pair.state {
+            PairState::HandedOver => feed::latest_clock(&service.metadata.local()).map_err(fault)?,
+            _ => None,
+        },
     };
     Ok(greeting.encode())
 }

@@ -69,7 +69,7 @@ impl Sites for Administrator {
             catalog::resolve(service, &pair, &channel, keeps).boxed().await?;
         }
         if let Some(keeps) = keeps_versions {
-            removals::resolve(service, &pair, keeps).boxed().await?;
+            removals::resolve(service, &pair, &channel, keeps).boxed().await?;
         }
         Ok(Response::new(status::stored(service).await?))
     }

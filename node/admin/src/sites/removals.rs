@@ -6,10 +6,11 @@ use api_admin::port::Error;
 use api_s3::documents::replication::ReplicationRules;
 use bytes::Bytes;
 use futures_util::FutureExt;
-use node_storage::replication::{Link, is_retried};
+use node_storage::replication::{Link, is_retried, wake_command};
 use raft::View;
 use raft_machine::{Fault, pair, queries, replication};
 use raft_types::current::{DeleteResult, DocumentKind, Outcome, Rejection};
+use raft_types::pair::control::ControlRequest;
 use raft_types::pair::peer::SiteRequest;
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, QueueEdits, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairChange, PairRecord};
@@ -18,6 +19,7 @@ use raft_types::replication::{PendingRecord, Role};
 use raft_types::{BucketId, ObjectKey, Record, VersionId};
 
 use super::channel::Channel;
+use super::control;
 use crate::service::{AdminService, fault};
 
 /// The removals of each bucket that one step reads, and the failed versions that it passes over.
@@ -113,6 +115,14 @@ pub(super) async fn release(service: &AdminService) -> Result<(), Error> {
     }
 }
 
+/// Starts a comparison of every covered bucket.
+pub(super) async fn compare(service: &AdminService) -> Result<(), Error> {
+    for id in service.query(covered).await? {
+        service.change_bucket(wake_command(id)).boxed().await?;
+    }
+    Ok(())
+}
+
 fn covered(view: &View) -> Result<Vec<BucketId>, Error> {
     let mut sites = replication::sites(view).map_err(fault)?;
     sites.retain(|(_, site)| site.is_covered());
@@ -136,42 +146,22 @@ async fn dequeue(service: &AdminService, rows: &[(UnsentRemovalKey, Removal)]) -
     Ok(())
 }
 
-/// Sends the removals that are due, and returns a problem for each bucket in which the standby refuses some.
-pub(super) async fn send(
-    service: &AdminService,
-    _: &PairRecord,
-    channel: &Channel,
-) -> Result<Vec<String>, Error> {
+/// Sends the removals that are due, and returns a problem for each bucket in which some fail.
+pub(super) async fn send(service: &AdminService, channel: &Channel) -> Result<Vec<String>, Error> {
     let mut problems = Vec::new();
     let mut after = None;
     loop {
         let next = pair::removals(&service.metadata.local(), after.as_ref(), 1).map_err(fault)?;
-        let Some(bucket) = next.first().map(|(row, _)| row.bucket) else {
+        let Some((row, first)) = next.first() else {
             return Ok(problems);
         };
-        let read = move |view: &View| plan(view, bucket).map_err(fault);
-        let (due, obsolete) = service.query(read).await?;
-        dequeue(service, &obsolete).await?;
-        let mut locked = BTreeSet::<ObjectKey>::new();
-        for rows in due.chunks(MAX_REMOVALS) {
-            let mut rows = rows.to_vec();
-            rows.retain(|(_, removal)| !locked.contains(&removal.key));
-            let request = Removals {
-                removals: rows.iter().map(|(_, removal)| removal.clone()).collect(),
-                ..Removals::default()
-            };
-            let request = SiteRequest::Removals(request.encode());
-            let refused = channel.call::<Removals>(request).boxed().await?.removals;
-            rows.retain(|(_, removal)| !refused.contains(removal));
-            locked.extend(refused.into_iter().map(|removal| removal.key));
-            dequeue(service, &rows).await?;
-        }
-        if let Some((_, first)) = due.iter().find(|(_, removal)| locked.contains(&removal.key)) {
-            problems.push(format!(
-                "bucket {}: the standby keeps deleted versions until their locks end, such as one of {:?}",
-                first.bucket,
-                first.key.as_str()
-            ));
+        let bucket = row.bucket;
+        if let Err(error) = send_bucket(service, channel, bucket).boxed().await {
+            if matches!(error, Error::Unavailable(_)) {
+                // A broken link must not cost a timeout for each bucket.
+                control::call(channel, ControlRequest::Hello).await?;
+            }
+            problems.push(format!("bucket {}: {error}", first.bucket));
         }
         let position = VersionId::from_bytes([0xff; 16]);
         after = Some(UnsentRemovalKey {
@@ -179,6 +169,33 @@ pub(super) async fn send(
             position,
             version: position,
         });
+    }
+}
+
+async fn send_bucket(service: &AdminService, channel: &Channel, bucket: BucketId) -> Result<(), Error> {
+    let read = move |view: &View| plan(view, bucket).map_err(fault);
+    let (due, obsolete) = service.query(read).await?;
+    dequeue(service, &obsolete).await?;
+    let mut locked = BTreeSet::<ObjectKey>::new();
+    for rows in due.chunks(MAX_REMOVALS) {
+        let mut rows = rows.to_vec();
+        rows.retain(|(_, removal)| !locked.contains(&removal.key));
+        let request = Removals {
+            removals: rows.iter().map(|(_, removal)| removal.clone()).collect(),
+            ..Removals::default()
+        };
+        let request = SiteRequest::Removals(request.encode());
+        let refused = channel.call::<Removals>(request).boxed().await?.removals;
+        rows.retain(|(_, removal)| !refused.contains(removal));
+        locked.extend(refused.into_iter().map(|removal| removal.key));
+        dequeue(service, &rows).await?;
+    }
+    match locked.first() {
+        Some(key) => Err(Error::Refused(format!(
+            "the standby keeps deleted versions until their locks end, such as one of {:?}",
+            key.as_str()
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -233,7 +250,12 @@ fn require_standby(pair: &PairRecord) -> Result<(), Error> {
 }
 
 /// Makes the versions that only this standby has its unsent writes, or moves them into history.
-pub(super) async fn resolve(service: &AdminService, pair: &PairRecord, keeps: bool) -> Result<(), Error> {
+pub(super) async fn resolve(
+    service: &AdminService,
+    pair: &PairRecord,
+    channel: &Channel,
+    keeps: bool,
+) -> Result<(), Error> {
     require_standby(pair)?;
     let mut problems = Vec::new();
     for id in service.query(covered).await? {
@@ -249,6 +271,8 @@ pub(super) async fn resolve(service: &AdminService, pair: &PairRecord, keeps: bo
         let record = queries::bucket(&service.metadata.local(), id).map_err(fault)?;
         problems.extend(record.map(|record| format!("bucket {}: {problem}", record.name)));
     }
+    let asked = control::call(channel, ControlRequest::Compare).await;
+    problems.extend(asked.err().map(|error| error.to_string()));
     if problems.is_empty() {
         return Ok(());
     }

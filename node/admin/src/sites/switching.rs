@@ -7,7 +7,7 @@ use api_admin::proto::{SiteOptions, SiteStatus};
 use futures_util::FutureExt;
 use node_common::audit;
 use node_storage::jobs::JobId;
-use node_storage::replication::wake_command;
+use raft_machine::feed;
 use raft_types::MillisUtc;
 use raft_types::commands::JobChange;
 use raft_types::pair::control::ControlRequest;
@@ -18,7 +18,7 @@ use super::channel::Channel;
 use super::control::{self, refused};
 use super::status::{self, Bucket, ONLY_THERE};
 use super::{catalog, removals};
-use crate::service::AdminService;
+use crate::service::{AdminService, fault};
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 /// A longer queue would prolong the drain, and the comparison could take its versions for the standby's own.
@@ -78,9 +78,7 @@ async fn switch(
         return waiting(service, why, false).await;
     }
     if !options.is_comparing {
-        for bucket in covered(service, &pair).await? {
-            service.change_bucket(wake_command(bucket.id)).boxed().await?;
-        }
+        removals::compare(service).boxed().await?;
     }
     let limit = Duration::from_millis(options.timeout_ms).min(LONGEST_WAIT);
     let limit_ms = limit.as_millis() as u64;
@@ -88,6 +86,7 @@ async fn switch(
     if let Some(why) = queue_delay(&buckets, |bucket| bucket.lag_ms > limit_ms / 2)? {
         return waiting(service, why, true).await;
     }
+    send_removals(service, channel).await?;
 
     let end = service.metadata.agreed_now().plus_millis(limit_ms);
     let end = *pair.drain_until.get_or_insert(end);
@@ -118,6 +117,7 @@ async fn drain(
         let catalog = catalog_delay(service, pair, channel).await;
         let buckets = covered(service, pair).await?;
         let queue = queue_delay(&buckets, |bucket| bucket.shown.pending > 0)?;
+        send_removals(service, channel).await?;
         let removal = status::unsent_removals(service, 0)?;
         match queue.or(removal).or(catalog) {
             Some(why) => *delay = why,
@@ -125,6 +125,12 @@ async fn drain(
         }
         sleep(LOOK_EVERY).await;
     }
+}
+
+/// Fails if the standby refuses one, because the drain would then last until its timeout.
+async fn send_removals(service: &AdminService, channel: &Channel) -> Result<(), Error> {
+    let problems = removals::send(service, channel).boxed().await.map_err(refused)?;
+    problems.first().map_or(Ok(()), |why| Err(refused(why)))
 }
 
 async fn check_standby(service: &AdminService, channel: &Channel) -> Result<(), Error> {
@@ -217,7 +223,11 @@ pub(super) async fn promote(
         pair.period = pair.period.saturating_add(1);
         enter(service, admin, &mut pair, PairState::Primary).await?;
     }
-    status::stored(service).await
+    let mut status = status::stored(service).await?;
+    if other.event_clock >= Some(service.metadata.agreed_now()) {
+        status.warnings.push(feed::SEQUENCER_WARNING.to_owned());
+    }
+    Ok(status)
 }
 
 pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<SiteStatus, Error> {
@@ -227,6 +237,8 @@ pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<S
     let _ = control::greet(service, &mut pair, &channel).await;
     let received = status::describe(service, &pair)?.buckets;
     if pair.state != PairState::Primary {
+        let clock = feed::latest_clock(&service.metadata.local()).map_err(fault)?;
+        node_cluster::warnings::add(clock.map(|_| feed::SEQUENCER_WARNING.to_owned()));
         let pause = JobId::Lifecycle.control(JobChange::Pause(PAUSE.to_owned()));
         service.change_bucket(pause).boxed().await?;
         // This outranks a planned promotion that the other site may have made meanwhile.

@@ -69,6 +69,9 @@ impl Staged {
         for (bucket, message) in history::shorten(&mut draft, &backup)? {
             (report.warn)(format!("bucket {bucket}: {message}"));
         }
+        if raft_machine::feed::latest_clock(&backup.view)?.is_some() {
+            (report.warn)(raft_machine::feed::SEQUENCER_WARNING.to_owned());
+        }
         Box::pin(update_named_keys(config, &sources, &mut draft, report)).await?;
         let transfers =
             ListedTransfers::list(config, &draft.view(), &catalog, &|_| true, report.warn).await?;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{PairState, SiteAddress};
+use crate::MillisUtc;
 use crate::codec::{choice, record};
 
 choice! {
@@ -13,6 +14,8 @@ choice! {
         2 => Check,
         /// Needs an invitation's key. Notes the receiver's own users who gain access.
         3 => Join(Box<Join>),
+        /// Starts a comparison of every covered bucket.
+        4 => Compare,
     }
 }
 
@@ -44,5 +47,7 @@ record! {
         3 => authorities: String,
         4 => notes: Vec<String>,
         5 => encrypts: bool,
+        /// After a handover, the latest time in the site's sequencers.
+        6 => event_clock: Option<MillisUtc>,
     }
 }

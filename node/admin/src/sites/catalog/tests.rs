@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
+use api_admin::port::Admin;
+use api_admin::proto::SiteOptions;
 use api_s3::port::{self, Caller, ObjectGateway};
 use futures_util::future::BoxFuture;
 use node_backend::plain::{Attribute, Head, ListQuery, NewVersion, Page, PlainStore, Reread, VersionedStore};
@@ -17,16 +19,19 @@ use raft_types::commands::{
 use raft_types::current::{Command, DocumentKind, Outcome, Rejection, Table};
 use raft_types::named_key::{Grantee, KeyName, NamedKeyChange};
 use raft_types::pair::catalog::UserEntry;
+use raft_types::pair::control::Greeting;
 use raft_types::pair::peer::{SITE_BUCKET, SiteRequest, SiteResponse};
+use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal, Removals};
 use raft_types::pair::{PairChange, PairState, SITE_USER, SetPair, SiteAddress};
 use raft_types::records::{AdminRole, BucketDocument, FormerNameRecord, NameKind, UserRecord};
 use raft_types::replication::{PeerRequest, PeerResponse};
 use raft_types::rules::InPair;
 use raft_types::teams::{EntityKind, EntityRecord};
 use raft_types::website::AssignHost;
-use raft_types::{BackendName, BucketId, ClusterId, PrincipalName};
+use raft_types::{BackendName, BucketId, ClusterId, MillisUtc, PrincipalName, VersionId};
 
 use super::super::channel::{open_request, seal_response};
+use super::super::{control, removals, switching};
 use super::*;
 use crate::tests::admin_service;
 
@@ -240,6 +245,27 @@ impl SiteHandler for Node {
             let result = match open_request(&self.service, &caller, &sealed) {
                 Ok(SiteRequest::Catalog(request)) => {
                     Box::pin(serve(&self.service, &self.pair(), request)).await
+                }
+                Ok(SiteRequest::Removals(request)) => {
+                    match Removals::decode(request.clone()).unwrap().removals[0]
+                        .bucket
+                        .as_str()
+                    {
+                        "broken" => Err(invalid("it is broken")),
+                        "locked" => Ok(request),
+                        _ => Ok(Removals::default().encode()),
+                    }
+                }
+                Ok(SiteRequest::Control(_)) => {
+                    let greeting = Greeting {
+                        state: self.pair().state,
+                        period: 1,
+                        authorities: String::new(),
+                        notes: Vec::new(),
+                        encrypts: control::encrypts(&self.service).unwrap(),
+                        event_clock: Some(self.service.metadata.agreed_now().plus_millis(86_400_000)),
+                    };
+                    Ok(greeting.encode())
                 }
                 _ => Err(invalid("not a catalog request for this cluster")),
             };
@@ -703,5 +729,59 @@ async fn a_lasting_difference_is_not_reread() {
     assert_eq!(last(), before);
     b.resolve(true).await.unwrap();
     assert!(a.sync().await.is_empty());
+    shut_down([a, b]).await;
+}
+
+const ADMIN: Admin = Admin::Local { user: None };
+
+#[tokio::test]
+async fn failed_removals_stop_neither_other_buckets_nor_writes() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    a.done(Command::DeleteBucket(DeleteBucket { bucket: a.photos() }))
+        .await;
+    assert!(a.sync().await.is_empty());
+    let version = VersionId::from_bytes([1; 16]);
+    for (id, name) in [(101, "locked"), (102, "broken"), (103, "healthy")] {
+        let removal = Some(Removal {
+            bucket: name.parse().unwrap(),
+            key: "key".parse().unwrap(),
+            origin: replication::first_origin(&a.world.metadata.local(), MillisUtc(0)).unwrap(),
+            period: 1,
+            is_null: false,
+            legal_hold: 0,
+        });
+        let edits = vec![QueueEdit {
+            bucket: BucketId(id),
+            position: version,
+            version,
+            removal,
+        }];
+        a.done(PairChange::EditQueue(QueueEdits { edits }).command())
+            .await;
+    }
+    let channel = a.channel().await;
+    let problems = Box::pin(removals::send(&a.service, &channel)).await.unwrap();
+    assert_eq!(problems.len(), 2, "{problems:?}");
+    assert_eq!(
+        pair::removals(a.world.view().await.tables(), None, 3)
+            .unwrap()
+            .len(),
+        2
+    );
+
+    let before = a.pair();
+    let options = SiteOptions::default();
+    let refusal = Box::pin(switching::demote(&a.service, &ADMIN, &options)).await;
+    assert!(refusal.unwrap_err().to_string().contains("locks end"));
+    assert_eq!(a.pair(), before);
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn a_promotion_warns_of_later_sequencers() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    a.join(&b, PairState::HandedOver).await;
+    let status = Box::pin(switching::promote(&b.service, &ADMIN, false)).await;
+    assert_eq!(status.unwrap().warnings, [raft_machine::feed::SEQUENCER_WARNING]);
     shut_down([a, b]).await;
 }
