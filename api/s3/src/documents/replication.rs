@@ -133,13 +133,6 @@ impl ReplicationRules {
             || version.uses_named_key && !rule.sends_sse_kms();
         (!is_excluded).then_some(rule)
     }
-
-    /// Whether an enabled rule sends versions that are older than the rules.
-    pub fn includes_existing(&self) -> bool {
-        self.rules
-            .iter()
-            .any(|rule| rule.is_enabled() && rule.sends_existing())
-    }
 }
 
 impl ReplicationRule {
