@@ -191,11 +191,7 @@ pub struct DiskSpace {
 }
 
 impl About {
-    /// Whether three quarters of the reserve on the data directory's file system are used up.
-    pub fn is_metadata_full(&self) -> bool {
-        self.metadata_shortfall() > 0
-    }
-
+    /// Bytes missing from the last quarter of the reserve on the data directory's file system.
     pub(crate) fn metadata_shortfall(&self) -> u64 {
         (self.disk_reserve / 4).saturating_sub(self.disk_free)
     }

@@ -169,11 +169,6 @@ fn key_of(prefix: &KeyPrefix, name: KeyringName) -> Result<BackendKey, KeyError>
     BackendKey::system(prefix, &format!("{FOLDER}/{name}"))
 }
 
-/// The incarnation that wrote a keyring; `None` unless its key has the form that [`key_of`] gives it.
-pub fn incarnation_of(folder: &KeyPrefix, key: &str) -> Option<u64> {
-    KeyringName::parse(folder, key).map(|name| name.incarnation)
-}
-
 /// Whether a later object replaces `key`. A delta never replaces a full keyring.
 async fn has_later(attached: &AttachedBackend, key: &BackendKey) -> bool {
     let (Ok(folder), Ok(later)) = (

@@ -32,7 +32,7 @@ pub use delta::apply as apply_keyring_delta;
 pub use inventory::KeyInventory;
 pub use key_set::KeySet;
 pub use keyring_name::KeyringName;
-pub use keyring_object::{folder as keyring_folder, incarnation_of as keyring_incarnation};
+pub use keyring_object::folder as keyring_folder;
 pub(crate) use make::Proved;
 pub use make::{BucketKeys, KeysError, Master, Sealing};
 pub use masters::{KeyService, KnownMaster, MasterKeys, MasterSources};

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -13,7 +12,6 @@ pub struct Reads(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     running: Mutex<BTreeMap<u64, usize>>,
-    begun: AtomicU64,
 }
 
 /// Keeps a read registered until it is dropped.
@@ -27,17 +25,11 @@ impl Reads {
     /// Registers a read. `applied` is what is applied now, **before** the read takes its snapshot, so
     /// that the snapshot is never older than what was registered.
     pub fn register(&self, applied: u64) -> ReadGuard {
-        self.0.begun.fetch_add(1, Ordering::Relaxed);
         *self.0.running.lock().entry(applied).or_default() += 1;
         ReadGuard {
             reads: Arc::clone(&self.0),
             index: applied,
         }
-    }
-
-    /// How many were registered so far.
-    pub fn begun(&self) -> u64 {
-        self.0.begun.load(Ordering::Relaxed)
     }
 
     /// Everything that died up to this index is no longer needed by any read: the smaller of

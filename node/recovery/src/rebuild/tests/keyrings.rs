@@ -1,6 +1,6 @@
 //! Rebuilds with keyrings of several incarnations on one backend.
 
-use node_storage::keys::{KeyringName, keyring_folder, keyring_incarnation};
+use node_storage::keys::{KeyringName, keyring_folder};
 use raft_types::IncarnationCounter;
 
 use super::*;
@@ -11,7 +11,8 @@ fn keyring_lives(world: &World) -> Vec<u64> {
     let keys = world.backends[0].memory.keys();
     let mut incarnations: Vec<_> = keys
         .iter()
-        .filter_map(|key| keyring_incarnation(&folder, key))
+        .filter_map(|key| KeyringName::parse(&folder, key))
+        .map(|name| name.incarnation)
         .collect();
     incarnations.sort_unstable();
     incarnations
