@@ -189,6 +189,10 @@ pub(crate) fn name_of(tables: &impl ReadTables, node: NodeId) -> Result<String, 
     ))
 }
 
+pub(crate) fn invalid(why: impl ToString) -> Error {
+    Error::Invalid(why.to_string())
+}
+
 /// Logs and converts a failure to read the state. Client requests are affected by it too.
 pub fn fault(fault: Fault) -> Error {
     tracing::error!(error = &fault as &dyn std::error::Error, "admin query failed");

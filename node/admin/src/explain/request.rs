@@ -11,13 +11,10 @@ use api_s3::port::{AuthType, BucketName, Connection, RequestContext, TlsVersion,
 use node_storage::objects::SimulatedRequest;
 
 use super::CREATE_BUCKET;
+use crate::service::invalid;
 
 const MAX_TEXT: usize = 1_024;
 const MAX_SIZE: u64 = 1 << 50;
-
-fn invalid(why: impl ToString) -> Error {
-    Error::Invalid(why.to_string())
-}
 
 pub(super) fn parse(request: &ExplainAccessRequest) -> Result<SimulatedRequest, Error> {
     let optional = [

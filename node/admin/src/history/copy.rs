@@ -17,8 +17,8 @@ use raft_types::history::SnapshotName;
 use raft_types::records::{MetadataPair, ObjectRecord};
 
 use super::copy_page::Page;
-use super::shared::{as_owner, gateway_failed, invalid, key_note, parse};
-use crate::service::AdminService;
+use super::shared::{as_owner, gateway_failed, key_note, parse};
+use crate::service::{AdminService, invalid};
 
 const COPIES_IN_FLIGHT: usize = 8;
 /// S3's limit for one copy or part.

@@ -14,9 +14,9 @@ use raft_types::records::{BucketRecord, MetadataPair, ObjectRecord, Versioning};
 use raft_types::{BucketName, ObjectKey, VersionId};
 
 use super::preview::{add_growth, check_writes};
-use super::shared::{check_name, gateway_failed, invalid, key_note, missing_owner, parse};
+use super::shared::{check_name, gateway_failed, key_note, missing_owner, parse};
 use super::{consequences, lookup};
-use crate::service::{AdminService, fault};
+use crate::service::{AdminService, fault, invalid};
 
 const KEYS_PER_PAGE: usize = 256;
 const BYTES_PER_PAGE: u64 = 1 << 30;

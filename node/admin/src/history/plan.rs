@@ -9,9 +9,9 @@ use raft_machine::{history, queries};
 use raft_types::records::{BucketRecord, NameKind};
 use raft_types::{BucketId, BucketName, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
-use super::shared::{check_name, invalid, missing_owner, other_grantee, parse};
+use super::shared::{check_name, missing_owner, other_grantee, parse};
 use super::{consequences, lookup, partial};
-use crate::service::{AdminService, fault};
+use crate::service::{AdminService, fault, invalid};
 
 pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
     let incarnation = service.gateway.parts.incarnation;

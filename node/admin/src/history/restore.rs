@@ -14,9 +14,9 @@ use raft_types::history::HistoryChange;
 use raft_types::{BucketId, BucketName, ObjectKey};
 
 use super::plan::{check_name_is_free, scope, until_position};
-use super::shared::{check_name, execute, gateway_failed, invalid, key_note, loggable, parse};
+use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};
 use super::{consequences, lookup, partial, preview};
-use crate::service::{AdminService, fault, require};
+use crate::service::{AdminService, fault, invalid, require};
 
 const FIRST_KEYS: usize = 10;
 /// Waits of up to a second, after which the cluster's time counts as stopped.

@@ -15,7 +15,7 @@ use raft_types::history::HistoryChange;
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName, ObjectKey};
 
-use crate::service::{AdminService, no_leader, no_outcome};
+use crate::service::{AdminService, invalid, no_leader, no_outcome};
 
 impl AdminService {
     /// A query that may read users' quotas and grants. Only S3 requests wait for those to be current, so without this a
@@ -35,10 +35,6 @@ impl AdminService {
 
 pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, Error> {
     text.parse::<T>().map_err(invalid)
-}
-
-pub(super) fn invalid(error: impl Display) -> Error {
-    Error::Invalid(error.to_string())
 }
 
 pub(super) fn key_note(key: &ObjectKey, text: &str) -> KeyNote {

@@ -16,8 +16,8 @@ use raft_types::history::{
 };
 
 use super::lookup;
-use super::shared::{execute, invalid, parse};
-use crate::service::{AdminService, fault};
+use super::shared::{execute, parse};
+use crate::service::{AdminService, fault, invalid};
 
 /// How the names of scheduled snapshots start.
 const PERIODS: [&str; 4] = ["hourly-", "daily-", "weekly-", "monthly-"];

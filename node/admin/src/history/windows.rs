@@ -11,9 +11,9 @@ use raft_machine::history;
 use raft_types::history::{HistoryChange, MAX_WINDOW, Window};
 use raft_types::{BucketId, MillisUtc};
 
-use super::shared::{execute, invalid};
+use super::shared::execute;
 use super::{lookup, snapshots};
-use crate::service::{AdminService, fault};
+use crate::service::{AdminService, fault, invalid};
 
 /// With all their snapshots, this many fit one message.
 const BUCKETS_PER_PAGE: usize = 50;

@@ -19,14 +19,10 @@ use raft_types::replication::{ReplicationChange, Role};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::{change, demote, inspect, record, refuse_covered};
-use crate::service::{AdminService, fault, require};
+use crate::service::{AdminService, fault, invalid, require};
 use crate::settings::refused;
 use crate::targets::{Change, entry};
 use crate::tenants::name_refused;
-
-fn invalid(why: impl ToString) -> Error {
-    Error::Invalid(why.to_string())
-}
 
 /// Names both the target and the user. With the id, a recreated bucket inherits neither.
 fn link_name(bucket: &str, id: BucketId) -> Result<PrincipalName, Error> {
