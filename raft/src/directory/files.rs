@@ -138,6 +138,12 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
+/// The bytes of a file: magic, format, checksum and body.
+pub(crate) fn versioned_file(magic: &[u8], format: u32, body: &[u8]) -> Vec<u8> {
+    let checksum = versioned_checksum(format, body);
+    [magic, &format.to_le_bytes(), &checksum.to_le_bytes(), body].concat()
+}
+
 /// CRC-32C of a file's format and body.
 pub(crate) fn versioned_checksum(format: u32, body: &[u8]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);

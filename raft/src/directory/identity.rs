@@ -18,7 +18,6 @@ pub(crate) const FILE: &str = "IDENTITY";
 pub(crate) const FORMAT: u32 = 1;
 
 const MAGIC: &[u8; 8] = b"HFNODEID";
-const HEADER: usize = 16;
 /// Room for some hundred founders, each with a name and an address.
 const MAXIMUM_LENGTH: u64 = 64 << 10;
 
@@ -161,13 +160,7 @@ impl Identity {
     }
 
     fn encode_file(&self) -> Vec<u8> {
-        let body = self.encode_to_vec();
-        let mut bytes = Vec::with_capacity(HEADER + body.len());
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&FORMAT.to_le_bytes());
-        bytes.extend_from_slice(&checksum(FORMAT, &body).to_le_bytes());
-        bytes.extend_from_slice(&body);
-        bytes
+        files::versioned_file(MAGIC, FORMAT, &self.encode_to_vec())
     }
 
     fn decode_file(bytes: &[u8]) -> Result<Self, FileProblem> {

@@ -5,7 +5,7 @@
 use prost::Message;
 
 use crate::consensus::{LogId, StoredLogId, StoredMembership, StoredMembershipRow};
-use crate::directory::files::versioned_checksum;
+use crate::directory::files::{versioned_checksum, versioned_file};
 
 /// Name of the file in the snapshot's folder.
 pub(crate) const FILE: &str = "SNAPSHOT";
@@ -14,7 +14,6 @@ pub(crate) const MAXIMUM_LENGTH: u64 = 64 << 20;
 
 const MAGIC: &[u8; 8] = b"HFSNAPSH";
 const FORMAT: u32 = 1;
-const HEADER: usize = 16;
 
 /// One file of a snapshot.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -101,13 +100,7 @@ impl Manifest {
     }
 
     pub(crate) fn encode_file(&self) -> Vec<u8> {
-        let body = self.encode_to_vec();
-        let mut bytes = Vec::with_capacity(HEADER + body.len());
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&FORMAT.to_le_bytes());
-        bytes.extend_from_slice(&versioned_checksum(FORMAT, &body).to_le_bytes());
-        bytes.extend_from_slice(&body);
-        bytes
+        versioned_file(MAGIC, FORMAT, &self.encode_to_vec())
     }
 
     pub(crate) fn decode_file(bytes: &[u8]) -> Result<Self, InvalidManifest> {
