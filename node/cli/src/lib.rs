@@ -178,7 +178,7 @@ pub fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
 impl OutputFormat {
     fn write<T: Serialize>(self, answer: &T, table: impl FnOnce(&T) -> String) -> Result<(), AdminError> {
         let text = match self {
-            Self::Json => serde_json::to_string_pretty(answer)?,
+            Self::Json => node_common::human::printable_json(&serde_json::to_string_pretty(answer)?),
             Self::Tables => node_common::human::printable(&table(answer)),
         };
         crate::output::write_line(text.trim_end()).map_err(AdminError::Output)

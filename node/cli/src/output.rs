@@ -2,6 +2,13 @@
 
 use std::io::{self, Write};
 
+use node_common::human::printable_json;
+use serde::Serialize;
+
+pub(crate) fn json_line<T: Serialize>(value: &T) -> serde_json::Result<String> {
+    Ok(printable_json(&serde_json::to_string(value)?))
+}
+
 /// Writes a line to standard output.
 pub fn write_line(text: &str) -> io::Result<()> {
     match try_write_line(text) {

@@ -4,7 +4,7 @@ use api_admin::AdminClient;
 use api_admin::port::{Finding, ListFindings, Rebuild};
 use clap::{Args, Subcommand};
 
-use crate::output::write_line;
+use crate::output::{json_line, write_line};
 use crate::show::UNKNOWN;
 use crate::table::{bytes, moment, table, text};
 use crate::{AdminError, OutputFormat, consent};
@@ -79,7 +79,7 @@ async fn list(node: &mut AdminClient, kind: String, form: OutputFormat) -> Resul
         let lines = match form {
             OutputFormat::Json => page
                 .iter()
-                .map(serde_json::to_string)
+                .map(json_line)
                 .collect::<Result<Vec<_>, _>>()?
                 .join("\n"),
             OutputFormat::Tables => show_entries(&page),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_admin::proto::GetSupportReportRequest;
 use api_admin::proto::diagnosis_client::DiagnosisClient;
 use api_admin::{AdminClient, CallError};
-use node_common::human::printable;
+use node_common::human::{printable, printable_json};
 use node_server::pki::{Existing, write_file};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -29,7 +29,8 @@ pub(crate) async fn write(node: &mut AdminClient, file: &Path, limit: Duration) 
     bundle["created"] = json!(raft_time::timestamp().to_string());
     bundle["status"] = part("status", limit, Box::pin(node.status())).await;
     bundle["jobs"] = part("jobs", limit, Box::pin(node.jobs())).await;
-    write_file(file, &format!("{bundle:#}\n"), 0o600, Existing::Keep).map_err(AdminError::other)?;
+    let json = printable_json(&format!("{bundle:#}\n"));
+    write_file(file, &json, 0o600, Existing::Keep).map_err(AdminError::other)?;
     let file = file.display();
     eprintln!("holdfast: wrote {file}; it has names and addresses, so read it before you share it");
     Ok(())

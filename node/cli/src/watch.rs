@@ -14,7 +14,7 @@ use node_config::parse_duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::output::try_write_line;
+use crate::output::{json_line, try_write_line};
 use crate::table::{bytes, moment, span, table, text};
 use crate::{AdminError, OutputFormat};
 
@@ -86,7 +86,7 @@ impl WatchArgs {
             let nodes = client.watch_requests(watch.clone()).await?.into_inner().nodes;
             report_gaps(&nodes, &mut errors);
             let lines = match form {
-                OutputFormat::Json if is_top => vec![serde_json::to_string(&Top::of(nodes, polled))?],
+                OutputFormat::Json if is_top => vec![json_line(&Top::of(nodes, polled))?],
                 OutputFormat::Tables if is_top => vec![Top::of(nodes, polled).show()],
                 _ => trace(nodes, form)?,
             };
@@ -122,7 +122,7 @@ fn trace(nodes: Vec<NodeRequests>, form: OutputFormat) -> serde_json::Result<Vec
     let mut requests: Vec<_> = nodes.into_iter().flat_map(|node| node.requests).collect();
     requests.sort_by_key(|request| request.at_ms);
     let lines = requests.iter().map(|request| match form {
-        OutputFormat::Json => serde_json::to_string(request),
+        OutputFormat::Json => json_line(request),
         OutputFormat::Tables => Ok(format!("{} {}", moment(request.at_ms), describe(request))),
     });
     lines.collect()
@@ -221,6 +221,18 @@ impl Top {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_escapes_terminal_controls_and_keeps_the_key() {
+        let hostile = "\\\u{9b}31m\x7f\u{202e}\n";
+        let mut node = NodeRequests::default();
+        node.requests.push(TracedRequest::default());
+        node.requests[0].key = Some(hostile.to_owned());
+        let lines = trace(vec![node], OutputFormat::Json).unwrap();
+        assert!(lines[0].contains(r"\\\u009b31m\u007f\u202e\n"), "{lines:?}");
+        let parsed: serde_json::Value = serde_json::from_str(&lines[0]).unwrap();
+        assert_eq!(parsed["key"], hostile);
+    }
 
     #[test]
     fn top_sums_the_nodes_and_escapes_names() {
