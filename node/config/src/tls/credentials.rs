@@ -122,9 +122,12 @@ impl Credentials {
             super::INSPECT_PROTOCOL.to_vec(),
             super::KEYS_PROTOCOL.to_vec(),
         ];
+        let mut of_admins = server(&trust.admins, chain.clone(), key.clone_key()).map_err(wrong)?;
+        // gRPC libraries require this. Clients that offer no protocol are still accepted.
+        of_admins.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Self {
             server: Arc::new(of_peers),
-            server_of_admins: Arc::new(server(&trust.admins, chain.clone(), key.clone_key()).map_err(wrong)?),
+            server_of_admins: Arc::new(of_admins),
             client: Arc::new(client(trust, chain, key).map_err(wrong)?),
             host: peer_server().map_err(wrong)?,
             expiry,

@@ -73,6 +73,18 @@ async fn only_certificates_of_admins_of_this_ca_get_into_the_port_of_admins() {
 }
 
 #[tokio::test]
+async fn the_admin_port_negotiates_http2() {
+    let ca = Ca::new();
+    let node = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
+    let admin_port = AdminPort::open(&node);
+    let issued = ca.issue(&admin("ann"), days(-1, 9));
+    let mut config = client(Some(&issued), &[&ca]);
+    config.alpn_protocols = vec![b"grpc-exp".to_vec(), b"h2".to_vec()];
+    let stream = shake(admin_port.address(), &Arc::new(config)).await.unwrap();
+    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
+}
+
+#[tokio::test]
 async fn an_admin_does_not_get_into_the_port_of_peers() {
     let ca = Ca::new();
     let node = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
