@@ -13,7 +13,7 @@ use api_admin::proto::{
 use futures_util::FutureExt;
 use node_common::audit;
 use node_storage::replication::wake_command;
-use raft_machine::{queries, replication};
+use raft_machine::{feed, queries, replication};
 use raft_types::current::Command;
 use raft_types::records::TransferPhase;
 use raft_types::replication::{ReplicationChange, SiteRecord};
@@ -81,7 +81,9 @@ impl Replication for Administrator {
             let why = format!("not promoted: {risk}. To fail over regardless, add --force");
             return Err(Error::Refused(why).into());
         }
+        let events = feed::record(&service.metadata.local(), id).map_err(fault)?;
         change(service, id, ReplicationChange::Promote).await?;
+        node_cluster::warnings::add(events.map(|_| feed::SEQUENCER_WARNING.to_owned()));
         record(&admin, bucket, if *force { "force-promote" } else { "promote" });
         self.get_replication(request).await
     }

@@ -1,10 +1,13 @@
 //! The `Replication` service at a standby whose primary is gone.
 
 use api_admin::proto::replication_server::Replication;
+use node_cluster::warnings::collect;
 use node_storage::testing::bytes;
+use raft_machine::feed::SEQUENCER_WARNING;
 use raft_machine::queries;
 use raft_types::MillisUtc;
 use raft_types::current::Command;
+use raft_types::feed::FeedChange;
 use raft_types::replication::{ReplicationChange, Report};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -84,5 +87,25 @@ async fn forced_promotion_shows_the_last_report_as_text() {
     assert_eq!(missing.users, [r"ann\n\u{1b}[2J"]);
     let problem = problems(&world.gateway, &world.metadata.local()).unwrap();
     assert!(problem.unwrap().what.contains("no rule"));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn promotion_warns_of_sequencers_if_the_bucket_records_events() {
+    let (world, admin) = Box::pin(cluster()).await;
+    let id = queries::buckets_after(&world.metadata.local(), None, 1).unwrap()[0].0;
+    for has_feed in [false, true] {
+        admin
+            .setup_replication(with_flags(&["standby", "force"]))
+            .await
+            .unwrap();
+        if has_feed {
+            let lease = FeedChange::Lease.command(id);
+            world.metadata.execute(lease).await.unwrap();
+        }
+        let (promoted, warnings) = collect(admin.promote_bucket(with_flags(&["force"]))).await;
+        promoted.unwrap();
+        assert_eq!(warnings, Vec::from_iter(has_feed.then_some(SEQUENCER_WARNING)));
+    }
     world.finish().await;
 }

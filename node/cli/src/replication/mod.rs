@@ -205,7 +205,7 @@ impl Operator {
                 return Err(AdminError::Other(why));
             }
         }
-        let detail = self.client.promote_bucket(request).await?.into_inner();
+        let detail = node_cluster::warnings::print(self.client.promote_bucket(request).await?);
         self.form.write(&detail, show::detail)?;
         if let Some(risk) = detail.promotion_risk {
             let warning = format!("promoted, but {risk}");

@@ -49,7 +49,7 @@ use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
 use node_storage::replicas::StoragePolicy;
 use originals::ListedTransfers;
 use raft::{Beginning, CopyAbout, NewLife, Store, View};
-use raft_machine::queries;
+use raft_machine::{feed, queries};
 use raft_types::commands::BeginRebuild;
 use raft_types::named_key::KeyName;
 use raft_types::records::{RebuildRecord, SettingsRecord, TransferRecord};
@@ -251,6 +251,10 @@ impl Rebuild<'_> {
         }
         salvage::mark_suspects(draft, &catalog)?;
         history::note_losses(draft, &backup, self.remains)?;
+        // Without a backup, it is unknown whether any bucket recorded events.
+        if backup.incarnation.0 == 0 || feed::latest_clock(&backup.view)?.is_some() {
+            (self.warn)(feed::SEQUENCER_WARNING.to_owned());
+        }
         (self.amend)(draft)?;
         Ok(Summary {
             undeleted,

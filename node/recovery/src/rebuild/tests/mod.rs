@@ -1,6 +1,7 @@
 //! Rebuild tests: one test cluster writes, and another is rebuilt from its backends.
 
 mod declarations;
+mod events;
 mod faults;
 mod history;
 mod keyrings;
@@ -49,6 +50,7 @@ struct Site {
     level: Option<FeatureLevel>,
     /// The state at the time of `--until`.
     earlier: std::sync::Mutex<Option<raft::View>>,
+    warnings: std::sync::Mutex<Vec<String>>,
 }
 
 impl Site {
@@ -67,6 +69,7 @@ impl Site {
             choices: Choices::default(),
             level: None,
             earlier: None.into(),
+            warnings: Vec::new().into(),
         }
     }
 
@@ -154,7 +157,7 @@ impl Site {
         };
         let rebuild = Rebuild {
             config: None,
-            warn: &drop,
+            warn: &|line| self.warnings.lock().unwrap().push(line),
             amend: &check_tables,
             remains: &Remains::read(sources, self.choices.keyring_of, &master).await?,
             master: &master,
