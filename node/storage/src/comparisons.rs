@@ -145,7 +145,7 @@ pub(crate) fn obstacle(
     Ok((failure.or(waiting), last.request == wake_count(tables, bucket)?))
 }
 
-/// Makes the leader try a bucket's destination now, and compare it if it is a peer. Unlike `jobs run`, this leaves other
+/// Makes the leader try a bucket's destination now, and compare it. Unlike `jobs run`, this leaves other
 /// buckets and the last quarter of budgets alone.
 #[doc(hidden)]
 pub fn wake_command(bucket: BucketId) -> Command {

@@ -212,6 +212,10 @@ impl Link {
                     Kind::Missing
                 }));
             }
+            // A plain destination may expire an old version, which no repair can put back.
+            if self.peer.is_none() && !is_newest && local.tracked.remote.is_some() {
+                return Ok(Some((Kind::Deleted, Kind::Missing.text())));
+            }
             let is_visible = here.replica.etag.is_some() || top.is_some_and(|top| top.content.is_some());
             // Only a primary's clients delete a current version.
             let is_needed = is_newest

@@ -1,4 +1,5 @@
 //! Compares a bucket with its peer while the worker sends: daily, on request, and after each new round.
+//! A plain destination may bill its listings, so it is compared only on request.
 
 use std::time::Duration;
 
@@ -39,7 +40,9 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
     let is_due = last_comparison(&view, bucket)?
         .is_none_or(|last| last.request < request || now.abs_diff(last.finished) > INTERVAL_MS);
     let has_peer = site.role.is_some() || site.compared.as_ref().is_some_and(|last| last.instance.is_some());
-    let has_work = has_peer && !before.follows(&site) && (is_due || has_failed || site.is_standby());
+    let answered = before.last.as_ref().map_or(0, |last| last.request);
+    let is_wanted = has_peer || (answered < request && !replication::is_comparing(&view, &site)?);
+    let has_work = is_wanted && !before.follows(&site) && (is_due || has_failed || site.is_standby());
     let may_run = shared.may_run(JOB) && !pair::awaits_catalog(&view, bucket)?;
     if !has_work || !may_run || !queries::has_feature(&view, Feature::SiteComparisons)? {
         return Ok(());

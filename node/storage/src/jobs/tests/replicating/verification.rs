@@ -86,6 +86,24 @@ async fn fresh_comparison(source: &Source) -> Comparison {
 }
 
 #[tokio::test]
+async fn plain_destination_fails_a_comparison_only_without_the_current_version() {
+    let source = Source::new().await;
+    source.write("a", &[1, 2]).await;
+    source.step().await;
+    let job = source.start();
+    assert_eq!(fresh_comparison(&source).await.matched, 2);
+
+    source.there.state.lock().keys.get_mut("a").unwrap().remove(0);
+    let expired = fresh_comparison(&source).await;
+    assert_eq!((expired.count(Kind::Deleted), expired.failure()), (1, None));
+
+    source.there.state.lock().keys.remove("a");
+    assert!(fresh_comparison(&source).await.failure().is_some());
+    job.stop().await;
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
 async fn switch_needs_a_clean_comparison_after_the_demotion() {
     let source = Source::new().await;
     let metadata = &source.world.metadata;
