@@ -129,7 +129,8 @@ impl Link {
             if !paired.contains(&remote.id) {
                 self.add_extra(view, result, remote);
             } else if let (Some(listed), Some(kind @ Kind::Collision)) = (&remote.listed, remote.finding) {
-                result.add(listed, kind, kind.text());
+                let id = VersionName::Id(listed.replica.origin.public_id());
+                result.add(listed, kind, &format!("{} ({id})", kind.text()));
             }
         }
         for (index, local) in key.here.iter().enumerate() {

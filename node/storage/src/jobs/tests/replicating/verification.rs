@@ -136,6 +136,8 @@ async fn switch_needs_a_clean_comparison_after_the_demotion() {
         assert_eq!(fresh_comparison(&source).await.count(kind), 1);
         assert_eq!(refusal().is_some(), blocks, "{kind:?}");
     }
+    let id = VersionName::Id(listed[0].replica.origin.public_id()).to_string();
+    assert!(source.verify().await.notes[0].what.contains(&id));
 
     // The peer may expire the noncurrent version, but not the current one.
     source.there.state.lock().is_old = true;
