@@ -74,6 +74,9 @@ fn obstacle(
     if (site.has_rule || site.role.is_some()) && !is_convertible {
         return Ok(Some("it has its own replication"));
     }
+    if !pair.state.sends() {
+        return Ok(Some("it is this site's own"));
+    }
     let transfers = queries::transfers_of(view, id, record)?;
     let has_import = transfers.iter().any(|(_, row)| is_live_import(row));
     Ok(has_import.then_some("it serves from an import"))

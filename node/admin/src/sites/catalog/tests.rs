@@ -732,6 +732,18 @@ async fn a_lasting_difference_is_not_reread() {
     shut_down([a, b]).await;
 }
 
+#[tokio::test]
+async fn a_standby_lists_its_own_bucket_as_not_covered() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let uncovered = || removals::uncovered(&a.service, &a.world.metadata.local(), &a.pair()).unwrap();
+    let created = a.execute(create("own")).await;
+    assert!(matches!(created, Outcome::BucketCreated(_)));
+    assert!(uncovered().is_empty());
+    a.join(&b, PairState::Standby).await;
+    assert_eq!(Vec::from_iter(uncovered().into_keys()), ["own"]);
+    shut_down([a, b]).await;
+}
+
 const ADMIN: Admin = Admin::Local { user: None };
 
 #[tokio::test]
