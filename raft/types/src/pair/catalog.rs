@@ -6,7 +6,7 @@ use crate::codec::{choice, record};
 use crate::keys::row::{Row, row};
 use crate::keys::table::Table;
 use crate::keys::{KeyError, KeyPart, KeyReader};
-use crate::named_key::KeyName;
+use crate::names::KeyName;
 use crate::records::document_kind::DocumentKind;
 use crate::records::{BucketLock, FormerNameRecord, UserRecord, Versioning};
 use crate::teams::EntityRecord;
