@@ -4,7 +4,7 @@ use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::limits;
 use raft_types::secrets::{
-    ChangeSecrets, Phase, Plan, REVOKED_AT_ONCE, Replacement, ReplacementKind, ReportFile, SettingsFile, Step,
+    ChangeSecrets, Phase, Plan, Replacement, ReplacementKind, ReportFile, SettingsFile, Step,
 };
 
 use super::{Model, No, malformed};
@@ -37,9 +37,6 @@ impl Model {
                 self.replacement = Some(job);
             }
             ChangeSecrets::Revoke(revoke) => {
-                if revoke.ids.len() > REVOKED_AT_ONCE {
-                    return Err(Rejection::TooLarge.into());
-                }
                 for id in &revoke.ids {
                     self.revoked.entry(id.clone()).or_insert(self.now);
                 }

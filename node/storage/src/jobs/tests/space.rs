@@ -165,9 +165,10 @@ async fn the_view_accounts_for_a_whole_disk() {
 #[tokio::test]
 async fn spread_does_not_send_every_write_to_an_empty_disk() {
     let world = world(RoutingStrategy::Pack).await;
-    assert_eq!(put(&world, 64).await, [64, 0]);
+    assert_eq!(put(&world, 96).await, [96, 0]);
     world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
     report(&world, &[GIB, GIB]);
+    // These overwrites leave the first disk enough replicas for the draw to apply.
     let [_, on_empty] = put(&world, 32).await;
     assert!((1..32).contains(&on_empty), "{on_empty}");
     world.finish().await;

@@ -18,9 +18,10 @@ fn pair_at(level: FeatureLevel) -> (Machine, Machine) {
 }
 
 fn upgrade(machine: &mut Machine) {
+    let peer = machine.open_session(2, 1);
     let raise = RaiseFeatureLevel {
         level: FeatureLevel(8),
-        known_to: vec![machine.session.id],
+        known_to: vec![machine.session.id, peer.id],
     };
     machine.done(Command::RaiseFeatureLevel(raise));
 }

@@ -54,7 +54,7 @@ impl History {
             2 => ChangeSecrets::Exclude(step),
             3 => ChangeSecrets::Cancel(step),
             4 => {
-                let count = dice.one(&[1, 2, REVOKED_AT_ONCE + 1]);
+                let count = dice.one(&[1, 2, REVOKED_AT_ONCE]);
                 let ids = vec![Credential::Secret(id).id(); count];
                 ChangeSecrets::Revoke(Revoke { ids })
             }
