@@ -434,10 +434,19 @@ async fn slow_a_fail_back_repairs_and_outlasts_a_broken_link() {
     b.admin("site promote --force --yes").expect(0);
     a.client(&key).delete("/bucket/kept").await.expect(204);
     a.client(&key).put("/bucket/unsent", "x").await.expect(200);
+    a.client(&key).put("/late", "").await.expect(200);
+    a.client(&key).put("/late/unsent", "x").await.expect(200);
+    let is_covered = || {
+        a.admin("buckets replication status --json")
+            .out
+            .contains("\"late\"")
+    };
+    wait::until_true("the new bucket", PATIENCE, is_covered).await;
     b.client(&key).delete("/bucket/deleted").await.expect(204);
     to_b.heal();
     until_role(&a, "fenced").await;
     until_linked(&a).await;
+    a.client(&key).put("/late/refused", "x").await.expect(409);
 
     let mut promote = a.command("admin --data-dir var/metadata site promote --wait 3m");
     let promotion = tokio::task::spawn_blocking(move || tools::succeed(&mut promote));
@@ -452,6 +461,7 @@ async fn slow_a_fail_back_repairs_and_outlasts_a_broken_link() {
     a.client(&key).get("/bucket/kept").await.expect(200);
     a.client(&key).get("/bucket/deleted").await.expect(404);
     until_get(&b.client(&key), "/bucket/unsent", 200).await;
+    until_get(&b.client(&key), "/late/unsent", 200).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,7 @@ use raft_types::pair::peer::{SiteRequest, SiteResponse};
 use raft_types::pair::{PairRecord, PairState};
 use tokio::time::timeout;
 
+use super::channel::Channel;
 use super::control::{self, refused};
 use super::{catalog, channel, pairing, removals, status, switching};
 use crate::administrator::Administrator;
@@ -36,7 +37,7 @@ impl Administrator {
             .get_or_init(|| Arc::downgrade(&handler));
         let catch_up = async {
             let (mut pair, channel) = control::connect(service).await?;
-            control::greet(service, &mut pair, &channel).await?;
+            greet_and_cover(service, &mut pair, &channel).boxed().await?;
             catalog::sync(service, &pair, &channel).boxed().await
         };
         if service.local_pair().is_some()
@@ -90,15 +91,26 @@ impl AdminService {
     }
 }
 
+/// Covers a primary's new buckets even if the greeting fails or fences it. Otherwise they would keep accepting writes.
+async fn greet_and_cover(
+    service: &AdminService,
+    pair: &mut PairRecord,
+    channel: &Channel,
+) -> Result<Greeting, Error> {
+    let before = pair.clone();
+    let other = control::greet(service, pair, channel).await;
+    // `unpair` may have begun during the greeting.
+    if service.local_pair().as_ref() == Some(&*pair) {
+        removals::cover(service, &before).boxed().await?;
+    }
+    other
+}
+
 /// Returns the first problem.
 async fn exchange(service: &AdminService) -> Result<Option<String>, Error> {
     let (mut pair, channel) = control::connect(service).await?;
-    let other = control::greet(service, &mut pair, &channel).await?;
+    let other = greet_and_cover(service, &mut pair, &channel).boxed().await?;
     let mut problems = Vec::from_iter(status::role_problem(pair.state, other.state));
-    // `unpair` may have begun during the greeting.
-    if service.local_pair().as_ref() == Some(&pair) {
-        removals::cover(service, &pair).boxed().await?;
-    }
     problems.extend(catalog::sync(service, &pair, &channel).boxed().await?);
     if status::hold(service)?.is_none() {
         problems.extend(removals::send(service, &channel).boxed().await?);

@@ -72,6 +72,10 @@ impl Item {
         self.row.bucket == self.bucket && self.row.documents_revision == self.documents_revision
     }
 
+    pub(super) fn is_unsent_bucket(&self) -> bool {
+        self.bucket.is_some() && self.row.documents_revision == u64::MAX
+    }
+
     pub(super) fn indexed(&self) -> Indexed {
         Indexed {
             name: self.name.clone(),

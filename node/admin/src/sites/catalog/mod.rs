@@ -120,8 +120,14 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
                 Box::pin(site.settle(&catalog, &mut items, theirs.revoked)).await?;
             }
             items.retain(|item| !item.is_local);
+            let entries = items.iter().map(|item| {
+                let mut entry = item.indexed();
+                // A former primary sends such a bucket after the next switch, which must not wait for it.
+                entry.exists &= pair.state.sends() || !item.is_unsent_bucket();
+                entry
+            });
             let index = Index {
-                entries: items.iter().map(Item::indexed).collect(),
+                entries: entries.collect(),
                 revoked: catalog.revoked.iter().cloned().collect(),
                 blocks_public_access: catalog.settings.blocks_public_access,
             };
