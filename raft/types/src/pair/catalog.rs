@@ -169,7 +169,7 @@ record! {
         4 => exists: bool,
         /// Only in the offer before pairing: a fingerprint under the link key.
         5 => identity: Option<Digest>,
-        /// Only in that offer: the ids of a user's access keys.
+        /// The ids of a user's disabled access keys; in that offer, of all its keys.
         6 => keys: Vec<String>,
     }
 }

@@ -164,6 +164,28 @@ impl Site<'_> {
         Ok(())
     }
 
+    /// Disables these keys of a shared user.
+    pub(super) async fn disable(self, name: &str, ids: &[String]) -> Result<(), Error> {
+        let (catalog, mut item) = self.read(name).await?;
+        let mut new = item.entry.clone();
+        if let Some(Entry::User(entry)) = &mut new {
+            for key in &mut entry.user.keys {
+                key.disabled |= ids.contains(&key.id);
+            }
+        }
+        if item.is_local || new == item.entry {
+            return Ok(());
+        }
+        let commands = Box::pin(self.prepare(&catalog, &mut item, new.as_ref())).await?;
+        // As a local edit, it would keep out the primary's entry after the demotion.
+        if item.row.digest == item.digest {
+            item.row.digest = catalog.digest(new.as_ref());
+        }
+        self.commit(&mut item, commands).await?;
+        audit!(WARN, "site.catalog", entry = item.name, "disabled access keys");
+        Ok(())
+    }
+
     /// Gives a changed entry a new stamp. The other site's stamp is never forgotten.
     async fn stamp(self, item: &mut Item, theirs: Option<u64>) -> Result<(), Error> {
         let row = &mut item.row;

@@ -77,7 +77,11 @@ impl Item {
     }
 
     pub(super) fn indexed(&self) -> Indexed {
+        let is_disabled = matches!(&self.entry, Some(Entry::User(entry)) if entry.user.disabled);
+        let all = keys(self.entry.as_ref()).iter();
+        let disabled = all.filter(|key| is_disabled || key.disabled);
         Indexed {
+            keys: disabled.map(|key| key.id.clone()).collect(),
             name: self.name.clone(),
             stamp: self.stamp(),
             is_edited: self.digest != self.row.digest || !self.is_announced(),

@@ -57,6 +57,12 @@ pub(super) async fn sync(
     Box::pin(site.settle(&catalog, &mut items, gone)).await?;
     let mut problems = wider_settings(pair, &catalog, &theirs);
     for other in differing(&items, theirs) {
+        if pair.state == PairState::Fenced
+            && !other.keys.is_empty()
+            && let Err(error) = Box::pin(site.disable(&other.name, &other.keys)).await
+        {
+            problems.push(problem(&other.name, error));
+        }
         if !pair.state.sends() {
             problems.push(problem(&other.name, "it differs from the primary's"));
             continue;

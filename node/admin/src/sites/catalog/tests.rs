@@ -797,3 +797,26 @@ async fn a_promotion_warns_of_later_sequencers() {
     assert_eq!(status.unwrap().warnings, [raft_machine::feed::SEQUENCER_WARNING]);
     shut_down([a, b]).await;
 }
+
+#[tokio::test]
+async fn a_fenced_site_refuses_disabled_keys_and_users() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    a.add_admin("app", "spare-key").await;
+    assert!(a.sync().await.is_empty());
+    b.join(&a, PairState::Primary).await;
+    a.join(&b, PairState::Fenced).await;
+    b.edit("app", |user| user.keys[0].disabled = true).await;
+    a.sync().await;
+    assert!(!a.accepts("app-key") && a.accepts("spare-key"));
+    b.edit("app", |user| user.disabled = true).await;
+    a.sync().await;
+    assert!(!a.accepts("spare-key"));
+
+    b.edit("app", |user| user.disabled = false).await;
+    a.sync().await;
+    assert!(!a.accepts("spare-key"));
+    a.join(&b, PairState::Standby).await;
+    assert!(b.sync().await.is_empty());
+    assert!(!a.accepts("app-key") && a.accepts("spare-key"));
+    shut_down([a, b]).await;
+}
