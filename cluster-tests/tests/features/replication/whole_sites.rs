@@ -481,3 +481,43 @@ async fn slow_a_forced_demotion_and_a_standbys_block_are_listed() {
     until_linked(&a).await;
     assert!(a.admin("site status --json").out.contains("user/unsent"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_sse_c_objects_only_warn_in_a_switch() {
+    let (mut a, b, key) = paired().await;
+    // SSE-C needs HTTPS, or a trusted proxy that reports it.
+    a.process = None;
+    a.configure(
+        "backup:\n",
+        "rate_limit: {trusted_proxies: [127.0.0.1/32]}\nbackup:\n",
+    );
+    a.serve();
+    until_sent(&a).await;
+    let headers = [
+        ("x-forwarded-proto", "https"),
+        ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+        (
+            "x-amz-server-side-encryption-customer-key",
+            "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=",
+        ),
+        (
+            "x-amz-server-side-encryption-customer-key-md5",
+            "mT2HRsMGJ5IX5C+0rreZ8Q==",
+        ),
+    ];
+    let s3 = a.client(&key);
+    s3.send(Method::PUT, "/bucket/sealed", &[], &headers, "x")
+        .await
+        .expect(200);
+    until_sent(&a).await;
+    for command in ["site status", "site demote --wait 2m"] {
+        let said = a.admin(command).expect(0);
+        assert!(said.out.contains("warning: bucket bucket: 1 SSE-C"), "{said:?}");
+    }
+    b.admin("site promote").expect(0);
+    until_sent(&b).await;
+    switch(&b, &a);
+    s3.send(Method::GET, "/bucket/sealed", &[], &headers, "")
+        .await
+        .expect(200);
+}

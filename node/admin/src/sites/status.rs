@@ -30,6 +30,7 @@ pub(super) struct Bucket {
     pub(super) failure: Option<String>,
     /// Whether only the standby had some versions. That blocks only a switch.
     pub(super) has_extras: bool,
+    sse_c_versions: u64,
 }
 
 pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<Bucket>, Error> {
@@ -53,11 +54,14 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
         is_compared: false,
         failure: None,
         has_extras: false,
+        sse_c_versions: 0,
     };
     let Some((pair, queue)) = pair::covering(view, id)?.zip(sender::status(view, id, now)?) else {
         return Ok(bucket);
     };
     bucket.shown.pending = queue.site.pending;
+    let stored = replication::site(view, id)?.unwrap_or_default();
+    bucket.sse_c_versions = stored.failed - queue.site.failed;
     bucket.lag_ms = queue.lag.as_millis() as u64;
     if !pair.state.sends() {
         if let Some(report) = replication::report(view, id)? {
@@ -128,6 +132,10 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
     for bucket in buckets(service, pair)? {
         let shown = bucket.shown;
         let named = |what: &str| format!("bucket {}: {what}", shown.bucket);
+        if bucket.sse_c_versions > 0 {
+            let kept = counted(bucket.sse_c_versions, "SSE-C version") + " will stay only at this site";
+            status.warnings.push(named(&kept));
+        }
         if pair.state.sends() && shown.uncovered.is_none() {
             let uncompared = shown.compared_ms.is_none().then_some("it has yet to be compared");
             let late = (bucket.lag_ms > MAX_LAG_MS).then_some("it is over 15 minutes behind");
