@@ -147,6 +147,11 @@ async fn slow_stored_ids_survive_a_fail_over_and_a_fail_back() {
     until_sent(&a).await;
     b.client(&key).put("/app-0/refused", "x").await.expect(409);
     b.admin("site promote --wait 1s").expect(1);
+    let refusal = b.admin("buckets replication promote app-0").expect(1).words;
+    assert!(
+        refusal.contains("whole site") && !refusal.contains("--force"),
+        "{refusal}"
+    );
 
     a.process = None;
     assert!(b.admin("site promote").expect(1).words.contains("--force"));

@@ -148,7 +148,12 @@ pub(super) async fn open(service: &AdminService, id: BucketId) -> Result<Link, E
 }
 
 pub(super) async fn detail(service: &AdminService, id: BucketId) -> Result<ReplicationDetail, Error> {
-    describe(service, id, true).await
+    let mut detail = describe(service, id, true).await?;
+    // A risk makes `promote` advise --force, which a covered bucket refuses too.
+    if super::refuse_covered(service, id).is_err() {
+        detail.promotion_risk = None;
+    }
+    Ok(detail)
 }
 
 /// Without `quotes_job`, leaves out the job's last error, which a new setup has outdated.
