@@ -237,9 +237,31 @@ fn show(status: &SiteStatus) -> String {
                 bucket.uncovered.clone().unwrap_or_default(),
             ]);
         }
+        // Only the sending site compares.
+        if matches!(status.role.as_str(), "standby" | "fenced")
+            && let Some(compared) = rows.column_mut(2)
+        {
+            compared.set_constraint(comfy_table::ColumnConstraint::Hidden);
+        }
         lines.push(text(&rows));
     }
     lines.extend(status.warnings.iter().map(|what| format!("warning: {what}")));
     lines.extend(status.problems.iter().map(|what| format!("problem: {what}")));
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_sender_shows_comparisons() {
+        for (role, is_shown) in [("primary", true), ("standby", false), ("fenced", false)] {
+            let mut status = SiteStatus::default();
+            status.role = role.to_owned();
+            status.other_endpoint = "https://other.test".to_owned();
+            assert_eq!(show(&status).contains("COMPARED"), is_shown);
+            assert!(show(&status).contains("COMPLETE UNTIL"));
+        }
+    }
 }
