@@ -75,6 +75,11 @@ impl Network {
         if *out.borrow() == Wire::Refused {
             return None;
         }
+        // The relay would accept, and so make a stopped server look alive.
+        let is_open = *out.borrow() == Wire::Open && *back.borrow() == Wire::Open;
+        if is_open && !has_listener(to) {
+            return None;
+        }
         let start = || {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             let address = listener.local_addr().unwrap();
@@ -92,6 +97,11 @@ impl Network {
                 .or_insert_with(start),
         )
     }
+}
+
+/// Probes with `bind`, which the server does not notice.
+fn has_listener(address: SocketAddr) -> bool {
+    std::net::TcpListener::bind(address).is_err()
 }
 
 impl Relay {

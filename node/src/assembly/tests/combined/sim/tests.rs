@@ -112,6 +112,7 @@ fn a_killed_server_closes_its_connections_and_starts_again() {
             assert!(sent == received);
             drop(server);
             client.block_on(stream.write_all(&sent)).unwrap_err();
+            client.block_on(TcpStream::connect(address)).unwrap_err();
         }
     });
 }
