@@ -173,6 +173,11 @@ impl SiteCommand {
                 versions,
                 yes,
             } => {
+                if catalog.is_some() {
+                    eprintln!(
+                        "holdfast: warning: access that only this site has disabled or withdrawn will work again, except for deleted keys; withdraw it at the other site too"
+                    );
+                }
                 if !yes {
                     consent::obtain("settle all such differences this way").await?;
                 }
