@@ -180,4 +180,5 @@ async fn slow_an_operator_diagnoses_with_and_without_a_quorum() {
     assert_eq!(waits(&refused, "raft"), 1, "{refused}");
     ask(&operator, &["cluster", "log-level", "debug"]).expect(0);
     cluster.run_all().await;
+    cluster.assert_no_orphans().await;
 }
