@@ -22,7 +22,6 @@ pub(super) const ONLY_THERE: &str =
 
 /// A bucket, as the sending site sees it.
 pub(super) struct Bucket {
-    pub(super) id: BucketId,
     pub(super) shown: SiteBucket,
     pub(super) lag_ms: u64,
     /// Whether it is covered, and the last requested comparison has finished.
@@ -48,7 +47,6 @@ pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<B
 
 fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Fault> {
     let mut bucket = Bucket {
-        id,
         shown: SiteBucket::default(),
         lag_ms: 0,
         is_compared: false,
