@@ -20,6 +20,7 @@ mod site_requests;
 mod sites;
 mod tasks;
 mod time;
+mod upkeep;
 mod worlds;
 
 use std::collections::VecDeque;
@@ -67,6 +68,7 @@ pub(super) const ACTIONS: &[Action] = actions! {
     2 lifecycle::set_expiry_rule,
     2 tasks::restore_backup,
     1 tasks::drain_backend,
+    1 upkeep::replace_node,
     2 sites::cut_site_link,
     2 sites::switch_sites,
     4 promises::test_survival,

@@ -3,7 +3,7 @@
 use node_storage::objects::alias::{snapshot_alias, time_alias};
 use raft_machine::invariants::World as Rows;
 use raft_types::MillisUtc;
-use raft_types::records::ReplicaState;
+use raft_types::records::{BackendState, ReplicaState};
 use serde_json::Value;
 
 use super::super::node::elements;
@@ -179,7 +179,10 @@ pub(super) fn drain_backend(world: &mut World) -> Option<()> {
     put_and_read(world);
     let is_empty = |world: &mut World| {
         let rows = Rows::read(&world.node().view()).unwrap();
-        let (key, _) = rows.backends.iter().find(|(_, row)| row.name.as_str() == name)?;
+        let (key, _) = rows
+            .backends
+            .iter()
+            .find(|(_, row)| row.name.as_str() == name && row.state != BackendState::Removed)?;
         // A moved replica stays listed as garbage for `garbage.min_age`.
         let is_used = rows
             .blobs
