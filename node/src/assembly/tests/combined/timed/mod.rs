@@ -69,6 +69,7 @@ pub(super) const ACTIONS: &[Action] = actions! {
     2 tasks::restore_backup,
     1 tasks::drain_backend,
     1 upkeep::replace_node,
+    2 upkeep::run_maintenance,
     2 sites::cut_site_link,
     2 sites::switch_sites,
     4 promises::test_survival,

@@ -7,7 +7,7 @@ use raft_types::records::BackendState;
 
 use super::super::cluster::NAMES;
 use super::super::world::World;
-use super::churn::put_and_read;
+use super::churn::{during_requests, put_and_read};
 use super::faults::{Fault, await_service, end_faults, inject};
 use super::promises::{read_everything, run_remedies, survivable};
 use super::requests::{PATIENCE, admin, fail, require, retry, status};
@@ -89,4 +89,19 @@ fn await_removal(world: &mut World, disk: &str) {
     if retry(world, PATIENCE, is_removed).is_none() {
         fail(world, 3, "an abandoned backend is not removed", disk);
     }
+}
+
+/// Starts a rebalance or a scrub while clients work. Only a fault excuses a refusal.
+pub(super) fn run_maintenance(world: &mut World) -> Option<()> {
+    let command = world
+        .rng
+        .choice(["backends rebalance --detach", "jobs run scrub"])?;
+    during_requests(world, |world| {
+        if world.timed.faults.is_empty() {
+            require(world, command);
+        } else {
+            let _ = admin(world, command);
+        }
+    });
+    put_and_read(world)
 }
