@@ -21,6 +21,7 @@ use super::link::{Link, WEBHOOK};
 use super::model::{Name, Object, Version, digest};
 use super::named_keys::NAMED;
 use super::node::{Node, is_timed};
+use super::operators::toggle_encryption;
 use super::past::PAST;
 use super::world::World;
 
@@ -266,6 +267,12 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
     world.node().run_job("replicate-buckets");
 
     demote(world, &bucket);
+    let was_unencrypted = world.config["encryption"]["enabled"] == false;
+    if was_unencrypted {
+        expect_refused_fail_back(world, &bucket);
+        world.config["encryption"]["enabled"] = json!(true);
+        world.start();
+    }
     world.at_standby(|world| {
         send_backlog(world, &bucket);
         demote(world, &bucket);
@@ -279,7 +286,27 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
     accept_returned(world, &bucket);
     check_replicas(world, &bucket);
     world.coverage.events.insert(Event::FailedBack);
+    if was_unencrypted {
+        toggle_encryption(world);
+    }
     Some(())
+}
+
+/// A site without encryption refuses the other's encrypted versions. No command may report success then.
+fn expect_refused_fail_back(world: &mut World, bucket: &str) {
+    world.at_standby(|world| send_backlog(world, bucket));
+    for (folder, command, expected) in [
+        ("standby-data", "status", "set encryption.enabled"),
+        ("standby-data", "demote", "set encryption.enabled"),
+        ("data", "promote", "has not sent everything"),
+    ] {
+        let line = format!(
+            "holdfast admin --data-dir {} --timeout 1ms buckets replication {command} {bucket}",
+            world.path(folder).display()
+        );
+        let refusal = crate::cli::captured::run(&line).unwrap_err();
+        assert!(refusal.contains(expected), "{command}: {refusal}");
+    }
 }
 
 /// Deletes a new object and removes the marker again. The standby follows each step.
@@ -433,6 +460,12 @@ fn with_standby_beside_packs_snapshots_and_named_keys() {
         Event::FailedBack,
         Event::Notified,
     ]);
+}
+
+#[test]
+fn slow_a_fail_back_needs_encryption() {
+    let steps = "put toggle_encryption fail_over_and_back restore_after_crash fail_over_and_back";
+    History::parse(STANDBY + 3, steps).check_reaching(&[Event::FailedBack]);
 }
 
 #[test]
