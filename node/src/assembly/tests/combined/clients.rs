@@ -260,13 +260,18 @@ pub(super) fn delete_version(world: &mut World) -> Option<()> {
     destroy(world, &name)
 }
 
-fn destroy(world: &mut World, name: &Name) -> Option<()> {
+pub(super) fn destroy(world: &mut World, name: &Name) -> Option<()> {
     let line = format!("DELETE {}", name.target());
     if world.model.get(name)?.is_locked() {
         assert_eq!(world.send(&line, &[], b"").status, 403, "{line}");
         return None;
     }
     world.change(&line, &[], b"")?;
+    if world.model.get(name)?.object.is_none()
+        && let Some(standby) = &mut world.standby
+    {
+        standby.removed_markers.push(name.clone());
+    }
     world.model.remove(name);
     Some(())
 }

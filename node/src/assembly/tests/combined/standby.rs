@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::accidents::heal;
 use super::audit::check_invariants;
 use super::classes::CLASS_HEADER;
-use super::clients::{CUSTOMER_KEY, set_versioning, version_id};
+use super::clients::{CUSTOMER_KEY, delete, destroy, set_versioning, version_id};
 use super::cluster::THREE_NODES;
 use super::coverage::Event;
 use super::history::History;
@@ -44,6 +44,8 @@ pub(super) struct Standby {
     pub(super) endpoints: [SocketAddr; 2],
     /// When each bucket last got its rules.
     paired: BTreeMap<String, u64>,
+    /// The delete markers that clients have removed.
+    pub(super) removed_markers: Vec<Name>,
 }
 
 impl Standby {
@@ -80,6 +82,7 @@ impl Standby {
             home,
             endpoints,
             paired: BTreeMap::new(),
+            removed_markers: Vec::new(),
         }
     }
 
@@ -357,8 +360,19 @@ fn is_sendable(version: &Version) -> bool {
     version.object.as_ref().is_none_or(is_readable)
 }
 
+/// A recovery can bring back a marker whose removal the standby has followed. Only `verify --repair` sends it again.
+fn repair_recovered_markers(world: &World, bucket: &str) {
+    let mut removed = world.standby.iter().flat_map(|standby| &standby.removed_markers);
+    if removed.any(|name| name.bucket == bucket && world.model.get(name).is_some()) {
+        let repair = Command::replication(world.bucket_id(bucket), ReplicationChange::Recompare);
+        world.node().commit(repair);
+        send_backlog(world, bucket);
+    }
+}
+
 /// Each version of the model needs a replica of its own.
 fn check_replicas(world: &mut World, bucket: &str) {
+    repair_recovered_markers(world, bucket);
     let view = world.node().view();
     let was_recovered = queries::identity(&view).unwrap().unwrap().incarnation.counter.0 > 1;
     let compared = |version: &Version| {
@@ -466,6 +480,23 @@ fn with_standby_beside_packs_snapshots_and_named_keys() {
 fn slow_a_fail_back_needs_encryption() {
     let steps = "put toggle_encryption fail_over_and_back restore_after_crash fail_over_and_back";
     History::parse(STANDBY + 3, steps).check_reaching(&[Event::FailedBack]);
+}
+
+#[test]
+fn slow_a_repair_sends_a_restored_marker() {
+    let mut world = World::new(STANDBY + 3);
+    let bucket = world.any_bucket().unwrap();
+    world.write_key(&bucket, "key").unwrap();
+    delete(&mut world).unwrap();
+    check_standby(&mut world).unwrap();
+    let before = world.moment();
+    world.end_action();
+    let (marker, _) = world.model.versions().remove(0);
+    destroy(&mut world, &marker).unwrap();
+    check_standby(&mut world).unwrap();
+    world.go_back_to(before).unwrap();
+    world.end_action();
+    check_standby(&mut world).unwrap();
 }
 
 #[test]
