@@ -4,10 +4,10 @@ use node_storage::rows::{self, RemovedObject};
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
-use raft_machine::{Fault, history, public_ids};
+use raft_machine::{Fault, history, public_ids, replication};
 use raft_types::history::{ExpireHistory, HistoryChange, VersionTarget, VersionTargets};
 use raft_types::records::{Content, FindingKind, FindingRecord, ObjectRecord, VersionEntry, VersionName};
-use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, VersionId};
+use raft_types::{BucketId, BucketName, ETag, MillisUtc, ObjectKey, VersionId};
 
 use super::backup::{Backup, blobs_of, have_replicas, is_readable};
 use super::draft::Draft;
@@ -99,6 +99,21 @@ pub(super) fn has_readable(
     }
 }
 
+/// Looks up a version of `source` in `view`, where the other site may have returned it to a new position.
+pub(super) fn find_live(
+    view: &View,
+    source: &View,
+    bucket: BucketId,
+    key: &ObjectKey,
+    name: VersionName,
+    etag: Option<ETag>,
+) -> Result<Lookup, Fault> {
+    let holder = public_ids::resolve(view, bucket, key, public_ids::shown(source, bucket, name)?)?;
+    let entry = replication::named_entry(view, bucket, key, Some(&holder))?;
+    let is_same = entry.is_some_and(|entry| replication::etag(&entry) == etag);
+    queries::lookup(view, bucket, key, Some(if is_same { &holder } else { &name }))
+}
+
 /// Brings back the versions that were written and deleted after `earlier`, and returns their number. The scan passes
 /// over their footers, because their blobs are live.
 pub(super) fn undelete_later_writes(
@@ -116,7 +131,8 @@ pub(super) fn undelete_later_writes(
         if !is_after(row.object.version, earlier) {
             continue;
         }
-        let found = queries::lookup(&draft.view(), bucket, &row.key, Some(&version))?;
+        let etag = Some(row.object.etag);
+        let found = find_live(&draft.view(), &view, bucket, &row.key, version, etag)?;
         let blob = blobs_of(&view, &row.object)?.first().copied();
         let (kind, what) = if blob.is_some_and(|blob| scan.rebuild.choices.skip.contains(&blob)) {
             (FindingKind::Skipped, "--skip names version")

@@ -7,7 +7,7 @@ use node_storage::rows;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation, Undelete};
 use raft_machine::queries::{self, Lookup, VersionStart};
-use raft_machine::{Fault, listed, public_ids};
+use raft_machine::{Fault, listed, public_ids, replication};
 use raft_types::commands::{NewReplica, NewShard};
 use raft_types::document::KINDS;
 use raft_types::keys::{PartKey, TransferKey};
@@ -234,7 +234,14 @@ impl Walk<'_> {
         let mut marker = None;
         for row in rows::versions(&self.earlier.view, self.bucket, VersionStart::Beginning) {
             let (key, entry) = row?;
-            let found = queries::lookup(&self.draft.view(), self.bucket, &key, Some(&name_of(&entry)))?;
+            let found = history::find_live(
+                &self.draft.view(),
+                &self.earlier.view,
+                self.bucket,
+                &key,
+                name_of(&entry),
+                replication::etag(&entry),
+            )?;
             let object = match (&entry, found) {
                 (VersionEntry::Object(object), Lookup::Nothing) => object,
                 (VersionEntry::DeleteMarker(_), Lookup::Nothing) => {

@@ -23,6 +23,7 @@ use super::named_keys::NAMED;
 use super::node::{Node, is_timed};
 use super::operators::toggle_encryption;
 use super::past::PAST;
+use super::recoveries::{restore, until};
 use super::world::World;
 
 /// The bit of a seed that adds the second site.
@@ -304,7 +305,7 @@ fn expect_refused_fail_back(world: &mut World, bucket: &str) {
         ("data", "promote", "has not sent everything"),
     ] {
         let line = format!(
-            "holdfast admin --data-dir {} --timeout 1ms buckets replication {command} {bucket}",
+            "holdfast admin --data-dir {} --timeout 0 buckets replication {command} {bucket}",
             world.path(folder).display()
         );
         let refusal = crate::cli::captured::run(&line).unwrap_err();
@@ -497,6 +498,25 @@ fn slow_a_repair_sends_a_restored_marker() {
     world.go_back_to(before).unwrap();
     world.end_action();
     check_standby(&mut world).unwrap();
+}
+
+#[test]
+fn slow_an_undelete_skips_a_returned_version() {
+    let mut world = World::new(STANDBY + 3);
+    let bucket = world.any_bucket().unwrap();
+    world.write_key(&bucket, "key").unwrap();
+    world.end_action();
+    check_standby(&mut world).unwrap();
+    restore(&mut world).unwrap();
+    let before = world.moment();
+    world.end_action();
+    let (name, _) = world.any_version().unwrap();
+    destroy(&mut world, &name).unwrap();
+    fail_over_and_back(&mut world).unwrap();
+    assert!(world.model.get(&name).is_some(), "{name:?} has not returned");
+    world.node = None;
+    world.run_rebuild(&until(&before));
+    assert_eq!(world.observe().siblings(&name), world.model.siblings(&name));
 }
 
 #[test]
