@@ -1,0 +1,88 @@
+//! Pairing with a site that has users or buckets.
+
+use super::*;
+
+#[tokio::test]
+async fn former_replicas_are_converted() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let replica = b.photos();
+    for node in [&a, &b] {
+        node.done(PairChange::Uncover(node.photos()).command()).await;
+        let revision = node.pair().revision;
+        node.done(PairChange::Set(SetPair { revision, pair: None }).command())
+            .await;
+        forget(&node.service).await.unwrap();
+    }
+    let offered = offer(&a.service, &a.key("link")).await.unwrap();
+    for convert in [false, true] {
+        let checked = check_offer(&b.service, &b.key("link"), offered.clone(), convert).await;
+        assert_eq!(checked.is_ok(), convert, "{checked:?}");
+    }
+    a.join(&b, PairState::Primary).await;
+    b.join(&a, PairState::Standby).await;
+    a.done(PairChange::Cover(a.photos()).command()).await;
+    assert!(a.sync().await.is_empty());
+    assert!(replication::is_standby(&b.world.metadata.local(), replica).unwrap());
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn an_offer_is_refused_for_clashes_and_own_buckets() {
+    let file = format!("{ANN}buckets: [{{name: declared}}]");
+    let a = Box::pin(Node::new(1, &file)).await;
+    let b = Box::pin(Node::new(2, &file)).await;
+    a.add_admin("app", "app-key").await;
+    b.add_admin("root", "root-key").await;
+    let offered = offer(&a.service, &a.key("link")).await.unwrap();
+    assert!(!has_secret(&offered));
+    let key = b.key("link");
+    assert_eq!(
+        check_offer(&b.service, &key, offered.clone(), false)
+            .await
+            .unwrap(),
+        ["root"]
+    );
+    b.add_admin("app", "other-key").await;
+    b.add_admin("root", "app-key").await;
+    b.execute(create("own")).await;
+    let refusal = check_offer(&b.service, &key, offered, true).await.unwrap_err();
+    for name in ["user/app:", "user/root:", "bucket/own:"] {
+        assert!(refusal.to_string().contains(name), "{refusal}");
+    }
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn pairing_again_widens_no_rights() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    for node in [&a, &b] {
+        node.done(PairChange::Uncover(node.photos()).command()).await;
+        let revision = node.pair().revision;
+        node.done(PairChange::Set(SetPair { revision, pair: None }).command())
+            .await;
+        forget(&node.service).await.unwrap();
+    }
+    b.edit("app", |user| user.disabled = true).await;
+    b.done(set_policy(b.photos(), "")).await;
+    a.join(&b, PairState::Primary).await;
+    b.join(&a, PairState::Standby).await;
+    a.done(PairChange::Cover(a.photos()).command()).await;
+    assert_eq!(a.sync().await, ["user/app", "bucket/photos"]);
+    assert!(!b.accepts("app-key") && !b.is_public());
+    b.resolve(true).await.unwrap();
+    assert!(a.sync().await.is_empty());
+    assert!(b.accepts("app-key") && b.is_public());
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn a_standby_lists_its_own_bucket_as_not_covered() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let uncovered = || removals::uncovered(&a.service, &a.world.metadata.local(), &a.pair()).unwrap();
+    let created = a.execute(create("own")).await;
+    assert!(matches!(created, Outcome::BucketCreated(_)));
+    assert!(uncovered().is_empty());
+    a.join(&b, PairState::Standby).await;
+    assert_eq!(Vec::from_iter(uncovered().into_keys()), ["own"]);
+    shut_down([a, b]).await;
+}
