@@ -175,7 +175,7 @@ impl SiteCommand {
             } => {
                 if catalog.is_some() {
                     eprintln!(
-                        "holdfast: warning: access that only this site has disabled or withdrawn will work again, except for deleted keys; withdraw it at the other site too"
+                        "holdfast: warning: where this site has changed a user or bucket, both sites keep only the rights that both give; grant the others again at the primary"
                     );
                 }
                 if !yes {

@@ -20,7 +20,8 @@ use crate::users::validate::ensure;
 
 const MAX_STAMPS: usize = 100;
 pub(super) const CLASH: &str = "a site has its own of this name; delete one of the two";
-const DIFFERS: &str = "the sites disagree; make them equal, or run `holdfast admin site resolve --catalog`";
+pub(super) const DIFFERS: &str =
+    "the sites disagree; make them equal, or run `holdfast admin site resolve --catalog`";
 
 pub(super) async fn call<R: Record>(channel: &Channel, request: CatalogRequest) -> Result<R, Error> {
     channel.call(SiteRequest::Catalog(request.encode())).await
@@ -230,8 +231,8 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// Completes `put` and sends it. Fails unless both sites then have the same entry.
-    pub(super) async fn send(self, channel: &Channel, mut put: Put) -> Result<(), Error> {
+    /// Completes `put` and sends it. Returns whether the other site has kept another entry.
+    pub(super) async fn send(self, channel: &Channel, mut put: Put) -> Result<bool, Error> {
         let (catalog, mut item) = self.read(&put.name).await?;
         ensure(!item.is_local, CLASH)?;
         let sends = self.pair.state.sends();
@@ -258,7 +259,7 @@ impl Site<'_> {
         if let Some(why) = verdict.failure {
             return Err(invalid(why));
         }
-        ensure(!verdict.differs, DIFFERS)
+        Ok(verdict.differs)
     }
 
     pub(super) async fn receive(self, put: Put) -> Result<Verdict, Error> {
@@ -277,25 +278,32 @@ impl Site<'_> {
         let adopts = may_adopt(&catalog, &item, new).map_err(fault)?;
         ensure(adopts || !item.is_local, CLASH)?;
         let is_known = item.stamp().is_none_or(|stamp| put.stamps.contains(&stamp));
-        let follows = is_known && (adopts || item.digest == item.row.digest);
-        if !gives_way && !follows && item.entry.as_ref() != new {
+        let had_rights = match item.bucket {
+            Some(bucket) => was_replica(&catalog, bucket).map_err(fault)?,
+            None => true,
+        };
+        let is_unedited = item.digest == item.row.digest;
+        let follows = if gives_way {
+            // A change of this site may be a revocation, so the sender must first narrow its entry to it.
+            let is_merged = put.replaces == Some(item.content_id());
+            is_merged || is_known && is_unedited || new.is_none() || item.is_local && !had_rights
+        } else {
+            is_known && (adopts || is_unedited)
+        };
+        if !follows && item.entry.as_ref() != new {
             // A restored primary has not deleted what it has never heard of.
-            ensure(!put.stamps.is_empty(), DIFFERS)?;
+            ensure(gives_way || !put.stamps.is_empty(), DIFFERS)?;
             let failure = self.narrow(&catalog, &mut item, new).await.err();
             if let Some(Entry::User(entry)) = &mut item.entry {
                 entry.user.keys.iter_mut().for_each(|key| key.secret.clear());
             }
             return Ok(Verdict {
                 differs: true,
-                has_diverged: !is_known,
+                has_diverged: gives_way || !is_known,
                 entry: item.entry,
                 failure: failure.map(|error| error.to_string()),
             });
         }
-        let had_rights = match item.bucket {
-            Some(bucket) => was_replica(&catalog, bucket).map_err(fault)?,
-            None => true,
-        };
         // What this site has withdrawn while unpaired stays withdrawn, and counts as its edit.
         let mut kept = put.entry.clone();
         if item.is_local && had_rights && !gives_way && kept != item.entry {

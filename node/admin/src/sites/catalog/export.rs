@@ -68,6 +68,14 @@ impl Item {
         self.row.stamps.last().copied().filter(|_| !self.is_local)
     }
 
+    /// Identifies the entry's content. A `Put` with a ticket has it in `replaces`, because local edits get no stamp.
+    pub(super) fn content_id(&self) -> u64 {
+        let prefix = self
+            .digest
+            .and_then(|digest| digest.0.first_chunk::<8>().copied());
+        prefix.map_or(0, u64::from_le_bytes)
+    }
+
     pub(super) fn is_announced(&self) -> bool {
         self.row.bucket == self.bucket && self.row.documents_revision == self.documents_revision
     }

@@ -3,6 +3,7 @@
 mod exchange;
 mod export;
 mod narrow;
+mod resolution;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_admin::port::Error;
 use bytes::Bytes;
-use exchange::{CLASH, call, identity, is_empty, was_replica};
+use exchange::{CLASH, DIFFERS, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
 use raft_machine::{pair, replication};
@@ -23,7 +24,7 @@ use raft_types::{Digest, Record};
 use store::{Site, invalid};
 use tokio::time::{Duration, Instant};
 
-use super::channel::{Channel, cipher, decode, internal, secret_of};
+use super::channel::{Channel, cipher, decode, secret_of};
 use crate::service::{AdminService, CatalogSync, fault};
 
 /// Equal catalogs are compared this often even without a new revision, because a restore can reuse one.
@@ -75,7 +76,8 @@ pub(super) async fn sync(
         match Box::pin(site.send(channel, put)).await {
             Err(error @ Error::Unavailable(_)) => return Err(error),
             Err(error) => problems.push(problem(&other.name, error)),
-            Ok(()) => {}
+            Ok(true) => problems.push(problem(&other.name, DIFFERS)),
+            Ok(false) => {}
         }
     }
     // Exponential backoff, because some problems end without a new revision.
@@ -150,8 +152,11 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
                 return Err(invalid("the request needs a pair and a ticket"));
             };
             let channel = Channel::open(service, peer, key).await?;
-            Box::pin(site.send(&channel, put)).await?;
-            Ok(Verdict::default().encode())
+            let verdict = Verdict {
+                differs: Box::pin(site.send(&channel, put)).await?,
+                ..Verdict::default()
+            };
+            Ok(verdict.encode())
         }
     }
 }
@@ -223,7 +228,7 @@ pub(super) async fn check_offer(
     refuse_any(&clashes).map(|()| gainers)
 }
 
-/// Takes the other site's state of each entry on which the two disagree.
+/// Takes the other site's state of each entry on which the two disagree, without what this site has revoked.
 pub(super) async fn resolve(
     service: &AdminService,
     pair: &PairRecord,
@@ -238,28 +243,17 @@ pub(super) async fn resolve(
     let site = Site { service, pair };
     let theirs = index(channel, Vec::new()).await?;
     let (_, items) = survey(service).await?;
-    let mut failures = Vec::new();
+    let mut disputed = Vec::new();
     for other in differing(&items, theirs) {
-        let (_, mut item) = site.read(&other.name).await?;
+        let (_, item) = site.read(&other.name).await?;
         let is_unsent = !other.is_edited && other.stamp.is_none_or(|stamp| item.row.stamps.contains(&stamp));
-        if is_unsent && !keeps_primary {
-            continue;
-        }
-        item.row.ticket = Some(getrandom::u64().map_err(internal)?);
-        site.commit(&mut item, Vec::new()).await?;
-        let request = CatalogRequest::Resend(Put {
-            name: other.name,
-            ticket: item.row.ticket.take(),
-            ..Put::default()
-        });
-        if let Err(error) = call::<Verdict>(channel, request).await {
-            failures.push(problem(&item.name, error));
-            let (_, mut item) = site.read(&item.name).await?;
-            item.row.ticket = None;
-            site.commit(&mut item, Vec::new()).await?;
+        if keeps_primary || !is_unsent {
+            disputed.push(other);
         }
     }
-    refuse_any(&failures)
+    let failures = Box::pin(site.give_way(channel, disputed)).await?;
+    let problems = Vec::from_iter(failures.iter().map(|(name, why)| problem(name, why)));
+    refuse_any(&problems)
 }
 
 /// Deletes the rows of a pair that has ended.

@@ -71,7 +71,9 @@ async fn pairing_again_widens_no_rights() {
     assert!(!b.accepts("app-key") && !b.is_public());
     b.resolve(true).await.unwrap();
     assert!(a.sync().await.is_empty());
-    assert!(b.accepts("app-key") && b.is_public());
+    for node in [&a, &b] {
+        assert!(!node.accepts("app-key") && !node.is_public());
+    }
     shut_down([a, b]).await;
 }
 

@@ -78,3 +78,82 @@ async fn a_fenced_site_refuses_disabled_keys_and_users() {
     assert!(!a.accepts("app-key") && a.accepts("spare-key"));
     shut_down([a, b]).await;
 }
+
+#[tokio::test]
+async fn a_resolve_keeps_the_revocations_of_both_sites() {
+    for keeps_primary in [false, true] {
+        let (a, b) = Box::pin(sites("", "")).await;
+        for name in ["disabled", "deleted", "narrowed"] {
+            a.add_admin(name, name).await;
+        }
+        for id in ["paused", "dropped", "paused-there"] {
+            a.add_admin("app", id).await;
+        }
+        assert!(a.sync().await.is_empty());
+        let (winner, loser) = if keeps_primary { (&a, &b) } else { (&b, &a) };
+        let user = |name: &str| {
+            let name = PrincipalName::new(name).unwrap();
+            queries::user(&loser.world.metadata.local(), &name)
+                .unwrap()
+                .unwrap()
+        };
+
+        loser.edit("disabled", |user| user.disabled = true).await;
+        loser.edit("narrowed", |user| user.buckets.clear()).await;
+        let deleted = PrincipalName::new("deleted").unwrap();
+        loser
+            .done(store::put_user(&deleted, user("deleted").revision, None))
+            .await;
+        // Sealing a secret again revokes its sessions.
+        let resealed = loser.key("app-key");
+        let edited = loser.edit("app", |user| {
+            user.keys[0] = resealed.clone();
+            user.keys[1].disabled = true;
+            user.keys.remove(2);
+        });
+        edited.await;
+        winner.edit("app", |user| user.keys[3].disabled = true).await;
+        winner.add_admin("deleted", "added").await;
+        for name in ["disabled", "narrowed"] {
+            winner.edit(name, |user| user.quota_bytes = 7).await;
+        }
+
+        // The winner has yet to learn of the deleted keys.
+        let refusal = loser.resolve(keeps_primary).await.unwrap_err();
+        assert!(refusal.to_string().contains("revoked"), "{refusal}");
+        winner.sync().await;
+        loser.resolve(keeps_primary).await.unwrap();
+        assert!(a.sync().await.is_empty());
+        for node in [&a, &b] {
+            for id in [
+                "disabled",
+                "deleted",
+                "added",
+                "paused",
+                "dropped",
+                "paused-there",
+            ] {
+                assert!(!node.accepts(id), "{id}, {keeps_primary}");
+            }
+            assert!(node.accepts("app-key") && node.accepts("narrowed"));
+            assert!(!node.policy().grants("narrowed", "photos"));
+        }
+        assert_eq!(user("narrowed").quota_bytes, 7);
+        assert_eq!(user("app").keys[0].secret, resealed.secret);
+        shut_down([a, b]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_resolve_refuses_what_the_winner_cannot_revoke() {
+    let (a, b) = Box::pin(sites(ANN, "")).await;
+    b.edit("ann", |user| user.disabled = true).await;
+    let refusal = b.resolve(true).await.unwrap_err().to_string();
+    assert!(
+        refusal.contains("user/ann:") && refusal.contains("settings declare"),
+        "{refusal}"
+    );
+    assert_eq!(a.sync().await, ["user/ann"]);
+    assert!(!b.accepts("ann-key"));
+    shut_down([a, b]).await;
+}

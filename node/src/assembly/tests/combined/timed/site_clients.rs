@@ -66,8 +66,8 @@ pub(super) fn create_user(world: &mut World, site: Site) -> Option<()> {
     Some(())
 }
 
-/// Returns the command. After a failure, nothing is expected of the user.
-pub(super) fn revoke_user(world: &mut World, site: Site) -> Option<String> {
+/// After a failure, nothing is expected of the user.
+pub(super) fn revoke_user(world: &mut World, site: Site) -> Option<()> {
     let index = world.rng.choice(0..world.timed.sites.users.len())?;
     let user = world.timed.sites.users.remove(index);
     let words = match world.rng.u8(..4) {
@@ -77,7 +77,7 @@ pub(super) fn revoke_user(world: &mut World, site: Site) -> Option<String> {
     };
     site.admin(world, &words).ok()?;
     world.timed.revoked.push(user);
-    Some(words)
+    Some(())
 }
 
 /// Makes changes of each kind that follows, and does not wait for the other site.

@@ -175,7 +175,7 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
     fail_over(world);
 
     pass(world, DAY * EXPIRY_DAYS);
-    let revocation = revoke_user(world, First).unwrap_or_default();
+    revoke_user(world, First);
     revoke_user(world, Second);
     put(world, Second, &target);
     work(world, Second);
@@ -188,7 +188,7 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
         sim::reach("expiry during a fail-over");
     }
 
-    fail_back(world, revocation.strip_prefix("users disable "));
+    fail_back(world);
     First.insist(world, &format!("DELETE /{bucket}?lifecycle"), b"");
     await_site(world, Second);
     Some(())
@@ -213,7 +213,7 @@ fn fail_over(world: &mut World) {
     check_site(world, 3, Second);
 }
 
-fn fail_back(world: &mut World, disabled: Option<&str>) {
+fn fail_back(world: &mut World) {
     if world.rng.bool() {
         for node in 0..world.timed.shape.nodes {
             inject(world, Fault::Down(node));
@@ -222,7 +222,7 @@ fn fail_back(world: &mut World, disabled: Option<&str>) {
     }
     reconnect(world);
     if world.timed.shape.has_site_pair {
-        rejoin(world, disabled);
+        rejoin(world);
     } else {
         // It exits with 1, because the unsent version must wait for the switch.
         let words = role_command(world, "demote --timeout 5s");
@@ -231,8 +231,8 @@ fn fail_back(world: &mut World, disabled: Option<&str>) {
     switch_to(world, First);
 }
 
-/// Makes the returning primary of a site pair its standby. `disabled` is a user that only it has disabled.
-fn rejoin(world: &mut World, disabled: Option<&str>) {
+/// Makes the returning primary of a site pair its standby.
+fn rejoin(world: &mut World) {
     let is_fenced = |world: &mut World| {
         let pair = raft_machine::pair::get(&world.node().view()).unwrap()?;
         (pair.state == PairState::Fenced).then_some(())
@@ -247,12 +247,8 @@ fn rejoin(world: &mut World, disabled: Option<&str>) {
     }
     change_role(world, First, "demote");
     sim::sleep(SECOND * 5);
-    // Both sites have changed users. Giving way must not bring a deleted key back.
-    if let Err(status) = Second.admin(world, "site status") {
-        // It does discard other edits, so the operator repeats the one that status lists.
-        if let Some(name) = disabled.filter(|name| status.contains(&format!("user/{name}:"))) {
-            Second.require(world, &format!("users disable {name}"));
-        }
+    // Both sites have changed users. Giving way must undo no revocation.
+    if Second.admin(world, "site status").is_err() {
         First.require(world, "site resolve --catalog primary --yes");
     }
     Second.require(world, "jobs resume lifecycle");
