@@ -165,7 +165,7 @@ async fn slow_stored_ids_survive_a_fail_over_and_a_fail_back() {
     a.serve();
     until_role(&a, "fenced").await;
     until_linked(&b).await;
-    until_get(&a.client(&key), "/app-0/key", 200).await;
+    until_get(&a.client(&key), "/app-0/key", 409).await;
     a.client(&key).put("/app-0/refused", "x").await.expect(409);
     until_get(&a.client(&revoked), "/app-0/key", 403).await;
     switch(&b, &a);
@@ -320,6 +320,8 @@ async fn slow_a_stolen_key_destroys_nothing_at_the_other_site() {
             .words
             .contains("fenced")
     );
+    at_a.get("/bucket/kept").await.expect(409);
+    a.admin("site unpair --yes").expect(0);
     assert_eq!(at_a.get("/bucket/kept").await.text(), "original");
 }
 

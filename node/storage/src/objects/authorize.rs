@@ -44,6 +44,7 @@ impl Gateway {
             .map_err(state_fault)?
             .flatten()
             .ok_or_else(|| missing(&*self.policy(), caller, name))?;
+        super::standby::check_not_fenced(&*self.policy(), tables, caller, Some(id))?;
         Ok(Guarded {
             documents: self.documents.get(tables, id, &record)?,
             bucket: UsableBucket { id, record },

@@ -207,6 +207,7 @@ impl ObjectGateway for Gateway {
     ) -> Result<BucketList, Error> {
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListBuckets)| {
+            super::standby::check_not_fenced(&*gateway.policy(), view.tables(), caller, None)?;
             gateway.do_list_buckets(view, caller, request)
         };
         Ok(view.decide_on_disk(context, query).await?.1)

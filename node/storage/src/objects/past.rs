@@ -90,6 +90,7 @@ impl Gateway {
                 Err(_) => Error::AccessDenied,
             });
         };
+        super::standby::check_not_fenced(&*self.policy(), tables, caller, None)?;
         record.versioning = Versioning::Off;
         record.transfers = 0;
         Ok(Guarded {

@@ -10,7 +10,7 @@ use raft_machine::queries::{self, Lookup};
 use raft_machine::{Fault, ReadTables, pair, public_ids, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
-use raft_types::pair::SITE_USER;
+use raft_types::pair::{PairState, SITE_USER};
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
     PeerCheck, PeerMarker, PeerRequest, PeerResponse, PeerSite, Replica, ReplicaAttributes, ReplicaWrite,
@@ -18,7 +18,7 @@ use raft_types::replication::{
 };
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey};
 
-use super::access::is_site_upload;
+use super::access::{AccessPolicy, is_site_upload};
 use super::authorize::Guarded;
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
@@ -57,6 +57,30 @@ fn is_granted(site: &SiteRecord, caller: &Caller) -> bool {
             .user
             .as_ref()
             .is_some_and(|user| user.as_str() == &**caller.user())
+}
+
+/// A fenced site receives no rights, owners or ACLs, so it cannot tell what a client may still do.
+/// It admits only operators and the replication user of `bucket`.
+pub(super) fn check_not_fenced(
+    policy: &dyn AccessPolicy,
+    tables: &impl ReadTables,
+    caller: &Caller,
+    bucket: Option<BucketId>,
+) -> Result<(), Error> {
+    let state = pair::get(tables).map_err(state_fault)?.map(|pair| pair.state);
+    if state != Some(PairState::Fenced) || policy.is_operator(caller.access_key()) {
+        return Ok(());
+    }
+    if let Some(bucket) = bucket
+        && is_granted(&site_for(tables, caller, bucket).map_err(state_fault)?, caller)
+    {
+        return Ok(());
+    }
+    Err(Error::refused(
+        ErrorCode::InvalidBucketState,
+        "This site is fenced, because the other site was promoted. Use that site, or ask an operator to run \
+         `holdfast admin site demote` here.",
+    ))
 }
 
 /// Whether the request is a replicated write. It fails unless it comes from the replication user of a standby.

@@ -150,7 +150,10 @@ pub(super) fn await_service(world: &mut World) {
     for node in nodes {
         let serves = |world: &mut World| {
             let pending = Pending::begin(world, node, &format!("GET /{PLAIN}?max-keys=1"), &[], b"");
-            pending.finish(world).filter(|response| response.status == 200)
+            let response = pending.finish(world)?;
+            // A former primary refuses clients until its demotion.
+            let is_fenced = String::from_utf8_lossy(&response.body).contains("This site is fenced");
+            (response.status == 200 || is_fenced).then_some(())
         };
         if retry(world, PATIENCE, serves).is_none() {
             fail(world, 5, "a node does not return to service", NAMES[node]);

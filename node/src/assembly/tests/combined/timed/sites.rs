@@ -237,7 +237,10 @@ fn rejoin(world: &mut World) {
         let pair = raft_machine::pair::get(&world.node().view()).unwrap()?;
         (pair.state == PairState::Fenced).then_some(())
     };
-    if retry(world, PATIENCE, is_fenced).is_none() || accepts_writes(world, First) {
+    if retry(world, PATIENCE, is_fenced).is_none()
+        || accepts_writes(world, First)
+        || First.get(world, "/").status != 409
+    {
         fail(
             world,
             5,

@@ -437,6 +437,19 @@ async fn a_covered_bucket_admits_only_the_link_key_despite_a_deny() {
 }
 
 #[tokio::test]
+async fn a_fenced_site_serves_no_client_until_its_demotion() {
+    let house = standby().await;
+    Ask::put("/uncovered", "").ask(&house).await.expect(200);
+    for (state, status) in [(PairState::Fenced, 409), (PairState::Standby, 200)] {
+        cover(&house, state).await;
+        for target in ["/", "/books", "/books/a", "/books/a?tagging", "/uncovered"] {
+            Ask::get(target).ask(&house).await.expect(status);
+        }
+        peer(&PeerRequest::Describe).by(&house, LINK).await.expect(200);
+    }
+}
+
+#[tokio::test]
 async fn the_link_replaces_only_lost_content() {
     let house = standby().await;
     cover(&house, PairState::Standby).await;
