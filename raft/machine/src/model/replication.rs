@@ -31,7 +31,7 @@ pub(super) struct Site {
     pub(super) public: BTreeMap<VersionId, VersionId>,
     /// The origin time of every version that has ever arrived.
     arrivals: Vec<MillisUtc>,
-    /// The latest future origin time of a client's write.
+    /// The latest future origin time of a client's write, or just after that of a removed version.
     latest_write: Option<MillisUtc>,
     late_versions: u32,
 }
@@ -135,7 +135,7 @@ impl Model {
             for (index, entry) in keys.flat_map(|(_, entries)| entries.iter().enumerate()) {
                 let version = entry.version();
                 let time = match previous.filter(|_| index > 0) {
-                    Some(older) if leaves_gaps && older.time.min(time) > self.now && !entry.is_null() => {
+                    Some(older) if leaves_gaps && older.time.min(time) > self.now => {
                         let time = time.max(older.time.plus_millis(2));
                         if !known.contains_key(&version) {
                             site.latest_write = site.latest_write.max(Some(time));
@@ -165,6 +165,11 @@ impl Model {
                 };
                 previous = Some(tracked.origin);
                 site.tracked.insert(version, tracked);
+            }
+            for gone in known.values() {
+                if site.is_covered && gone.origin.time > self.now {
+                    site.latest_write = site.latest_write.max(Some(gone.origin.time.plus_millis(2)));
+                }
             }
             if site.is_covered && self.pair.as_ref().is_some_and(|pair| pair.state.sends()) {
                 self.unsent

@@ -3,8 +3,8 @@
 use raft_types::current::{Feature, Rejection};
 use raft_types::records::EventKind;
 use raft_types::replication::{
-    MAX_MARKS, Mark, PendingKey, PendingRecord, Progress, ReceivedKey, Role, SiteKey, SiteRecord, TrackedKey,
-    TrackedRecord,
+    MAX_MARKS, Mark, Origin, PendingKey, PendingRecord, Progress, ReceivedKey, Role, SiteKey, SiteRecord,
+    TrackedKey, TrackedRecord,
 };
 use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId, limits};
 
@@ -42,7 +42,9 @@ pub(in crate::apply) fn record<T: ReadTables>(
                 } else if sends_removal(context, &site, change, cause)? {
                     enqueue_removal(context, &mut site, change)?;
                 }
-                forget(context, bucket, &mut site, version)?;
+                if let Some(kept) = forget(context, bucket, &mut site, version)? {
+                    latest = latest.max(after_expiry(kept, context.now));
+                }
                 None
             }
             _ if context.is_replicated => None,
@@ -64,11 +66,11 @@ pub(in crate::apply) fn record<T: ReadTables>(
                 } else if queries::clock_rewind(&*context.tx)?.is_some() {
                     // Raising `earliest_origin` instead would make a receiver below level 8 refuse every key.
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
-                    outrank_expiry(context, change, &mut tracked)?;
+                    outrank_expiry(context, change, replaced, &mut tracked)?;
                 } else if time > context.now
                     && queries::has_feature(&*context.tx, Feature::ReplicatedDeletes)?
                 {
-                    outrank_expiry(context, change, &mut tracked)?;
+                    outrank_expiry(context, change, replaced, &mut tracked)?;
                     latest = latest.max(tracked.origin.time);
                 }
                 // The standby keeps the later of two null versions.
@@ -205,30 +207,39 @@ fn outrank_previous(
     Ok(())
 }
 
-/// Writes after a future origin would share its time. The other site's lifecycle marker can be 1 ms above that.
+/// The least time of a client's write that follows `older`. Writes after a future origin would share its time, and the
+/// other site's lifecycle marker can be 1 ms above that. A gap after every write would drive hot keys ahead of the clock.
+fn after_expiry(older: Origin, now: MillisUtc) -> MillisUtc {
+    older.time.plus_millis(if older.time > now { 2 } else { 0 })
+}
+
+/// Moves the origin of a client's write above any lifecycle marker for the version that it follows or replaces.
 fn outrank_expiry<T: ReadTables>(
     context: &Context<'_, '_, T>,
     change: &Change,
+    replaced: Option<Origin>,
     tracked: &mut TrackedRecord,
 ) -> Result<(), Stop> {
     let tables = &*context.tx;
-    if !change.is_null
-        && let Some(older) = replication::entry_before(tables, change.bucket, &change.key, change.version)?
-    {
-        let older = replication::tracked(tables, change.bucket, older.version(), older.modified())?.origin;
-        if older.time > context.now {
-            tracked.origin.time = tracked.origin.time.max(older.time.plus_millis(2));
-        }
+    let mut beneath = None;
+    if let Some(older) = replication::entry_before(tables, change.bucket, &change.key, change.version)? {
+        beneath =
+            Some(replication::tracked(tables, change.bucket, older.version(), older.modified())?.origin);
+    }
+    if let Some(older) = replaced.max(beneath) {
+        tracked.origin.time = tracked.origin.time.max(after_expiry(older, context.now));
     }
     Ok(())
 }
 
+/// From level 8, returns the version's origin if the other site may still have it.
 fn forget<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     site: &mut SiteRecord,
     version: VersionId,
-) -> Result<(), Stop> {
+) -> Result<Option<Origin>, Stop> {
+    let mut kept = None;
     if let Some(tracked) = context.get(&TrackedKey { bucket, version })? {
         context.delete(&TrackedKey { bucket, version });
         // A site pair sends the origin with the removal.
@@ -236,6 +247,7 @@ fn forget<T: ReadTables>(
         if is_known_there && queries::has_feature(&*context.tx, Feature::ClockRewind)? {
             // The other site keeps this version, and must not put later writes beneath it if its origin is ahead.
             site.earliest_origin = site.earliest_origin.max(tracked.origin.time);
+            kept = Some(tracked.origin);
         }
         if tracked.received.is_some() {
             context.delete(&ReceivedKey {
@@ -245,7 +257,7 @@ fn forget<T: ReadTables>(
         }
         dequeue(context, site, &PendingKey { bucket, version })?;
     }
-    Ok(())
+    Ok(kept)
 }
 
 /// A version that is already pending keeps its age.

@@ -223,3 +223,43 @@ fn an_acl_follows_only_to_its_own_version() {
     }
     assert_eq!(versions(&standby)[0].tags, public.tags);
 }
+
+#[test]
+fn expiry_hides_no_successor_of_a_future_version() {
+    use Versioning::{Enabled, Suspended};
+    for (first, is_deleted, second) in [
+        (Suspended, false, Suspended),
+        (Enabled, false, Suspended),
+        (Suspended, true, Suspended),
+        (Enabled, true, Enabled),
+    ] {
+        // The cluster ids break ties.
+        for writing in 0..2 {
+            let mut both = sites(false);
+            both.swap(0, writing);
+            for machine in &mut both {
+                enter(machine, Some(PairState::Primary));
+                machine.set_versioning(first);
+            }
+            let [mut writer, mut other] = both;
+            let right = writer.now;
+            writer.now.0 += 2 * MAX_AHEAD;
+            let old = write(&mut writer);
+            crate::apply::tests::rewinds::rewind(&mut writer, right);
+            if is_deleted {
+                writer.delete(KEY, Some(VersionName::of(old.version, old.is_null)));
+            }
+            writer.set_versioning(second);
+            let unsent = write(&mut writer);
+
+            enter(&mut other, Some(PairState::Standby));
+            send(&mut other, &old, false);
+            enter(&mut other, Some(PairState::Primary));
+            let stored = versions(&other)[0].version;
+            assert!(expires(&mut other, stored, true));
+            enter(&mut other, Some(PairState::Standby));
+            send(&mut other, &unsent, false);
+            assert_eq!(origins(&other)[0], unsent.replica.origin);
+        }
+    }
+}
