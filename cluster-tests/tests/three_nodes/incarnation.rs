@@ -9,6 +9,7 @@ use std::process::{Command, Output};
 use cluster_tests::admin::admin_at;
 use cluster_tests::node::binary;
 use cluster_tests::{Client, Cluster, Node, Rng, backend, wait};
+use http::Method;
 use serde_json::{Value, json};
 
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(90);
@@ -53,6 +54,12 @@ async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_
             objects.insert(path, body);
         }
     }
+    // Reading the change feed makes the bucket record events.
+    cluster
+        .client(0)
+        .send(Method::GET, "/kept", &[("changes", "")], &[], "")
+        .await
+        .expect(200);
     // Whoever survives has heard of all of it.
     let survivor = rng.below(3) as usize;
     assert_all_there(&cluster.client(survivor), &objects).await;
@@ -96,6 +103,9 @@ async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_
         &[&dead[..], &["--yes"]].concat(),
     );
     assert!(done.status.success(), "{}", words(&done));
+    for output in [words(&shown), words(&done)] {
+        assert!(output.contains("lower sequencers"), "{output}");
+    }
 
     let stored = backend::attempts(cluster.node(survivor).backend()).len();
     cluster.node_mut(survivor).run();

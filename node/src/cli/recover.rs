@@ -13,6 +13,7 @@ use node_recovery::rebuild::draft::Draft;
 use node_recovery::restore::{Loss, Report, list_absent};
 use node_recovery::revocations::{AccessReport, LaterStates, carry_marks};
 use raft::{NewLife, Survey};
+use raft_machine::feed;
 use raft_types::{MillisUtc, NodeName};
 
 use super::{CommandError, print_line};
@@ -138,6 +139,10 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     let position = (survey.incarnation.counter, survey.last_index);
     print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
     carry_marks(&config.node, &mut draft, &warn)?;
+    let event_clock = feed::latest_clock(&draft.view()).map_err(RebuildError::from)?;
+    if event_clock.is_some() {
+        warn(feed::SEQUENCER_WARNING.to_owned());
+    }
     if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
         let print = |loss: Loss| {
             let line = format!("lost          {}", loss.because("this node is behind the backup"));
