@@ -4,8 +4,8 @@ use bytes::Bytes;
 use raft_types::commands::{IssueToken, ProposeDeclarations, ProposeSettings, SettingsProposal};
 use raft_types::current::{Command, Rejection};
 use raft_types::secrets::{
-    ChangeSecrets, Credential, Participant, Phase, Plan, Replacement, ReplacementKind, ReportFile, Revoke,
-    Step,
+    ChangeSecrets, Credential, Participant, Phase, Plan, REVOKED_AT_ONCE, Replacement, ReplacementKind,
+    ReportFile, Revoke, Step,
 };
 use raft_types::{Digest, FeatureLevel, NodeId, TokenId};
 
@@ -114,6 +114,23 @@ fn a_revocation_covers_one_name() {
     machine.done(ChangeSecrets::Revoke(Revoke { ids }).command());
     assert!(secrets::is_revoked(&machine.tables, Credential::Admin("ann")).unwrap());
     assert!(!secrets::is_revoked(&machine.tables, Credential::Admin("anna")).unwrap());
+}
+
+#[test]
+fn an_oversized_revocation_revokes_nothing() {
+    let revoke = |count: usize| {
+        let ids = (0..count).map(|number| Credential::Admin(&number.to_string()).id());
+        ChangeSecrets::Revoke(Revoke { ids: ids.collect() }).command()
+    };
+    let mut machine = Machine::ready();
+    assert_eq!(
+        machine.rejection(revoke(REVOKED_AT_ONCE + 1)),
+        Rejection::TooLarge
+    );
+    assert_eq!(machine.incidents(), 1);
+    assert!(!secrets::is_revoked(&machine.tables, Credential::Admin("0")).unwrap());
+    machine.done(revoke(REVOKED_AT_ONCE));
+    assert!(secrets::is_revoked(&machine.tables, Credential::Admin("0")).unwrap());
 }
 
 fn report(file: u8, proposal: Option<SettingsProposal>) -> Command {

@@ -299,7 +299,6 @@ fn slow_secret_histories_reach_every_case() {
         ("ChangeSecrets ReportFile", "Done"),
         ("ChangeSecrets ReportFile", "NoSuchNode"),
         ("ChangeSecrets Revoke", "Done"),
-        ("ChangeSecrets Revoke", "TooLarge"),
     ];
     assert_reached(History::at_the_newest_level, &secret_steps(100), cases.into());
     let gated = [("ChangeSecrets Revoke", "Malformed")];
