@@ -41,6 +41,7 @@ mod life;
 mod listing;
 mod lock;
 mod member;
+mod mirror;
 mod named_key;
 mod naming;
 mod object;
@@ -143,6 +144,7 @@ pub struct Model {
     histories: BTreeMap<BucketId, BucketHistory>,
     sites: BTreeMap<BucketId, Site>,
     pair: Option<raft_types::pair::PairRecord>,
+    mirrored: BTreeMap<String, raft_types::pair::catalog::MirroredRecord>,
     /// The origin of each version whose removal is queued.
     unsent: BTreeMap<VersionId, raft_types::replication::Origin>,
     uploads: BTreeMap<(BucketId, ObjectKey, UploadId), UploadRecord>,
@@ -256,6 +258,7 @@ impl Model {
             histories: BTreeMap::new(),
             sites: BTreeMap::new(),
             pair: None,
+            mirrored: BTreeMap::new(),
             unsent: BTreeMap::new(),
             uploads: BTreeMap::new(),
             parts: BTreeMap::new(),
@@ -576,6 +579,8 @@ impl Model {
             Command::ChangeReplication(command) => self.change_replication(command.bucket, &command.change),
             Command::ChangePair(change) => self.change_pair(change),
             Command::IfUnchanged(command) => self.if_unchanged(seq, floor, command),
+            Command::Mirror(mirror) => self.mirror(seq, floor, mirror),
+            Command::Batch(batch) => self.batch(seq, floor, batch),
 
             Command::AddUsage(_)
             | Command::AssignHost(_)
@@ -583,10 +588,8 @@ impl Model {
             | Command::CordonBackend(_)
             | Command::LogOut(_)
             | Command::PutFormerName(_)
-            | Command::Batch(_)
             | Command::PutUser(_)
             | Command::PutEntity(_)
-            | Command::Mirror(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),
             _ => unreachable!("clippy checks that every command has an arm"),
         }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use raft_types::MillisUtc;
 
-use super::config;
 use super::features::assert_reached;
+use super::{check, config};
 use crate::model::generator::dice::{Dice, WORDS};
-use crate::model::generator::features::{replication_steps, site_steps};
+use crate::model::generator::features::{mirror_steps, replication_steps, site_steps};
 use crate::model::generator::history::History;
 use crate::replication::{is_standby, tracked};
 
@@ -31,6 +31,9 @@ pub(super) fn compare(history: &History) {
         .into_iter()
         .map(|(row, removal)| (row.version, removal.origin));
     assert_eq!(BTreeMap::from_iter(unsent), history.model.unsent);
+    let rows = crate::pair::mirrored(&history.tables).unwrap();
+    let mirrored = rows.into_iter().map(|(row, record)| (row.name, record));
+    assert_eq!(BTreeMap::from_iter(mirrored), history.model.mirrored);
     for (&bucket, site) in &history.model.sites {
         assert_eq!(is_standby(&history.tables, bucket).unwrap(), site.is_standby);
         for (&version, expected) in &site.tracked {
@@ -59,6 +62,13 @@ proptest! {
         history.make_primary();
         history.unlock();
         history.end();
+        history.replay(&mut Dice::new(cut));
+    }
+
+    #[test]
+    fn mirrors_match_the_model(steps in mirror_steps(40), cut in any::<[u64; WORDS]>()) {
+        let mut history = site_standby();
+        history.run_features(steps);
         history.replay(&mut Dice::new(cut));
     }
 
@@ -96,4 +106,21 @@ fn slow_site_histories_reach_every_case() {
     ];
     let cases = outcomes.map(|outcome| ("ChangePair", outcome));
     assert_reached(site_standby, &site_steps(70), cases.into());
+}
+
+#[test]
+fn slow_mirror_histories_reach_every_case() {
+    let cases = [
+        ("Batch", "BucketNotEmpty"),
+        ("Batch", "Done"),
+        ("DeleteBucket", "Standby"),
+        ("Mirror", "BucketCreated"),
+        ("Mirror", "BucketExists"),
+        ("Mirror", "BucketNotEmpty"),
+        ("Mirror", "Changed"),
+        ("Mirror", "Done"),
+    ];
+    assert_reached(site_standby, &mirror_steps(40), cases.into());
+    let gated = [("Batch", "Malformed"), ("Mirror", "Malformed")];
+    assert_reached(|| History::new(check), &mirror_steps(10), gated.into());
 }

@@ -7,6 +7,7 @@ mod declarations;
 mod edits;
 mod history;
 mod keys;
+mod mirror;
 mod named_keys;
 mod replication;
 mod secrets;
@@ -22,6 +23,7 @@ use super::action::Action;
 use super::dice::{Dice, WORDS};
 use super::history::History;
 pub(crate) use history::history_steps;
+pub(crate) use mirror::mirror_steps;
 pub(crate) use named_keys::named_key_steps;
 pub(crate) use replication::{replication_steps, site_steps};
 pub(crate) use secrets::secret_steps;
@@ -60,6 +62,7 @@ pub(crate) enum FeatureAction {
     ChangeSecrets,
     ReceiveRemoval,
     ChangePair,
+    Mirror,
 }
 
 /// The actions and their weights.
@@ -172,6 +175,7 @@ impl History {
             FeatureAction::SwitchRole => Some(replication::some_role_switch(dice)),
             FeatureAction::ReceiveVersion => self.some_replicated_write(session, dice),
             FeatureAction::ChangePair => self.some_pair_change(dice).map(|change| change.command()),
+            FeatureAction::Mirror => self.some_mirror(session, dice),
             FeatureAction::ReceiveRemoval => self.some_replicated_removal(dice),
             FeatureAction::ReceiveAttributes => self.some_replicated_attributes(dice),
         };
