@@ -7,6 +7,7 @@ mod client;
 mod local;
 mod server;
 mod wire;
+mod write_limit;
 
 pub use client::{Connect, DiskIo, RemoteDisk};
 #[doc(hidden)]

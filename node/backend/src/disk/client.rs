@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::wire::{self, BoxError, Call, Failure, Listed, Stat, WireBody};
+use super::write_limit::WriteLimit;
 use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::{Download, ReadBody};
@@ -55,7 +56,8 @@ pub struct RemoteDisk {
 impl RemoteDisk {
     /// Does not connect yet.
     pub fn new(name: BackendName, connect: Connect) -> Self {
-        let connector = tower::service_fn(move |_| connect().map_ok(TokioIo::new));
+        let limited = |stream: Box<dyn DiskIo>| TokioIo::<Box<dyn DiskIo>>::new(Box::new(WriteLimit(stream)));
+        let connector = tower::service_fn(move |_| connect().map_ok(limited));
         let mut pool = Client::builder(TokioExecutor::new());
         let pool = pool
             .pool_timer(TokioTimer::new())
