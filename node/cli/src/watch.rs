@@ -8,6 +8,7 @@ use std::time::Duration;
 use api_admin::AdminClient;
 use api_admin::proto::diagnosis_client::DiagnosisClient;
 use api_admin::proto::{NodeRequests, RequestTotal, RequestWatch, TracedRequest};
+use api_s3::port::current::Operation;
 use clap::Args;
 use node_common::human::printable;
 use node_config::parse_duration;
@@ -23,6 +24,8 @@ const TOP_INTERVAL: Duration = Duration::from_secs(2);
 /// Per section of `top`.
 const ROWS: usize = 10;
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
+/// Traced requests that are not S3 operations.
+const OTHER_OPERATIONS: &str = "AssumeRole, AssumeRoleWithWebIdentity, GetCallerIdentity, IAM, unknown";
 
 #[derive(Args)]
 pub(crate) struct WatchArgs {
@@ -39,7 +42,7 @@ pub(crate) struct WatchArgs {
     #[arg(long)]
     prefix: Option<String>,
     /// Only this S3 operation, such as `PutObject`.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = parse_operation)]
     operation: Option<String>,
     /// Only failed and aborted requests.
     #[arg(long)]
@@ -97,6 +100,15 @@ impl WatchArgs {
         }
         Ok(())
     }
+}
+
+fn parse_operation(input: &str) -> Result<String, String> {
+    let s3 = Operation::ALL.iter().map(|operation| operation.name());
+    let mut names = s3.chain(OTHER_OPERATIONS.split(", "));
+    let found = names.find(|name| name.eq_ignore_ascii_case(input));
+    found.map(str::to_owned).ok_or_else(|| {
+        format!("expected a supported S3 operation, such as PutObject, or one of {OTHER_OPERATIONS}")
+    })
 }
 
 /// `errors` holds each node's previous error, which is not repeated.
@@ -221,6 +233,21 @@ impl Top {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mistyped_operation_is_refused() {
+        let parse = |name: &str| {
+            let command = WatchArgs::augment_args(clap::Command::new("trace"));
+            command.try_get_matches_from(["trace", "--operation", name])
+        };
+        for name in ["PutObject", "putobject", "AssumeRole", "IAM", "unknown"] {
+            assert!(parse(name).is_ok(), "{name}");
+        }
+        for name in ["PutObjekt", "PUT", ""] {
+            let error = parse(name).unwrap_err().to_string();
+            assert!(error.contains("expected a supported S3 operation"), "{error}");
+        }
+    }
 
     #[test]
     fn json_escapes_terminal_controls_and_keeps_the_key() {
