@@ -2,111 +2,41 @@
 
 mod cached;
 mod coded;
+mod counters;
+mod error;
+mod failures;
+mod gets;
 mod intact;
 mod stepwise;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, select_all};
-use node_backend::meter::charged_as_caller;
-use node_backend::{BackendKey, ByteRange, Class, ErrorKind, GetOptions, ReadBody};
-use node_common::{CipherTime, names};
+use node_backend::{BackendKey, ReadBody};
+use node_common::CipherTime;
 use node_crypto::frame::Decoder;
-use node_crypto::keys;
 use raft_types::address::{AttemptAddress, PhysicalKey};
-use raft_types::ids::{BackendId, BlobId, ClusterId, Incarnation, IncarnationCounter};
+use raft_types::ids::{BlobId, ClusterId, Incarnation, IncarnationCounter};
 use raft_types::records::{Replica, ReplicaState};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::coded::CodedSource;
+use self::counters::{count_open_failure, count_opened};
+pub(crate) use self::error::{ReadError, ReplicaError};
 use super::attached::{AttachedBackend, Backends};
 use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
-use super::shards::ShardReadError;
 use super::slowness::Stall;
-use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
 /// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
 /// more per-replica reports add nothing.
 const SUSPICION_QUEUE: usize = 1_024;
 
-/// Maximum number of reconnects for one piece, which is at most 1 GiB. A backend that disconnects more often is
-/// failing, and each request to it is billed.
-const REOPENINGS: u32 = 8;
-
-/// A get that fails within this time was refused or reset, not timed out, so the client can wait for a retry.
-const QUICK_FAILURE: Duration = Duration::from_secs(1);
-
 /// Cached bytes are returned in pieces of this size, because a copy or SSE-C duplicates each piece.
 const CACHED_PIECE: usize = 256 << 10;
-
-/// Why a piece could not be read.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ReadError {
-    /// The piece cannot be opened. This does not indicate a bad replica.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// Every replica failed.
-    #[error("no replica of blob {blob} could be read")]
-    Replicas {
-        /// The blob.
-        blob: BlobId,
-        /// The error of the last replica tried.
-        #[source]
-        last: Option<ReplicaError>,
-    },
-}
-
-/// Why reading one replica failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ReplicaError {
-    /// The backend failed.
-    #[error(transparent)]
-    Backend(#[from] node_backend::Error),
-    /// The data failed verification.
-    #[error(transparent)]
-    Damaged(#[from] node_crypto::frame::DecodeError),
-    /// The shards of a coding failed. Each bad shard has been reported.
-    #[error(transparent)]
-    Shards(#[from] ShardReadError),
-    #[error("its disk is slow")]
-    Slow,
-    /// This node has not attached the backend.
-    #[error("backend {0} is not attached on this node")]
-    NotAttached(BackendId),
-    /// The incarnation that wrote the replica is unknown.
-    #[error("unknown incarnation {0}")]
-    UnknownIncarnation(IncarnationCounter),
-    /// An internal error.
-    #[error("failed to build the backend key")]
-    Key(#[from] node_backend::KeyError),
-}
-
-impl ReplicaError {
-    /// Whether it suggests that the replica is missing or corrupt.
-    pub(super) fn is_evidence(&self) -> bool {
-        match self {
-            Self::Backend(error) => error.class() == Class::Suspect,
-            Self::Damaged(_) => true,
-            Self::Slow
-            | Self::Shards(_)
-            | Self::NotAttached(_)
-            | Self::UnknownIncarnation(_)
-            | Self::Key(_) => false,
-        }
-    }
-
-    pub(crate) fn is_over_budget(&self) -> bool {
-        matches!(self, Self::Backend(error) if error.is_over_budget())
-            || matches!(self, Self::Shards(error) if error.is_over_budget())
-    }
-}
 
 /// A report that a replica may be missing or corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,13 +102,6 @@ struct Source {
     asked: Instant,
     /// Whether the connection may have been idle: it has returned a chunk, or was opened ahead of the read.
     may_have_idled: bool,
-}
-
-/// A get that has no response yet.
-struct Get {
-    replica: Replica,
-    asked: Instant,
-    response: BoxFuture<'static, Result<ReadBody, ReplicaError>>,
 }
 
 impl BlobReader {
@@ -261,25 +184,6 @@ impl BlobReader {
         })
     }
 
-    fn get(&self, blob: BlobId, replica: Replica, range: &Range<u64>) -> Get {
-        let located = self.locate(blob, &replica.address());
-        let options = GetOptions {
-            range: ByteRange::new(range.start, range.end - range.start),
-        };
-        let asked = Instant::now();
-        let response = Box::pin(async move {
-            let (attached, key) = located?;
-            let body = attached.backend.get(&key, options).await?.body;
-            attached.time_read(asked.elapsed());
-            Ok(body)
-        });
-        Get {
-            replica,
-            asked,
-            response,
-        }
-    }
-
     pub(super) fn is_healthy(&self, replica: &Replica) -> bool {
         replica.state == ReplicaState::Present
             && self.backends.is_usable(replica.backend)
@@ -289,28 +193,6 @@ impl BlobReader {
     fn is_offsite(&self, replica: &Replica) -> bool {
         let attached = self.backends.get(replica.backend);
         attached.is_some_and(|attached| self.backends.policy().is_offsite(attached.backend.name()))
-    }
-
-    /// Completes when a get that is sent to `first` now should also be sent to `second`.
-    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>) {
-        if let Some(attached) = self.backends.get(first)
-            && second.is_some_and(|second| self.is_healthy(second))
-        {
-            self.until_late(&attached, 1).await;
-            return metrics::counter!(names::READ_HEDGES).increment(1);
-        }
-        std::future::pending::<()>().await;
-    }
-
-    /// Completes when `gets` further requests should race one that is sent now. Leaving a slow disk needs no budget.
-    pub(super) async fn until_late(&self, attached: &AttachedBackend, gets: u32) {
-        let Some(budget) = &self.hedges else {
-            return attached.condition.until_slow().await;
-        };
-        tokio::select! {
-            () = attached.response_times.until_hedge(budget, gets) => {}
-            () = attached.condition.until_slow() => {}
-        }
     }
 
     pub(crate) fn locate(
@@ -477,184 +359,10 @@ impl PieceStream {
             }
         }
     }
-
-    /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when
-    /// nothing is left to read.
-    async fn next_source(&mut self) -> Result<Option<Source>, ReadError> {
-        let Some(mut range) = self.resume() else {
-            return Ok(None);
-        };
-        if self.is_stepwise {
-            range.end = self.decoder.chunk_end();
-        }
-        self.reader.hedges.iter().for_each(HedgeBudget::deposit);
-        let mut gets = Vec::new();
-        while !gets.is_empty() || self.send_next(&range, &mut gets) {
-            let hedge = self.untried.last().filter(|_| gets.len() == 1);
-            let hedge = self.reader.until_hedge(gets[0].replica.backend, hedge);
-            let first = select_all(gets.iter_mut().map(|get| &mut get.response))
-                .map(|(result, index, _)| (result, index));
-            let finished = tokio::select! {
-                biased;
-                finished = first => Some(finished),
-                () = hedge => None,
-            };
-            let Some((result, index)) = finished else {
-                self.send_next(&range, &mut gets);
-                continue;
-            };
-            let Get { replica, asked, .. } = gets.remove(index);
-            match result {
-                Ok(body) => {
-                    if let Some(slower) = gets.pop() {
-                        // It runs until its response, so that the circuit breaker learns how slow its backend is.
-                        tokio::spawn(charged_as_caller(slower.response.map(drop)));
-                        self.untried.push(slower.replica);
-                    }
-                    return Ok(Some(Source {
-                        replica,
-                        body,
-                        buffered: Bytes::new(),
-                        asked,
-                        may_have_idled: false,
-                    }));
-                }
-                Err(error) => self.note_refusal(replica, error, asked.elapsed()),
-            }
-        }
-        Err(ReadError::Replicas {
-            blob: self.piece.blob,
-            last: self.last.take(),
-        })
-    }
-
-    /// Adds a get for the best untried replica, if there is one.
-    fn send_next(&mut self, range: &Range<u64>, gets: &mut Vec<Get>) -> bool {
-        let Some(replica) = self.untried.pop() else {
-            return false;
-        };
-        if !self.tried.contains(&replica.address()) {
-            self.tried.push(replica.address());
-        }
-        gets.push(self.reader.get(self.piece.blob, replica, range));
-        true
-    }
-
-    /// Providers return a 500 for one request in a few hundred and expect a retry. One replica per piece is
-    /// therefore retried, after the others, unless its backend is throttling or known to be down.
-    fn note_refusal(&mut self, replica: Replica, error: ReplicaError, waited: Duration) {
-        if self
-            .suspended
-            .take_if(|address| *address == replica.address())
-            .is_some()
-        {
-            return self.note_interruption(replica, error);
-        }
-        let may_pass =
-            matches!(&error, ReplicaError::Backend(error) if matches!(error.kind(), ErrorKind::Unavailable));
-        self.note_failure(&replica, error);
-        if may_pass
-            && self.has_second_try
-            && waited < QUICK_FAILURE
-            && self.reader.backends.is_usable(replica.backend)
-        {
-            self.has_second_try = false;
-            self.untried.insert(0, replica);
-        }
-    }
-
-    /// A connection that breaks after serving data is weak evidence against its replica, because providers close
-    /// connections that a slow client leaves idle. That replica is retried after the others. An earlier break counts
-    /// as a refusal.
-    fn note_break(&mut self, source: Source, error: ReplicaError) {
-        if !source.may_have_idled {
-            return self.note_refusal(source.replica, error, source.asked.elapsed());
-        }
-        self.note_interruption(source.replica, error);
-    }
-
-    fn note_interruption(&mut self, replica: Replica, error: ReplicaError) {
-        let may_pass = matches!(&error, ReplicaError::Backend(error) if error.class() == Class::Retry);
-        self.note_failure(&replica, error);
-        if may_pass && self.reopenings < REOPENINGS {
-            self.reopenings += 1;
-            self.untried.insert(0, replica);
-        }
-    }
-
-    fn note_failure(&mut self, replica: &Replica, error: ReplicaError) {
-        if error.is_over_budget() {
-            // Expected for the rest of the month, so not logged. Another replica's failure says more.
-            self.last.get_or_insert(error);
-            return;
-        }
-        let is_absent = matches!(&error, ReplicaError::Backend(error) if error.is_not_found());
-        if is_absent && replica.state == ReplicaState::Removing && self.last.is_some() {
-            // Garbage is expected to be missing, and must not hide why the other replicas failed.
-            return;
-        }
-        let address = replica.address();
-        tracing::warn!(
-            blob = %self.piece.blob,
-            replica = %address,
-            error = &error as &dyn std::error::Error,
-            "failed to read a replica"
-        );
-        let in_doubt = error.is_evidence();
-        if let ReplicaError::Damaged(_) = &error {
-            count_damage(&self.piece);
-        }
-        if in_doubt {
-            self.set_aside(replica.clone());
-        }
-        // Replicas that are already suspect or being removed need no report.
-        if in_doubt && replica.state == ReplicaState::Present {
-            self.reader.suspect(self.piece.blob, address);
-        }
-        self.last = Some(error);
-    }
 }
 
 fn take_shards(replicas: &mut Vec<Replica>) -> Vec<Replica> {
     replicas
         .extract_if(.., |replica| replica.shard.is_some())
         .collect()
-}
-
-/// The decrypt operation to count for a piece, or `None` if it is unencrypted.
-fn opening(piece: &PieceRead) -> Option<SealingOperation> {
-    piece.content.frame.sealing.as_ref()?;
-    let whole = piece.range == (0..piece.content.size);
-    Some(if whole {
-        SealingOperation::Decrypt
-    } else {
-        SealingOperation::DecryptRange
-    })
-}
-
-fn count_opened(piece: &PieceRead) {
-    sealing::verifying_read();
-    if let Some(operation) = opening(piece) {
-        operation.done();
-    }
-}
-
-fn count_damage(piece: &PieceRead) {
-    sealing::wrong_read();
-    if let Some(operation) = opening(piece) {
-        operation.failed(SealingFailure::Damaged);
-    }
-}
-
-fn count_open_failure(piece: &PieceRead, error: &OpenError) {
-    if let OpenError::UnknownKey { .. }
-    | OpenError::Key(
-        keys::Error::UnknownKey(_) | keys::Error::UnknownVersion(_) | keys::Error::Locked { .. },
-    ) = error
-    {
-        sealing::unknown_key();
-    }
-    if let Some(operation) = opening(piece) {
-        operation.failed(SealingFailure::DataKey);
-    }
 }

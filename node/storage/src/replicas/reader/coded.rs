@@ -8,7 +8,8 @@ use bytes::Bytes;
 use node_crypto::shard::ShardError;
 use raft_types::records::Replica;
 
-use super::{PieceStream, ReplicaError, count_damage};
+use super::counters::count_damage;
+use super::{PieceStream, ReplicaError};
 use crate::replicas::shards::{ShardReadError, ShardStream};
 
 /// The shards of one coding, being read.
