@@ -189,6 +189,12 @@ impl Decoder {
         self.map.layout().chunk_offset(index) + self.map.layout().stored_in_chunk(index) as u64
     }
 
+    /// Takes back the last `chunks` chunks of an uncompressed blob. Call [`resume`](Self::resume) next.
+    #[doc(hidden)]
+    pub fn rewind(&mut self, chunks: u32) {
+        self.next = self.next.saturating_sub(chunks).max(self.map.first_chunk());
+    }
+
     /// Discards the partial chunk and any error. Returns the stored range to read from the next source, or `None`
     /// if the read is complete.
     pub fn resume(&mut self) -> Option<Range<u64>> {

@@ -1,6 +1,7 @@
 //! The body of a GET: verified plaintext, streamed blob by blob.
 
 mod borrowing;
+mod decrypt_ahead;
 
 use std::collections::VecDeque;
 use std::ops::Range;

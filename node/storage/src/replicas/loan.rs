@@ -11,6 +11,9 @@ use tokio::time::Instant;
 const FAST_BYTES: usize = 1 << 20;
 const PERIOD: Duration = Duration::from_secs(1);
 
+/// Loans are extended only within one part in this many of the pool. A busier node has no idle core to gain from.
+const EXTENSION_SHARE: u64 = 8;
+
 /// Only waits for the client count against a loan, because a write needs its replay buffer most when a disk is slow.
 #[derive(Debug)]
 pub(crate) struct Loan {
@@ -25,6 +28,7 @@ pub(crate) struct Loan {
 #[derive(Debug, Default)]
 struct State {
     held: Option<[Taken; 2]>,
+    extension: Option<[Taken; 2]>,
     transferred: usize,
     waited: Duration,
     waiting_since: Option<Instant>,
@@ -39,12 +43,22 @@ impl Loan {
             bytes,
             state: Mutex::default(),
         };
-        loan.state.lock().held = loan.try_take();
+        loan.state.lock().held = loan.try_take(bytes);
         loan
     }
 
-    fn try_take(&self) -> Option<[Taken; 2]> {
-        Some([self.pool.try_take(self.bytes)?, self.share.try_take(self.bytes)?])
+    fn try_take(&self, bytes: u64) -> Option<[Taken; 2]> {
+        Some([self.pool.try_take(bytes)?, self.share.try_take(bytes)?])
+    }
+
+    /// Adds `bytes` to a held loan, once, until it is repaid. Returns whether it has them.
+    pub(crate) fn extend(&self, bytes: u64) -> bool {
+        let mut state = self.state.lock();
+        let is_plentiful = self.pool.in_use() + bytes <= self.pool.size() / EXTENSION_SHARE;
+        if state.held.is_some() && state.extension.is_none() && is_plentiful {
+            state.extension = self.try_take(bytes);
+        }
+        state.extension.is_some()
     }
 
     pub(crate) fn is_held(&self) -> bool {
@@ -64,7 +78,7 @@ impl Loan {
         state.transferred += bytes;
         if state.transferred >= FAST_BYTES {
             if state.held.is_none() && state.waited < PERIOD {
-                state.held = self.try_take();
+                state.held = self.try_take(self.bytes);
             }
             state.transferred = 0;
             state.waited = Duration::ZERO;
@@ -80,7 +94,9 @@ impl Loan {
 
     /// The caller must free the buffers that the loan paid for.
     pub(crate) fn repay(&self) {
-        self.state.lock().held = None;
+        let mut state = self.state.lock();
+        state.held = None;
+        state.extension = None;
     }
 }
 
@@ -118,6 +134,8 @@ mod tests {
         let loan = Loan::new(pool.clone(), share.clone(), 6);
         assert!(!Loan::new(pool, share.clone(), 6).is_held());
         assert_eq!(share.in_use(), 6);
+
+        assert!(!loan.extend(1), "the pool is busy");
 
         advance(10 * PERIOD).await;
         assert_eq!(loan.time_left(), Some(PERIOD), "a wait for a disk was counted");

@@ -1,5 +1,6 @@
 //! Reads one piece of a blob, failing over between replicas until every chunk has been verified and returned.
 
+mod batch;
 mod cached;
 mod coded;
 mod counters;

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::Reading;
+use super::decrypt_ahead::DecryptAhead;
 use crate::replicas::Loan;
 
 /// Without a loan, the connection gets slices of this size. It queues 16 at most, which span two default chunks.
@@ -20,6 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Download {
     reading: Reading,
+    decrypted: DecryptAhead,
     loan: Loan,
     /// Verified bytes that the connection has not taken.
     unsent: Bytes,
@@ -32,6 +34,7 @@ struct Download {
 pub(super) fn start(reading: Reading, loan: Loan, length: u64) -> BoxStream<'static, Result<Bytes, Error>> {
     let download = Arc::new(Mutex::new(Download {
         reading,
+        decrypted: DecryptAhead::default(),
         loan,
         unsent: Bytes::new(),
         sent: 0,
@@ -70,7 +73,7 @@ impl Download {
         let has_loan = self.loan.is_held();
         if self.unsent.is_empty() {
             self.reading.is_stepwise = !has_loan;
-            let Some(bytes) = self.reading.next().await? else {
+            let Some(bytes) = self.decrypted.next(&mut self.reading, &self.loan).await? else {
                 return Ok(None);
             };
             self.unsent = bytes;
@@ -88,16 +91,15 @@ impl Download {
         if !left.is_zero() {
             return Some(left);
         }
+        if !self.decrypted.try_rewind(&mut self.reading) {
+            return Some(CHECK_INTERVAL);
+        }
         let Reading {
             source,
-            current,
             ahead,
             pieces,
             ..
         } = &mut self.reading;
-        if let Some(current) = current {
-            current.set_stepwise(true);
-        }
         while let Some(opened) = ahead.pop_back_if(|opened| source.reader.can_step(&opened.piece)) {
             pieces.push_front(opened.piece);
         }

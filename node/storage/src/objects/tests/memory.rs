@@ -257,6 +257,39 @@ async fn paused_bodies_keep_their_floors_and_borrow_again() {
 }
 
 #[tokio::test]
+async fn a_pause_takes_back_what_was_decrypted_ahead() {
+    let budget = BodyBudget::new(BodyMemory::new(256 << 20));
+    let world = World::with(Options {
+        budget: budget.clone(),
+        blob_bytes: 8 << 20,
+        ..Options::default()
+    })
+    .await;
+    let content = bytes(1, 8 << 20);
+    world.put("k", &content).await.unwrap();
+    until_in_use(&budget, 0).await;
+    let end = content.len() - 9;
+    let mut paused = Vec::new();
+    // At the second pause, the last chunk has been decrypted.
+    for pause in [5 << 20, end - 200_000] {
+        let mut download = world.open("k", 7..end as u64).await.unwrap();
+        let mut received = Vec::new();
+        while received.len() < pause {
+            received.extend_from_slice(&download.next().await.unwrap().unwrap());
+        }
+        assert!(budget.in_use() > 1_500_000, "the loan was not extended");
+        paused.push((download, received));
+    }
+    until_in_use(&budget, 2 * DOWNLOAD_FLOOR).await;
+    for (download, mut received) in paused {
+        received.extend_from_slice(&collect(download).await.unwrap());
+        assert!(received == content[7..end]);
+    }
+    until_in_use(&budget, 0).await;
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn an_upload_at_its_floor_fails_over_by_copying() {
     let world = World::with(Options {
         budget: BodyBudget::new(BodyMemory::new(2 * UPLOAD_FLOOR)),

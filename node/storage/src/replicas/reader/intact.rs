@@ -11,14 +11,14 @@ impl PieceStream {
         self.corrupt.push((self.decoder.resume_offset(), file));
     }
 
-    /// Takes back the files whose corrupt chunk another source has provided. Returns whether there are any. A file is
-    /// thus tried at most once per chunk.
+    /// Takes back the files that failed at another chunk, which is a later one after a rewind. Returns whether there
+    /// are any. A file is thus tried at most once per chunk.
     pub(super) fn retry_corrupt(&mut self) -> bool {
         let position = self.decoder.resume_offset();
         let before = self.corrupt.len();
         for (_, file) in self
             .corrupt
-            .extract_if(.., |(failed_at, _)| *failed_at < position)
+            .extract_if(.., |(failed_at, _)| *failed_at != position)
         {
             if file.shard.is_some() {
                 self.shards.push(file);

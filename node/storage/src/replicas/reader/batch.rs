@@ -1,0 +1,48 @@
+//! Reads several chunks at once, and takes back those that a client is too slow for.
+
+use bytes::Bytes;
+
+use super::{PieceStream, ReadError};
+
+impl PieceStream {
+    /// Whether an open source has more encrypted chunks, which fit in `bytes` and could be taken back.
+    pub(crate) fn can_batch(&self, bytes: usize) -> bool {
+        self.source.is_some()
+            && self.piece.content.frame.sealing.is_some()
+            && !self.decoder.is_complete()
+            && self.chunks_in(bytes) > 0
+            && !self.has_left_disks
+            && self.reader.can_step(&self.piece)
+    }
+
+    fn chunks_in(&self, bytes: usize) -> usize {
+        bytes >> self.decoder.map().layout().chunk().log2()
+    }
+
+    /// The next verified chunks, up to `bytes`. A failure is reported by [`next`](Self::next).
+    pub(crate) async fn next_batch(&mut self, bytes: usize) -> Vec<Bytes> {
+        let wanted = self.chunks_in(bytes);
+        let mut chunks = Vec::with_capacity(wanted);
+        // Reading past the last chunk would drop the replica, which a rewind needs.
+        while chunks.len() < wanted && !self.decoder.is_complete() {
+            match self.next().await {
+                Ok(Some(chunk)) => chunks.push(chunk),
+                Err(ReadError::Replicas { last, .. }) => {
+                    self.last = last;
+                    break;
+                }
+                Ok(None) | Err(ReadError::Open(_)) => break,
+            }
+        }
+        chunks
+    }
+
+    /// Continues stepwise, before the last `chunks` chunks. Returns whether the piece allows that.
+    pub(crate) fn rewind(&mut self, chunks: usize) -> bool {
+        self.set_stepwise(true);
+        if self.is_stepwise {
+            self.decoder.rewind(chunks as u32);
+        }
+        self.is_stepwise
+    }
+}
