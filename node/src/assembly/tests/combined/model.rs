@@ -1,6 +1,7 @@
 //! What clients should see.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
 
 use super::classes::{CLASS_HEADER, STANDARD};
 
@@ -220,5 +221,7 @@ impl State {
 }
 
 pub(super) fn digest(bytes: &[u8]) -> String {
-    cluster_tests_kit::sigv4::sha256_hex(bytes)[..12].to_owned()
+    let mut hasher = DefaultHasher::new();
+    hasher.write(bytes);
+    format!("{:016x}", hasher.finish())
 }
