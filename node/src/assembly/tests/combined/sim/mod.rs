@@ -30,6 +30,10 @@ use scheduler::Scheduler;
 /// Unoptimized futures are large, and the hosts run on top of the test's frames.
 const STACK_SIZE: usize = 64 << 20;
 
+/// The allocator of the `holdfast` binary.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 thread_local! {
     static ACTIVE: Cell<Option<&'static Scheduler>> = const { Cell::new(None) };
     static RECORD: RefCell<Record> = RefCell::default();
