@@ -19,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::timeout;
 
 use super::activity::Activity;
+use super::date::set_date;
 use super::phase::Phases;
 use super::response_body::AnswerBody;
 use super::routes::Routes;
@@ -96,7 +97,8 @@ pub(super) async fn answer<S: S3Surface>(
     let version = request.version();
     let has_body = !request.body().is_end_stream();
     if let Some(api) = shared.routes.admin_api(&request) {
-        let response = Box::pin(shared.routes.answer_admin(api, peer, request)).await;
+        let mut response = Box::pin(shared.routes.answer_admin(api, peer, request)).await;
+        set_date(response.headers_mut());
         if has_body && !response.status().is_success() {
             activity.leave_unread();
         }
@@ -210,5 +212,6 @@ pub(super) async fn answer<S: S3Surface>(
     if (answered == Responder::AfterPanic || leaving) && version <= Version::HTTP_11 {
         response.headers_mut().insert(CONNECTION, CLOSE);
     }
+    set_date(response.headers_mut());
     Ok(response)
 }

@@ -4,6 +4,22 @@ use super::*;
 use crate::http::NoSurface;
 
 #[tokio::test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the fake system clock")]
+async fn date_follows_a_clock_that_is_set_back() {
+    let clock = Arc::new(raft_time::FakeClock::default());
+    clock.install_for_node();
+    let running = start(LONG_TIMEOUTS);
+    let mut client = Raw::connect(running.address).await;
+    for (millis, date) in [
+        (2_208_988_800_000, "Sun, 01 Jan 2040 00:00:00 GMT"),
+        (1_255_369_830_999, "Mon, 12 Oct 2009 17:50:30 GMT"),
+    ] {
+        clock.set(raft_types::MillisUtc(millis));
+        assert_eq!(client.get("/health").await.header("date"), Some(date));
+    }
+}
+
+#[tokio::test]
 async fn probes_report_liveness_and_readiness() {
     let running = start(LONG_TIMEOUTS);
     let mut client = Raw::connect(running.address).await;

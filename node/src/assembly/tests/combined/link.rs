@@ -70,6 +70,7 @@ impl Link {
         if remaining == Some(1) {
             return Err(io::Error::other("the link is cut"));
         }
+        node_server::http::set_date(response.headers_mut());
         Ok(response)
     }
 
