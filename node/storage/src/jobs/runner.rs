@@ -48,6 +48,7 @@ pub(super) trait Job: Send + Sized + 'static {
     const TRACES_STEPS: bool = true;
 
     /// Completes when the next step is due. It is dropped on shutdown and on a run request.
+    /// After a failed step it must complete even without new work, because only a step clears the failure from status.
     fn wait(&mut self, shared: &Shared) -> impl Future<Output = ()> + Send {
         next_tick(shared.times.tick)
     }

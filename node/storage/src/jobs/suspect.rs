@@ -12,6 +12,10 @@ use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
 use crate::replicas::Suspicion;
 
+/// After this many ticks without a report, an empty step clears the last failure. That is less than the minute after
+/// which status shows it.
+const IDLE_TICKS: u32 = 45;
+
 pub(super) struct MarkSuspects {
     pub(super) queue: mpsc::Receiver<Suspicion>,
     pub(super) next: Option<Suspicion>,
@@ -21,11 +25,12 @@ impl Job for MarkSuspects {
     const SCOPE: Scope = Scope::EveryNode("suspect");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
-        self.next = self.queue.recv().await;
-        if self.next.is_none() {
-            std::future::pending::<()>().await;
-        }
+    async fn wait(&mut self, shared: &Shared) {
+        self.next = tokio::select! {
+            biased;
+            Some(suspicion) = self.queue.recv() => Some(suspicion),
+            () = tokio::time::sleep(shared.times.repair_tick * IDLE_TICKS) => None,
+        };
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {

@@ -10,8 +10,11 @@ use raft_types::current::{Envelope, Proposal};
 use raft_types::records::ReplicaState;
 use raft_types::{BootNonce, Record};
 
+use super::running_job::RunningJob;
 use crate::jobs::keep_session::SessionLost;
+use crate::jobs::suspect::MarkSuspects;
 use crate::jobs::{JobId, Jobs};
+use crate::replicas::Suspicion;
 use crate::testing::{Options, TestBody, World, bytes, until};
 
 #[tokio::test]
@@ -82,6 +85,35 @@ async fn running_jobs_report_what_reads_find() {
     .await;
     jobs.stop().await;
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_failed_report_leaves_status_without_another_report() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 9_000)).await.unwrap();
+    let blob = world.blobs_of("k")[0];
+    let address = world.blob(blob).replicas[0].address();
+    let script = &world.backends[0].script;
+    script.on(
+        Operation::Get,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Denied),
+    );
+    // As if the job had been failing for a minute.
+    let status = &world.jobs.shared.local_status;
+    status.set_problem("job suspect", Some("an earlier failure".to_owned()));
+    let (reports, queue) = tokio::sync::mpsc::channel(1);
+    reports.try_send(Suspicion { blob, address }).unwrap();
+    let job = RunningJob::start(&world, MarkSuspects { queue, next: None });
+    until("a clean status", || async {
+        match status.describe(0, 0).problems.pop() {
+            None => Ok(()),
+            Some(problem) => Err(problem),
+        }
+    })
+    .await;
+    job.stop().await;
+    assert_eq!(world.blob(blob).replicas[0].state, ReplicaState::Present);
 }
 
 #[tokio::test]
