@@ -74,3 +74,16 @@ fn slow_two_sites_keep_the_promises() {
         assert!(report.reached.contains(&format!("action {step}")), "{step}");
     }
 }
+
+#[test]
+fn slow_replication_resumes_after_a_clock_is_set_back() {
+    History::parse(TIMED + 1009, "mislead_clocks:62815 remove_replicated:61447").simulate();
+    History::parse(TIMED + 1030, "mislead_clocks:46385 fail_over_and_back:49255").simulate();
+}
+
+#[test]
+fn slow_status_forgets_the_read_errors_of_a_mended_disk() {
+    let steps =
+        "put_and_read:57472 put_and_read:47775 impair_backend:30055 impair_backend:29657 pass_hours:7600";
+    History::parse(TIMED + 1006, steps).simulate();
+}
