@@ -106,6 +106,7 @@ impl World {
         config["data_dir"] = json!(self.own_path("data", index));
         config["cluster"] = json!({
             "peer_addr": address,
+            "voters": self.addresses.len(),
             "admin_addr": SocketAddr::new(address.ip(), address.port() - 10_000),
             "secret_file": self.path("pki/cluster.secret"),
             "discovery": {"founder": NAMES[0], "addresses_file": self.path("peers")},
