@@ -87,3 +87,9 @@ fn slow_status_forgets_the_read_errors_of_a_mended_disk() {
         "put_and_read:57472 put_and_read:47775 impair_backend:30055 impair_backend:29657 pass_hours:7600";
     History::parse(TIMED + 1006, steps).simulate();
 }
+
+#[test]
+fn slow_five_nodes_keep_the_promises() {
+    let steps = "kill_node cut_off_node put_and_read replace_node run_maintenance";
+    History::parse(seed_for_all_tasks(5), steps).simulate();
+}
