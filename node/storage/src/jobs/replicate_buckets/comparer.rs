@@ -11,7 +11,7 @@ use raft_types::{BucketId, ObjectKey};
 use tokio::sync::watch;
 
 use super::JOB;
-use super::worker::State;
+use super::worker::{State, has_peer};
 use crate::comparisons::{Comparison, Stored, goal_digest, last_comparison, wake_count};
 use crate::jobs::{Shared, next_tick};
 use crate::replication::{Error, Link};
@@ -39,9 +39,8 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
     let now = shared.metadata.agreed_now().0;
     let is_due = last_comparison(&view, bucket)?
         .is_none_or(|last| last.request < request || now.abs_diff(last.finished) > INTERVAL_MS);
-    let has_peer = site.role.is_some() || site.compared.as_ref().is_some_and(|last| last.instance.is_some());
     let answered = before.last.as_ref().map_or(0, |last| last.request);
-    let is_wanted = has_peer || (answered < request && !replication::is_comparing(&view, &site)?);
+    let is_wanted = has_peer(&site) || (answered < request && !replication::is_comparing(&view, &site)?);
     let has_work = is_wanted && !before.follows(&site) && (is_due || has_failed || site.is_standby());
     let may_run = shared.may_run(JOB) && !pair::awaits_catalog(&view, bucket)?;
     if !has_work || !may_run || !queries::has_feature(&view, Feature::SiteComparisons)? {

@@ -87,6 +87,7 @@ pub(super) struct Worker {
     policy: Arc<StoragePolicy>,
     setup: Option<(u64, Option<Role>)>,
     wakes: u64,
+    has_peer: bool,
     resume_at: Instant,
     check_at: Instant,
     record_at: Instant,
@@ -121,6 +122,7 @@ impl Worker {
             policy: shared.backends.policy(),
             setup: None,
             wakes: 0,
+            has_peer: false,
             resume_at: now,
             check_at: now,
             record_at: now,
@@ -199,6 +201,7 @@ impl Worker {
         let view = self.shared.metadata.local();
         let wakes = wake_count(&view, self.bucket)?;
         let site = replication::site(&view, self.bucket)?;
+        self.has_peer = site.as_ref().is_some_and(has_peer);
         let setup = site.map(|site| (site.round, site.role));
         let policy = self.shared.backends.policy();
         let is_requested = self
@@ -323,8 +326,8 @@ impl Worker {
 
     fn fail_turn(&mut self, error: &Error) {
         self.refusals = 0;
-        // A promotion at the other site waits for this one and cannot wake it. Checking a peer spends no budget.
-        if matches!(self.setup, Some((_, Some(Role::Standby)))) {
+        // A peer that returns, or waits to be promoted, cannot wake this site. Checking a peer spends no budget.
+        if self.has_peer {
             self.delay = self.delay.min(self.tick * CHECK_TICKS);
         }
         self.back_off(error);
@@ -444,6 +447,11 @@ impl Done {
     }
 }
 
+/// Whether the destination is known to be another Holdfast.
+pub(super) fn has_peer(site: &SiteRecord) -> bool {
+    site.role.is_some() || site.compared.as_ref().is_some_and(|last| last.instance.is_some())
+}
+
 async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> Result<Done, Error> {
     let Some(mut item) = link.read(task.key.clone(), task.version).await? else {
         let progress = Box::pin(link.send_removal(&task.key, task.version)).await?;
@@ -500,14 +508,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn demoted_bucket_keeps_checking_its_peer() {
+    async fn paired_bucket_keeps_checking_its_peer() {
         let world = Box::pin(World::new()).await;
-        for role in [Role::Primary, Role::Standby] {
+        for role in [None, Some(Role::Primary), Some(Role::Standby)] {
             let mut worker = worker(&world);
-            worker.setup = Some((0, Some(role)));
+            let site = SiteRecord {
+                role,
+                ..SiteRecord::default()
+            };
+            worker.has_peer = has_peer(&site);
             worker.delay = LONGEST_DELAY;
             worker.fail_turn(&Error::new(Scope::Bucket, "unreachable"));
-            assert_eq!(worker.delay < Duration::from_secs(15), role == Role::Standby);
+            assert_eq!(worker.delay < Duration::from_secs(15), role.is_some());
         }
         world.shutdown().await;
     }
