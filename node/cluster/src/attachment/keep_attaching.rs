@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node_backend::BodyMemory;
 use node_backend::identity::{Found, Verdict};
+use node_backend::{BodyMemory, Class};
 use node_config::{BackendKind, BackendSettings, ClusterSettings};
 use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
@@ -72,8 +72,8 @@ impl AttachParts {
             .watch_disks(settings.disk_reserve, directories.collect());
     }
 
-    /// Notices a directory that was emptied, which fails no write. The first read is not metered, so that an idle node
-    /// has no usage to report.
+    /// Notices a directory that was emptied or is unreadable, which fails no write. The first read is not metered, so
+    /// that an idle node has no usage to report.
     async fn check_directory(&self, backend: &BackendSettings) {
         if let BackendKind::Node { path, .. } = &backend.kind {
             self.check_writes(&backend.name, path).await;
@@ -100,7 +100,7 @@ impl AttachParts {
         }
     }
 
-    /// What an operator can do about a directory of this node that is missing or empty.
+    /// What an operator can do about a directory of this node that is missing, empty or unreadable.
     fn remedy(&self, backend: &BackendSettings, error: &AttachError) -> Option<String> {
         let path = self.access.local_directory(backend)?.display();
         let command = match backend.node() {
@@ -117,6 +117,9 @@ impl AttachParts {
             } => Some(format!("; if the data at {path} is gone, {command}")),
             AttachError::Backend { source, .. } if source.is_not_found() => Some(format!(
                 "; mount its disk at {path} or, if the data is gone, {command}"
+            )),
+            AttachError::Backend { source, .. } if source.class() == Class::Suspect => Some(format!(
+                "; check the kernel log and repair the disk at {path}, or {command}"
             )),
             _ => None,
         }

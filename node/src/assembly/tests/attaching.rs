@@ -241,6 +241,42 @@ async fn a_directory_that_fails_its_probe_is_opened_anew_unless_its_threads_hang
 }
 
 #[tokio::test]
+async fn unreadable_disk_is_down_although_it_takes_writes() {
+    let world = World::new().await;
+    let disk = Disk::new("disk");
+    let backends = disk.attach(&world, "fs").await.unwrap();
+    for is_reopened in [false, true] {
+        let attached = backends.all().remove(0);
+        let eio = Fault::FailBefore(|| ErrorKind::corrupt("the file's data cannot be read"));
+        disk.script.on(Operation::Get, When::Always, eio);
+        attached.check_identity().await.unwrap_err();
+        assert!(backends.is_cut_off(&disk.name));
+        assert!(backends.is_usable(attached.id), "one failure is not enough");
+        let error = disk.attach_to(&world, &backends, "fs").await.unwrap_err();
+        backends.note_attach_error(&world.metadata.local(), &disk.name, &error);
+
+        let key = BackendKey::system(&attached.prefix, "keyring/x").unwrap();
+        let options = PutOptions {
+            mode: PutMode::Replace,
+            checksum: None,
+        };
+        let body = Body::from_bytes(bytes(4, 10));
+        attached.backend.put(&key, body, options).await.unwrap();
+        assert!(!backends.is_usable(attached.id));
+
+        disk.script.end_all();
+        if is_reopened {
+            disk.attach_to(&world, &backends, "fs").await.unwrap();
+        } else {
+            attached.check_identity().await.unwrap();
+        }
+        assert!(backends.is_usable(attached.id));
+        assert!(!backends.is_cut_off(&disk.name));
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn a_backend_that_never_attached_counts_as_down() {
     let world = World::new().await;
     let backends = Backends::default();

@@ -44,8 +44,10 @@ pub struct AttachedBackend {
     pub(super) guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
     /// When the identity mismatch was first observed.
     not_ours_since: Mutex<Option<Instant>>,
-    /// Whether the last identity check failed to reach the backend.
+    /// Whether the last identity check failed to reach or read the backend.
     is_cut_off: AtomicBool,
+    /// When reopening it first failed too. Unlike an open circuit, this outlasts a successful write.
+    pub(super) unreadable_since: Mutex<Option<Instant>>,
     /// Whether the backend denied the last identity check.
     pub(super) was_denied: AtomicBool,
     /// Whether a spent budget prevented the identity check at attachment. The guard checks before the first request.
@@ -76,6 +78,7 @@ impl AttachedBackend {
             guard,
             not_ours_since: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
+            unreadable_since: Mutex::default(),
             was_denied: AtomicBool::new(false),
             is_check_deferred: false,
             latest_probe: Mutex::default(),
@@ -95,7 +98,7 @@ impl AttachedBackend {
         // Exclude `Throttled`: reopening a directory whose threads are all hung would start more threads.
         let is_cut_off = checked
             .as_ref()
-            .is_err_and(|error| matches!(error.kind(), ErrorKind::Unavailable));
+            .is_err_and(|error| matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Corrupt { .. }));
         self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
         let was_denied = checked
             .as_ref()
@@ -125,6 +128,13 @@ impl AttachedBackend {
     pub(super) fn not_ours_for(&self) -> Option<Duration> {
         let mut since = self.not_ours_since.lock();
         *since = (!self.takes_writes()).then(|| since.unwrap_or_else(raft_time::monotonic));
+        since.map(|since| since.age())
+    }
+
+    /// How long neither this adapter nor a new one has been able to read the identity.
+    pub(super) fn unreadable_for(&self) -> Option<Duration> {
+        let mut since = self.unreadable_since.lock();
+        *since = since.filter(|_| self.is_cut_off.load(Ordering::Relaxed));
         since.map(|since| since.age())
     }
 
@@ -301,7 +311,7 @@ impl Backends {
                 .all(|attached| attached.circuit.reading().open_for.is_some())
     }
 
-    /// Whether the last identity check failed to reach the named backend.
+    /// Whether the last identity check failed to reach or read the named backend.
     pub fn is_cut_off(&self, name: &BackendName) -> bool {
         let attached = self.by_id.load();
         attached

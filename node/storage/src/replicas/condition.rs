@@ -60,7 +60,7 @@ impl Condition {
 }
 
 impl Backends {
-    /// An unattached backend, or one whose identity does not match, is down. A slow one is at best doubted.
+    /// An unattached backend, or one whose identity is wrong or unreadable, is down. A slow one is at best doubted.
     #[doc(hidden)]
     pub fn condition(&self, id: BackendId) -> Condition {
         let Some(attached) = self.get(id) else {
@@ -71,7 +71,7 @@ impl Backends {
             };
         };
         let was_denied = attached.was_denied.load(Ordering::Relaxed);
-        if let Some(time) = attached.not_ours_for() {
+        if let Some(time) = attached.not_ours_for().or_else(|| attached.unreadable_for()) {
             return Condition {
                 refuses_key: was_denied,
                 ..Condition::down_for(time)
@@ -104,9 +104,17 @@ impl Backends {
         }
     }
 
-    /// Notes whether an attachment has failed because the backend refuses its key.
+    /// Notes whether an attachment has failed because the backend refuses its key or cannot be read.
     #[doc(hidden)]
     pub fn note_attach_error(&self, view: &View, name: &BackendName, error: &AttachError) {
+        // The circuit breaker decides about a backend that the network does not reach.
+        if let AttachError::Backend { source, .. } = error
+            && (matches!(source.kind(), ErrorKind::Corrupt { .. }) || self.policy().is_local(name))
+            && let Some(attached) = self.all().iter().find(|one| **one.backend.name() == *name)
+        {
+            let mut since = attached.unreadable_since.lock();
+            since.get_or_insert_with(raft_time::monotonic);
+        }
         let is_denied = match error {
             AttachError::Backend { source, .. } => {
                 matches!(source.kind(), ErrorKind::Denied)

@@ -132,11 +132,11 @@ impl Backends {
         })
     }
 
-    /// The backends with an open circuit or an identity mismatch on this node. An emptied backend fails no request and
+    /// The backends that are attached but down on this node. An emptied backend fails no request and
     /// produces no suspect replicas, so this is the only way for the leader to learn of it.
     pub(crate) fn failing(&self) -> Vec<BackendId> {
         let all = self.all().into_iter();
-        all.filter(|attached| attached.circuit.reading().open_for.is_some() || !attached.takes_writes())
+        all.filter(|attached| !self.is_usable(attached.id))
             .map(|attached| attached.id)
             .collect()
     }
