@@ -92,25 +92,38 @@ def judge(binary):
     sys.exit(caught != len(BUGS))
 
 
-def simulate(binary: str, settings: dict[str, str]) -> str:
+def simulate(binary: str, settings: dict[str, str]) -> list[tuple[str, str | None, float]]:
+    """Each history's seed, its failure if any, and the seconds from the start of the run to its end."""
     environment = {**os.environ, "HOLDFAST_SIM_WORLDS": "timed", "HOLDFAST_SIM_SHRINK_SECONDS": "0", **settings}
     command = [binary, "--ignored", "--nocapture", "combined::new_seeds"]
-    return subprocess.run(command, env=environment, capture_output=True, text=True).stdout
+    began = time.monotonic()
+    histories: list[tuple[str, str | None, float]] = []
+    output = ""
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as run:
+        for line in run.stdout or ():
+            output += line
+            if result := re.search(r"seed (\d+) (?:passed in|failed in \S+: (.*))", line):
+                histories.append((result[1], result[2], time.monotonic() - began))
+    if not histories:
+        sys.exit(f"{binary} ran no history:\n{output}")
+    return histories
 
 
 def is_found(binary: str, bug: str) -> bool:
     """Whether a random seed fails in time with the bug, and passes without it."""
-    began = time.monotonic()
-    output = simulate(binary, {SWITCH: bug, "HOLDFAST_MINUTES": str(HUNT_MINUTES)})
-    seconds = time.monotonic() - began
-    for seed, message in re.findall(r"seed (\d+) failed in \S+: (.*)", output):
-        if f"seed {seed} passed" not in simulate(binary, {SWITCH: "", "HOLDFAST_SEED": seed, "HOLDFAST_MINUTES": "0"}):
-            print(f"seed {seed} also fails without {bug}", flush=True)
+    histories = simulate(binary, {SWITCH: bug, "HOLDFAST_MINUTES": str(HUNT_MINUTES)})
+    for seed, message, seconds in histories:
+        if message is None:
+            continue
+        replay = {SWITCH: "", "HOLDFAST_SEED": seed, "HOLDFAST_MINUTES": "0", "HOLDFAST_SIM_COUNT": ""}
+        _, failure, _ = simulate(binary, replay)[0]
+        if failure is not None:
+            print(f"seed {seed} also fails without {bug}: {failure}", flush=True)
             continue
         is_in_time = seconds <= HUNT_MINUTES * 60
         print(f"{'found' if is_in_time else 'LATE':7} {bug}: seed {seed} within {seconds:.0f} s: {message}", flush=True)
         return is_in_time
-    print(f"MISSED  {bug}", flush=True)
+    print(f"MISSED  {bug}: {len(histories)} histories in {seconds:.0f} s", flush=True)
     return False
 
 
