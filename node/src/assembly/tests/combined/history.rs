@@ -99,7 +99,12 @@ impl History {
         let steps = (0..).zip(text.split_whitespace()).map(|(position, word)| {
             let (name, own_seed) = word.split_once(':').unwrap_or((word, ""));
             let action = actions_of(seed).find(|action| action.name == name);
-            (action.expect(name), own_seed.parse().unwrap_or(position))
+            let action = action.unwrap_or_else(|| panic!("the world of seed {seed} has no action {name}"));
+            match own_seed.parse::<u16>() {
+                Ok(own_seed) => (action, own_seed),
+                Err(_) if own_seed.is_empty() => (action, position),
+                Err(error) => panic!("bad seed in {word}: {error}"),
+            }
         });
         Self {
             seed,
@@ -195,7 +200,9 @@ impl History {
 
     fn play(&self, world: &mut World, steps_begun: &mut usize) -> Report {
         let is_timed = self.seed & TIMED > 0;
-        let label = |action: &Action| format!("action {}", action.name);
+        // Some names exist in both kinds of world.
+        let kind = if is_timed { "action" } else { "stepped action" };
+        let label = |action: &Action| format!("{kind} {}", action.name);
         let mut consumers = super::feeds::Consumers::default();
         for (action, seed) in &self.steps {
             *steps_begun += 1;
@@ -238,7 +245,7 @@ impl History {
         self.steps.truncate(failure.steps_begun);
         for length in [16, 8, 4, 2, 1] {
             let mut start = 0;
-            while start + length < self.steps.len() && Instant::now() < deadline {
+            while start + length <= self.steps.len() && Instant::now() < deadline {
                 let mut shorter = self.clone();
                 shorter.steps.drain(start..start + length);
                 match run(&shorter).failure {

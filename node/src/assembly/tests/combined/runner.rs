@@ -39,7 +39,10 @@ fn setting(name: &str) -> Option<String> {
 }
 
 fn number(name: &str) -> Option<u64> {
-    setting(name).map(|value| value.parse().expect(name))
+    let value = setting(name)?;
+    let number = value.parse::<u64>().ok();
+    assert!(number.is_some(), "{name} must be a whole number, not {value}");
+    number
 }
 
 fn is_on(name: &str) -> bool {
@@ -79,13 +82,13 @@ pub(super) fn run_in_child(history: &History) -> Report {
     // Children with equal seeds choose equal names for temporary files.
     command.env(FOLDER, folder.path()).env("TMPDIR", folder.path());
     command.stdin(Stdio::null()).stdout(Stdio::null());
-    if !prints_journal() {
+    if !prints_journal() && setting(LOG).is_none() {
         command
             .env("HOLDFAST_SIM_JOURNAL", "1")
             .stderr(File::create(&output).unwrap());
     }
-    let mut child = command.spawn().unwrap();
     let limit = Duration::from_secs(number("HOLDFAST_SIM_LIMIT_SECONDS").unwrap_or(600));
+    let mut child = command.spawn().unwrap();
     let has_ended = wait::blocking(limit, POLL, || child.try_wait().unwrap()).is_some();
     if !has_ended {
         child.kill().unwrap();
@@ -223,6 +226,9 @@ fn check_seed(seed: u64, totals: &Mutex<Totals>) {
 pub(super) fn explore() {
     let minutes = number("HOLDFAST_MINUTES").filter(|minutes| *minutes > 0);
     let count = number("HOLDFAST_SIM_COUNT");
+    let keeps_going = is_on("HOLDFAST_SIM_KEEP_GOING");
+    // Rejects a bad value now, instead of at the first failure.
+    shrink_time();
     let is_single = env::var(HISTORY).is_ok() || (minutes.is_none() && count.is_none());
     let count = if is_single { 1 } else { count.unwrap_or(u64::MAX) };
     let first = number(SEED).unwrap_or_else(|| fastrand::u32(..).into());
@@ -236,7 +242,7 @@ pub(super) fn explore() {
     let begun = Instant::now();
     let next_seed = || {
         let has_time = minutes.is_none_or(|minutes| begun.elapsed() < Duration::from_mins(minutes));
-        let goes_on = totals.lock().failed.is_empty() || is_on("HOLDFAST_SIM_KEEP_GOING");
+        let goes_on = totals.lock().failed.is_empty() || keeps_going;
         seeds.lock().next().filter(|_| has_time && goes_on)
     };
     // Real nodes use all cores by themselves.
