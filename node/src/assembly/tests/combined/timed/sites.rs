@@ -226,7 +226,13 @@ fn fail_back(world: &mut World) {
     } else {
         // It exits with 1, because the unsent version must wait for the switch.
         let words = role_command(world, "demote --timeout 5s");
-        let _ = First.admin(world, &words);
+        let is_demoted = |world: &mut World| match First.admin(world, &words) {
+            Ok(_) => Some(()),
+            Err(error) => error.contains("demoted, but").then_some(()),
+        };
+        if retry(world, PATIENCE, is_demoted).is_none() {
+            fail(world, 5, "a returning primary cannot be demoted", &words);
+        }
     }
     switch_to(world, First);
 }
