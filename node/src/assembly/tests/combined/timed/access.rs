@@ -3,7 +3,7 @@
 use super::super::sim;
 use super::super::world::World;
 use super::faults::can_write;
-use super::requests::{admin, fail, status_for};
+use super::requests::{attempt, fail, status_for};
 use super::worlds::PLAIN;
 
 #[derive(Clone)]
@@ -17,8 +17,8 @@ impl User {
     fn create(world: &mut World, options: &str) -> Option<Self> {
         can_write(world).then_some(())?;
         let name = world.new_name("user");
-        admin(world, &format!("users create {name} {options}")).ok()?;
-        let created = admin(world, &format!("access-keys create {name}")).ok()?;
+        attempt(world, &format!("users create {name} {options}"))?;
+        let created = attempt(world, &format!("access-keys create {name}"))?;
         Some(Self::with_key(name, &created))
     }
 
@@ -44,7 +44,7 @@ impl User {
         if self.list(world) == Some(403) {
             fail(world, 3, "granted access is refused", &self.name);
         }
-        admin(world, command).ok()?;
+        attempt(world, command)?;
         if self.list(world) == Some(200) {
             fail(world, 3, "a revocation has no effect", command);
         }
@@ -61,8 +61,8 @@ pub(super) fn disable_user(world: &mut World) -> Option<()> {
 pub(super) fn grant_and_revoke(world: &mut World) -> Option<()> {
     let user = User::create(world, "")?;
     let group = world.new_name("team");
-    admin(world, &format!("access groups create {group} --read {PLAIN}")).ok()?;
-    admin(world, &format!("access groups add {group} {}", user.name)).ok()?;
+    attempt(world, &format!("access groups create {group} --read {PLAIN}"))?;
+    attempt(world, &format!("access groups add {group} {}", user.name))?;
     user.revoke(world, &format!("access groups remove {group} {}", user.name))
 }
 

@@ -6,14 +6,21 @@ use super::super::world::{DAY, World};
 use super::churn::put_and_read;
 use super::faults::{await_service, can_write, end_faults};
 use super::promises::read_everything;
-use super::requests::{PATIENCE, admin, fail, read, require, retry, send, write};
+use super::requests::{PATIENCE, admin, attempt, fail, read, require, retry, send, write};
 use super::tasks::new_bucket;
 use super::time::pass;
 
 /// The rewrapping goes on during later actions, whose reads check it.
 pub(super) fn rotate_keys(world: &mut World) -> Option<()> {
     (world.timed.shape.encrypts && can_write(world)).then_some(())?;
-    admin(world, "keys rotate --all --detach").ok()?;
+    let before = attempt(world, "keys list")?;
+    let after = attempt(world, "keys rotate --all --detach")?;
+    for old in before["buckets"].as_array().unwrap() {
+        let mut keys = after.as_array().unwrap().iter();
+        if !keys.any(|new| new["bucket"] == old["bucket"] && new["version"] != old["version"]) {
+            fail(world, 3, "a rotation keeps the old key", &old.to_string());
+        }
+    }
     put_and_read(world)
 }
 
@@ -22,8 +29,8 @@ pub(super) fn use_named_key(world: &mut World) -> Option<()> {
     world.timed.shape.encrypts.then_some(())?;
     let bucket = new_bucket(world)?;
     let key = world.new_name("tenant");
-    admin(world, &format!("keys named create {key}")).ok()?;
-    admin(world, &format!("keys named grant {key} --bucket {bucket}")).ok()?;
+    attempt(world, &format!("keys named create {key}"))?;
+    attempt(world, &format!("keys named grant {key} --bucket {bucket}"))?;
     let target = format!("/{bucket}/secret");
     let body = world.new_text(500);
     write(world, &target, &[KMS, (KEY_ID, key.as_str())], Some(&body[..]));

@@ -118,7 +118,10 @@ pub(super) fn test_survival(world: &mut World) -> Option<()> {
         )
     };
     (budgeted_egress(world) < EGRESS_BUDGET - 2 * MIB).then_some(())?;
-    let count = survivable(world, kind)?;
+    // Repair may still be making up for the last fault.
+    let may_recover = world.timed.faults.is_empty() && world.timed.shape.factor() > 1;
+    let patience = SECOND * if may_recover { 10 } else { 0 };
+    let count = retry(world, patience, |world| survivable(world, kind))?;
     world.note(&format!("status: can survive {count} {kind} failures"));
     world.rng.shuffle(&mut failures);
     for fault in failures.into_iter().take(count) {
@@ -206,6 +209,16 @@ pub(super) fn check_recovery(world: &mut World) {
     });
     if let Some((check, detail)) = storage_defect(world) {
         fail(world, 5, check, &detail);
+    }
+    if world.timed.shape.factor() > 1
+        && retry(world, PATIENCE, |world| survivable(world, "backend")).is_none()
+    {
+        fail(
+            world,
+            5,
+            "status promises no redundancy",
+            "every blob has its replicas",
+        );
     }
     check_expiry(world);
     check_quiet(world);

@@ -195,6 +195,19 @@ pub(super) fn require(world: &mut World, words: &str) -> Value {
         .unwrap_or_else(|| fail(world, 3, "a command is refused without cause", words))
 }
 
+/// Runs a command that may not be repeatable. Only a fault excuses a refusal that lasts.
+pub(super) fn attempt(world: &mut World, words: &str) -> Option<Value> {
+    let first = admin(world, words);
+    if first.is_ok() || !world.timed.faults.is_empty() {
+        return first.ok();
+    }
+    // Another error can mean that the first attempt took effect.
+    let differs = |world: &mut World| Some(admin(world, words)).filter(|next| *next != first);
+    retry(world, SECOND * 20, differs)
+        .unwrap_or_else(|| fail(world, 3, "a command is refused without cause", words))
+        .ok()
+}
+
 /// `None` without a leader.
 pub(super) fn status(world: &mut World) -> Option<Value> {
     let node = any_node(world)?;

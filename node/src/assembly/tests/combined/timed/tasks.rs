@@ -12,7 +12,9 @@ use super::SECOND;
 use super::churn::put_and_read;
 use super::faults::{await_service, can_write, end_faults};
 use super::promises::{is_public, read_everything, run_remedies};
-use super::requests::{PATIENCE, admin, fail, insist, read, require, retry, send, write, write_small};
+use super::requests::{
+    PATIENCE, admin, attempt, fail, insist, read, require, retry, send, write, write_small,
+};
 use super::time::{after, mark, timestamp};
 use super::worlds::{GUARDED, KEPT_DAYS};
 
@@ -53,11 +55,10 @@ pub(super) fn keep_snapshot(world: &mut World) -> Option<()> {
     let body = write_small(world, &target);
     let days = KEPT_DAYS + 5;
     let until = after(DAY * days);
-    admin(
+    attempt(
         world,
         &format!("snapshots create {GUARDED} {name} --expires {days}d"),
-    )
-    .ok()?;
+    )?;
     write(world, &target, &[], None);
     let alias = snapshot_alias(
         world.timed.guarded?,
@@ -88,7 +89,7 @@ pub(super) fn return_to_snapshot(world: &mut World) -> Option<()> {
     let old = format!("/{bucket}/old");
     let new = format!("/{bucket}/new");
     let body = write_small(world, &old);
-    admin(world, &format!("snapshots create {bucket} good --expires 1d")).ok()?;
+    attempt(world, &format!("snapshots create {bucket} good --expires 1d"))?;
     write_small(world, &old);
     write_small(world, &new);
     mark();
@@ -175,7 +176,7 @@ pub(super) fn drain_backend(world: &mut World) -> Option<()> {
     end_faults(world);
     let store = world.rng.usize(..world.timed.stores.len());
     let name = world.timed.stores[store].name.clone();
-    admin(world, &format!("backends drain {name} --detach")).ok()?;
+    attempt(world, &format!("backends drain {name} --detach"))?;
     put_and_read(world);
     let is_empty = |world: &mut World| {
         let rows = Rows::read(&world.node().view()).unwrap();
