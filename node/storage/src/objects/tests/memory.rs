@@ -9,7 +9,7 @@ use node_backend::{BodyMemory, ErrorKind, Operation};
 
 use crate::objects::BodyBudget;
 use crate::replicas::DiskFault;
-use crate::testing::{Feeder, Options, TestBody, World, bytes, collect, conditions, until};
+use crate::testing::{CHUNK, Feeder, Options, TestBody, World, bytes, collect, conditions, until};
 
 /// Longer than anything here takes.
 const PATIENT: Duration = Duration::from_secs(30);
@@ -287,6 +287,64 @@ async fn a_pause_takes_back_what_was_decrypted_ahead() {
     }
     until_in_use(&budget, 0).await;
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_download_fails_over_inside_a_batch() {
+    let budget = BodyBudget::new(BodyMemory::new(256 << 20));
+    let world = World::with(Options {
+        budget: budget.clone(),
+        blob_bytes: 8 << 20,
+        ..Options::two_copies()
+    })
+    .await;
+    let content = bytes(1, 6 << 20);
+    world.put("k", &content).await.unwrap();
+    // The fault is in the middle of a chunk of the second batch. Each stored chunk has a 16-byte tag.
+    let intact = 1_200 * CHUNK as usize;
+    let at = intact + 1_200 * 16 + 2_000;
+    let reset = Fault::Reset {
+        keep: at,
+        error: || ErrorKind::Unavailable,
+    };
+    let first = &world.backends[0].script;
+    let second = &world.backends[1].script;
+    let spare = world.attached.get(world.backends[1].id).unwrap();
+    for (fault, has_spare) in [
+        (reset, true),
+        (Fault::Truncate { keep: at }, true),
+        (Fault::FlipBit { at }, true),
+        (Fault::FlipBit { at }, false),
+    ] {
+        until_in_use(&budget, 0).await;
+        let rule = first.on(Operation::Get, When::First(1), fault);
+        spare.condition.set_fault(Some(DiskFault::Slow));
+        let mut download = world.open("k", 0..u64::MAX).await.unwrap();
+        let mut received = Vec::new();
+        while received.len() <= 4 << 20 {
+            received.extend_from_slice(&download.next().await.unwrap().unwrap());
+        }
+        spare.condition.set_fault(None);
+        assert!(budget.in_use() > 1_500_000, "the loan was not extended");
+        if has_spare {
+            received.extend_from_slice(&collect(download).await.unwrap());
+            assert!(received == content[..]);
+        } else {
+            for script in [first, second] {
+                script.on(
+                    Operation::Get,
+                    When::Always,
+                    Fault::FailBefore(|| ErrorKind::Unavailable),
+                );
+            }
+            received.extend_from_slice(&collect(download).await.unwrap_err().0);
+            assert!(received == content[..intact]);
+        }
+        assert_eq!(first.fired(rule), 1);
+        first.end(rule);
+    }
+    until_in_use(&budget, 0).await;
+    world.shutdown().await;
 }
 
 #[tokio::test]
