@@ -24,8 +24,19 @@ impl Site<'_> {
         let mut merged = BTreeMap::<String, u64>::new();
         for round in 0..ROUNDS {
             for Indexed { name, exists, .. } in &disputed {
-                // Users must copy the Denies of a group or policy before it is deleted.
                 if !open.contains_key(name) || round == 0 && !exists {
+                    continue;
+                }
+                // Users and groups must copy the Denies of a group or policy before it is deleted.
+                let may_lack_denies = |other: &Indexed| {
+                    other.exists
+                        && (other.name.starts_with("user/") || other.name.starts_with("group/"))
+                        && open.contains_key(&other.name)
+                        && !merged.contains_key(&other.name)
+                };
+                let holds_denies = name.starts_with("group/") || name.starts_with("policy/");
+                if !exists && holds_denies && disputed.iter().any(may_lack_denies) {
+                    open.insert(name.clone(), "settle the users and groups first".to_owned());
                     continue;
                 }
                 let replaces = merged.get(name).copied();

@@ -157,3 +157,20 @@ async fn a_resolve_refuses_what_the_winner_cannot_revoke() {
     assert!(!b.accepts("ann-key"));
     shut_down([a, b]).await;
 }
+
+#[tokio::test]
+async fn a_resolve_deletes_no_group_before_users_have_its_denies() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let key = EntityKind::Group.key("team");
+    let added = a.service.edit_entity(&key, |_| Ok(Some(EntityRecord::default())));
+    Box::pin(added).await.unwrap();
+    a.add_admin("app", "dropped").await;
+    assert!(a.sync().await.is_empty());
+    Box::pin(a.service.edit_entity(&key, |_| Ok(None))).await.unwrap();
+    b.edit("app", |user| user.keys.truncate(1)).await;
+
+    let refusal = b.resolve(true).await.unwrap_err().to_string();
+    assert!(refusal.contains("group/team: settle"), "{refusal}");
+    assert!(b.entry("group/team").await.is_some());
+    shut_down([a, b]).await;
+}
