@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 
 use api_admin::port::Error;
+use api_s3::documents::Policy;
+use node_identity::narrowing::is_deny;
+use raft_machine::teams;
 use raft_types::pair::catalog::{CatalogRequest, Indexed, Put, Verdict};
+use raft_types::teams::EntityRecord;
 
 use super::super::channel::{Channel, internal};
 use super::exchange::call;
+use super::export::Subject;
 use super::store::Site;
 
 /// An entry needs up to three rounds to narrow and one to be copied. The others absorb concurrent changes.
@@ -39,6 +44,11 @@ impl Site<'_> {
                     open.insert(name.clone(), "settle the users and groups first".to_owned());
                     continue;
                 }
+                if !exists && let Some(member) = Box::pin(self.denied_member(name)).await? {
+                    let why = format!("{member} would lose a Deny; detach it here first");
+                    open.insert(name.clone(), why);
+                    continue;
+                }
                 let replaces = merged.get(name).copied();
                 match Box::pin(self.request(channel, name, replaces)).await {
                     Ok(None) => {
@@ -55,6 +65,23 @@ impl Site<'_> {
             }
         }
         Ok(open)
+    }
+
+    /// A user, group or role that gets a Deny through this entry. Undisputed ones never copy it.
+    async fn denied_member(self, name: &str) -> Result<Option<String>, Error> {
+        let Some(Subject::Group(key) | Subject::Policy(key)) = Subject::parse(name) else {
+            return Ok(None);
+        };
+        let state = self.service.entities().await?;
+        let has_deny = teams::reachable(&state.all, vec![key.clone()])
+            .into_values()
+            .flat_map(EntityRecord::active_documents)
+            .any(|document| Policy::json_statements(&document.text).iter().any(is_deny));
+        if !has_deny {
+            return Ok(None);
+        }
+        let members = state.describe(&key)?.used_by;
+        Ok(members.first().map(|one| format!("{}/{}", one.kind, one.name)))
     }
 
     /// Requests an entry. Unless it was copied, returns the id of the content to which the other site has narrowed it.

@@ -1,5 +1,8 @@
 //! Revocations outlast restores, fail-overs and resolves.
 
+use raft_machine::teams;
+use raft_types::teams::NamedText;
+
 use super::*;
 
 #[tokio::test]
@@ -173,4 +176,108 @@ async fn a_resolve_deletes_no_group_before_users_have_its_denies() {
     assert!(refusal.contains("group/team: settle"), "{refusal}");
     assert!(b.entry("group/team").await.is_some());
     shut_down([a, b]).await;
+}
+
+fn with_statement(kind: EntityKind, effect: &str) -> EntityRecord {
+    let statement =
+        serde_json::json!({"Effect": effect, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"});
+    let version = if kind == EntityKind::Policy { "v1" } else { "" };
+    EntityRecord {
+        documents: vec![NamedText {
+            name: "v1".to_owned(),
+            text: serde_json::json!({"Version": "2012-10-17", "Statement": [statement]}).to_string(),
+            created: MillisUtc(0),
+        }],
+        default_version: version.to_owned(),
+        ..EntityRecord::default()
+    }
+}
+
+impl Node {
+    async fn set_entity(&self, kind: EntityKind, name: &str, entity: Option<EntityRecord>) {
+        let key = kind.key(name);
+        Box::pin(self.service.edit_entity(&key, |_| Ok(entity.clone())))
+            .await
+            .unwrap();
+    }
+
+    async fn has_deny(&self, user: &str) -> bool {
+        let state = self.service.entities().await.unwrap();
+        teams::reachable(&state.all, vec![EntityKind::User.key(user)])
+            .into_values()
+            .flat_map(EntityRecord::active_documents)
+            .any(|document| document.text.contains("Deny"))
+    }
+
+    async fn role_text(&self) -> String {
+        let Some(Entry::Role(text)) = self.entry("role/staff").await else {
+            panic!("no role");
+        };
+        text
+    }
+
+    async fn remove_visitors_from_role(&self) {
+        let pair = self.pair();
+        let site = Site {
+            service: &self.service,
+            pair: &pair,
+        };
+        let new = Entry::Role(self.role_text().await.replace(r#","visitors""#, ""));
+        let (catalog, mut item) = site.read("role/staff").await.unwrap();
+        Box::pin(site.prepare(&catalog, &mut item, Some(&new)))
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_resolve_widens_no_group_policy_or_role() {
+    let yaml = format!("{ISSUER}{ROLE}").replace("[staff]", "[staff, visitors]");
+    // `app` is shared. `root` is the standby's own, and so is never disputed.
+    for (kind, member, effect, is_refused) in [
+        (EntityKind::Group, "app", "Deny", false),
+        (EntityKind::Policy, "app", "Deny", false),
+        (EntityKind::Group, "root", "Deny", true),
+        (EntityKind::Policy, "root", "Deny", true),
+        (EntityKind::Group, "root", "Allow", false),
+    ] {
+        let name = format!("{}/team", kind.name());
+        println!("{name}, {member}, {effect}");
+        let (a, b) = Box::pin(sites(&yaml, ISSUER)).await;
+        a.set_entity(kind, "team", Some(with_statement(kind, "Allow")))
+            .await;
+        assert!(a.sync().await.is_empty());
+        a.set_entity(kind, "team", None).await;
+        b.set_entity(kind, "team", Some(with_statement(kind, effect)))
+            .await;
+        let mut links = EntityRecord::default();
+        if kind == EntityKind::Group {
+            links.groups.push("team".to_owned());
+        } else {
+            links.attached.push("team".to_owned());
+        }
+        b.set_entity(EntityKind::User, member, Some(links)).await;
+        Box::pin(b.remove_visitors_from_role()).await;
+
+        let mut result = b.resolve(true).await;
+        assert_eq!(b.has_deny(member).await, effect == "Deny");
+        assert_eq!(a.has_deny("app").await, member == "app");
+        if is_refused {
+            let refusal = result.unwrap_err().to_string();
+            assert!(
+                refusal.contains(&format!("{name}: user/root would lose")),
+                "{refusal}"
+            );
+            b.set_entity(EntityKind::User, member, Some(EntityRecord::default()))
+                .await;
+            result = b.resolve(true).await;
+        }
+        result.unwrap();
+        assert!(b.entry(&name).await.is_none());
+        for node in [&a, &b] {
+            let role = node.role_text().await;
+            assert!(role.contains(r#""disabled":true"#), "{role}");
+        }
+        shut_down([a, b]).await;
+    }
 }
