@@ -45,8 +45,8 @@ impl ResponseTimes {
         times.push_front(time);
     }
 
-    /// Completes when a get that starts now is slower than the 95th percentile, and `budget` has paid for `gets` more.
-    pub(super) async fn until_hedge(&self, budget: &HedgeBudget, gets: u32) {
+    /// Completes when a get that starts now is slower than the 95th percentile, and `pay` has succeeded.
+    pub(super) async fn until_hedge(&self, pay: impl Fn() -> bool) {
         let began = tokio::time::Instant::now();
         // Fast backends answer before the percentile has to be computed.
         tokio::time::sleep(MIN_DELAY).await;
@@ -55,7 +55,7 @@ impl ResponseTimes {
         };
         tokio::time::sleep_until(began + delay).await;
         // Reads that are only slightly late use up the budget, so one that has stalled keeps asking.
-        while !budget.withdraw(gets) {
+        while !pay() {
             tokio::time::sleep(delay).await;
         }
     }

@@ -5,8 +5,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
-use node_backend::meter::charged_as_caller;
-use node_backend::{ByteRange, GetOptions, ReadBody};
+use node_backend::meter::{charged_as_caller, cost};
+use node_backend::{ByteRange, GetOptions, Operation, ReadBody};
 use node_common::names;
 use raft_types::ids::{BackendId, BlobId};
 use raft_types::records::Replica;
@@ -44,23 +44,32 @@ impl BlobReader {
     }
 
     /// Completes when a get that is sent to `first` now should also be sent to `second`.
-    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>) {
+    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>, bytes: u64) {
         if let Some(attached) = self.backends.get(first)
-            && second.is_some_and(|second| self.is_healthy(second))
+            && let Some(second) = second
+            && self.is_healthy(second)
         {
-            self.until_late(&attached, 1).await;
+            self.until_late(&attached, &[second.backend], bytes).await;
             return metrics::counter!(names::READ_HEDGES).increment(1);
         }
         std::future::pending::<()>().await;
     }
 
-    /// Completes when `gets` further requests should race one that is sent now. Leaving a slow disk needs no budget.
-    pub(in crate::replicas) async fn until_late(&self, attached: &AttachedBackend, gets: u32) {
+    /// Completes when gets of `bytes` from each of `others` should race one that is sent now. They leave the last
+    /// quarter of monthly budgets. Leaving a slow disk needs no budget.
+    pub(in crate::replicas) async fn until_late(
+        &self,
+        attached: &AttachedBackend,
+        others: &[BackendId],
+        bytes: u64,
+    ) {
         let Some(budget) = &self.hedges else {
             return attached.condition.until_slow().await;
         };
+        let affords = |id: &BackendId| self.backends.affords_retry(*id, cost(Operation::Get, bytes));
+        let pay = || others.iter().all(affords) && budget.withdraw(others.len() as u32);
         tokio::select! {
-            () = attached.response_times.until_hedge(budget, gets) => {}
+            () = attached.response_times.until_hedge(pay) => {}
             () = attached.condition.until_slow() => {}
         }
     }
@@ -77,10 +86,11 @@ impl PieceStream {
             range.end = self.decoder.chunk_end();
         }
         self.reader.hedges.iter().for_each(HedgeBudget::deposit);
+        let bytes = range.end - range.start;
         let mut gets = Vec::new();
         while !gets.is_empty() || self.send_next(&range, &mut gets) {
             let hedge = self.untried.last().filter(|_| gets.len() == 1);
-            let hedge = self.reader.until_hedge(gets[0].replica.backend, hedge);
+            let hedge = self.reader.until_hedge(gets[0].replica.backend, hedge, bytes);
             let first = select_all(gets.iter_mut().map(|get| &mut get.response))
                 .map(|(result, index, _)| (result, index));
             let finished = tokio::select! {

@@ -126,6 +126,34 @@ async fn a_stalled_read_is_answered_by_the_second_replica() {
 }
 
 #[tokio::test]
+async fn hedges_leave_the_last_quarter_of_a_budget() {
+    let world = World::with(Options {
+        hedged: true,
+        ..Options::two_copies()
+    })
+    .await;
+    let body = bytes(1, 100_000);
+    world.put("k", &body).await.unwrap();
+    world.limit_egress(1, 130_000);
+    for _ in 0..40 {
+        world.get("k").await.unwrap();
+    }
+    let hedges = on_reads(&world, 1, When::Always, DENIED);
+    let stall = on_reads(&world, 0, When::Always, Fault::Stall);
+    let script = &world.backends[0].script;
+    let release = async {
+        script.until_fired(stall, 1).await;
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        script.end(stall);
+        script.release().await;
+    };
+    let (read, ()) = tokio::join!(world.get("k"), release);
+    assert!(read.unwrap() == body);
+    assert_eq!(world.backends[1].script.fired(hedges), 0);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn later_blobs_are_requested_while_the_second_is_awaited() {
     let (world, body) = (
         World::with(Options {

@@ -34,10 +34,15 @@ impl ShardStream {
                 continue;
             };
             let gets = others.len() as u32;
+            let backends: Vec<_> = others
+                .iter()
+                .filter_map(|&position| Some(self.candidates[position].file.attached.as_ref()?.id))
+                .collect();
+            let bytes = segment.left.end - segment.left.start;
             let is_slow = tokio::select! {
                 biased;
                 opened = segment.open_next() => opened.map(|()| false)?,
-                () = reader.until_late(&attached, gets) => true,
+                () = reader.until_late(&attached, &backends, bytes) => true,
             };
             if is_slow && let Ok(hedge) = self.decoded_segment(segment.index, others) {
                 metrics::counter!(names::READ_HEDGES).increment(u64::from(gets));
