@@ -276,7 +276,7 @@ pub(super) fn impair_backend(world: &mut World) -> Option<()> {
     inject_under_load(world, Fault::Backend(store, impairment))
 }
 
-/// Status must name a provider that has refused several requests.
+/// Status must name a provider that has refused several requests for objects. The sweep reports refused listings.
 pub(super) fn revoke_provider_key(world: &mut World) -> Option<()> {
     let store = world
         .rng
@@ -289,7 +289,7 @@ pub(super) fn revoke_provider_key(world: &mut World) -> Option<()> {
             .unwrap()
             .account
             .lock()
-            .requests
+            .object_requests
     };
     let before = requests(world);
     inject(world, Fault::Backend(store, Impairment::KeyRefused));

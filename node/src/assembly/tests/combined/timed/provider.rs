@@ -42,6 +42,7 @@ pub(super) struct Account {
     pub(super) refusal: Option<(u16, &'static str)>,
     pub(super) delay: Duration,
     pub(super) requests: u64,
+    pub(super) object_requests: u64,
     egress_by_month: BTreeMap<String, u64>,
 }
 
@@ -98,12 +99,13 @@ impl Account {
     }
 
     fn respond(&mut self, head: &Parts, body: Bytes) -> Reply {
+        let key = head.uri.path()[1..].split_once('/').map_or("", |(_, key)| key);
         self.requests += 1;
+        self.object_requests += u64::from(!key.is_empty());
         if let Some((status, code)) = self.refusal {
             return error(status, code);
         }
         let query: Query = serde_urlencoded::from_str(head.uri.query().unwrap_or("")).unwrap();
-        let key = head.uri.path()[1..].split_once('/').map_or("", |(_, key)| key);
         match (head.method.as_str(), key) {
             ("GET", "") if query.contains_key("versioning") => reply(200, "<VersioningConfiguration/>"),
             ("GET", "") if query.contains_key("versions") => {
