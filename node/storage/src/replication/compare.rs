@@ -3,7 +3,7 @@
 use node_backend::plain::Retention;
 use raft_types::MillisUtc;
 use raft_types::records::VersionName;
-use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revisions};
+use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revisions, Role};
 
 use super::listing::{Histories, Local, Remote, Walk};
 use super::plain::{SUPERSEDED, retention_change};
@@ -49,7 +49,7 @@ impl Link {
                 let is_unsent =
                     local.is_selected && local.pending.is_none() && local.tracked.remote.is_none();
                 Vec::from_iter(is_unsent.then(|| Progress::Failed(format!("{problem:.250}"))))
-            } else if self.peer_has_had(local) && !self.site.is_repairing {
+            } else if self.peer_has_had(local) && !self.resends_deleted(key, local) {
                 Vec::from_iter(when_deleted(local))
             } else {
                 let is_late = Some(index) < newest_there
@@ -63,6 +63,15 @@ impl Link {
             };
             marks.extend(steps.into_iter().map(|progress| local.mark(progress)));
         }
+    }
+
+    /// Whether to send an entry that the peer has deleted. A restore can bring back a marker whose removal the standby
+    /// has followed. Only a primary sends it again: a standby would hide what the other site's clients have undeleted.
+    fn resends_deleted(&self, key: &Histories, local: &Local) -> bool {
+        let is_marker = local.listed.replica.etag.is_none();
+        let is_restored = local.listed.version.incarnation < self.goal.incarnation.counter;
+        let is_primary = self.site.role == Some(Role::Primary);
+        self.site.is_repairing || (is_marker && is_restored && is_primary && !key.there.is_empty())
     }
 
     /// `Missing` comes first because it alone clears an outdated remote id.

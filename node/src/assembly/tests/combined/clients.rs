@@ -267,11 +267,6 @@ pub(super) fn destroy(world: &mut World, name: &Name) -> Option<()> {
         return None;
     }
     world.change(&line, &[], b"")?;
-    if world.model.get(name)?.object.is_none()
-        && let Some(standby) = &mut world.standby
-    {
-        standby.removed_markers.push(name.clone());
-    }
     world.model.remove(name);
     Some(())
 }

@@ -45,8 +45,6 @@ pub(super) struct Standby {
     pub(super) endpoints: [SocketAddr; 2],
     /// When each bucket last got its rules.
     paired: BTreeMap<String, u64>,
-    /// The delete markers that clients have removed.
-    pub(super) removed_markers: Vec<Name>,
 }
 
 impl Standby {
@@ -83,7 +81,6 @@ impl Standby {
             home,
             endpoints,
             paired: BTreeMap::new(),
-            removed_markers: Vec::new(),
         }
     }
 
@@ -288,6 +285,10 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
     assert_eq!(current(world), digest(&body), "{path}");
     assert_eq!(world.at_standby(current), digest(&body), "{path} at the standby");
     accept_returned(world, &bucket);
+    if was_recovered(world) {
+        // Only a primary resends restored markers, and this may be its first comparison.
+        send_backlog(world, &bucket);
+    }
     check_replicas(world, &bucket);
     world.coverage.events.insert(Event::FailedBack);
     if was_unencrypted {
@@ -361,21 +362,15 @@ fn is_sendable(version: &Version) -> bool {
     version.object.as_ref().is_none_or(is_readable)
 }
 
-/// A recovery can bring back a marker whose removal the standby has followed. Only `verify --repair` sends it again.
-fn repair_recovered_markers(world: &World, bucket: &str) {
-    let mut removed = world.standby.iter().flat_map(|standby| &standby.removed_markers);
-    if removed.any(|name| name.bucket == bucket && world.model.get(name).is_some()) {
-        let repair = Command::replication(world.bucket_id(bucket), ReplicationChange::Recompare);
-        world.node().commit(repair);
-        send_backlog(world, bucket);
-    }
+fn was_recovered(world: &World) -> bool {
+    let identity = queries::identity(&world.node().view()).unwrap().unwrap();
+    identity.incarnation.counter.0 > 1
 }
 
 /// Each version of the model needs a replica of its own.
 fn check_replicas(world: &mut World, bucket: &str) {
-    repair_recovered_markers(world, bucket);
     let view = world.node().view();
-    let was_recovered = queries::identity(&view).unwrap().unwrap().incarnation.counter.0 > 1;
+    let was_recovered = was_recovered(world);
     let compared = |version: &Version| {
         let mut object = version.object.clone()?;
         object.headers.remove(CLASS_HEADER);
@@ -484,7 +479,7 @@ fn slow_a_fail_back_needs_encryption() {
 }
 
 #[test]
-fn slow_a_repair_sends_a_restored_marker() {
+fn slow_a_restored_marker_reaches_the_standby() {
     let mut world = World::new(STANDBY + 3);
     let bucket = world.any_bucket().unwrap();
     world.write_key(&bucket, "key").unwrap();

@@ -436,6 +436,54 @@ async fn deleted_versions_return_only_after_a_repair_or_restore() {
 }
 
 #[tokio::test]
+async fn restored_primary_resends_removed_markers() {
+    let mut source = Source::new().await;
+    let there = Arc::clone(&source.there);
+    there.state.lock().role = Some(Role::Standby);
+    source.change(ReplicationChange::Promote).await;
+    source.write("hidden", &[1]).await;
+    // The peer lists only this version, as if it had removed both markers.
+    there.state.lock().listed = replication::list(&source.world.metadata.local(), source.bucket, None)
+        .unwrap()
+        .versions;
+    source.write("hidden", &[0]).await;
+    source.write("purged", &[0]).await;
+    let requests = || there.state.lock().peer_requests.len();
+    source.step().await;
+    source.add_rule().await;
+    source.step().await;
+    assert_eq!(requests(), 2);
+
+    let mut backup = Vec::new();
+    source
+        .world
+        .metadata
+        .copy_state()
+        .await
+        .unwrap()
+        .read_to_end(&mut backup)
+        .unwrap();
+    let restored = Box::pin(
+        source
+            .world
+            .next_life(&mut backup.as_slice(), 0, Options::default()),
+    )
+    .await;
+    restored.add_s3_target("site", Arc::<Destination>::clone(&there));
+    std::mem::replace(&mut source.world, restored).shutdown().await;
+    source.execute(RecoveryHold::end()).await;
+    source
+        .change(ReplicationChange::Demote("peer".parse().unwrap()))
+        .await;
+    source.step().await;
+    assert_eq!(requests(), 2);
+    source.change(ReplicationChange::Promote).await;
+    source.step().await;
+    assert_eq!(requests(), 3);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
 async fn older_marker_of_a_peer_is_no_replica() {
     let source = Source::without_rule().await;
     source.write("a", &[0]).await;
