@@ -40,7 +40,8 @@ impl Gateway {
         let Some(website) = self.rules.get::<Website>(tables, id)? else {
             return Ok(None);
         };
-        // Redirects read no object, but the operator's blocks must stop them too.
+        // Redirects read no object, but a fence and the operator's blocks must stop them too.
+        super::standby::check_not_fenced(&*self.policy(), tables, &Caller::anonymous(), None)?;
         let documents = self.documents.get(tables, id, &record)?;
         let is_blocked = has_admin_block(&documents) && documents.block.restrict_public_buckets;
         if is_blocked || self.policy().blocks_public_access() {
