@@ -158,6 +158,16 @@ impl<'a> Bucket<'a> {
         Ok(())
     }
 
+    /// A fenced site refuses the request. An archive or a batch may report that in a successful response.
+    pub(super) async fn check_fenced(&self) -> Result<(), String> {
+        let response = self.send_case(self.caller).await?;
+        let is_refused = response.status() == 409 || response.body().contains("This site is fenced");
+        if !is_refused || response.body().contains(CONTENT) || response.headers().contains_key("etag") {
+            return Err(format!("it passed the fence: {}", summary(&response)));
+        }
+        Ok(())
+    }
+
     pub(super) async fn check_allowed(&self, cells: &[Cell]) -> Result<(), String> {
         self.set_policy(cells::deny_others(cells)).await?;
         self.check_passed().await
@@ -193,7 +203,7 @@ impl<'a> Bucket<'a> {
         };
         statements
             .push(json!({"Effect": "Allow", "Principal": {"AWS": guest}, "Action": "s3:*", "Resource": "*"}));
-        if self.entry == Entry::Website {
+        if matches!(self.entry, Entry::Website | Entry::Anonymous) {
             statements.push(
                 json!({"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "*"}),
             );
@@ -208,7 +218,7 @@ impl<'a> Bucket<'a> {
     }
 
     /// What the request could change; `None` for a document or object that does not exist.
-    async fn state(&self) -> Result<Vec<Option<String>>, String> {
+    pub(super) async fn state(&self) -> Result<Vec<Option<String>>, String> {
         const VERSIONS: &str = "/$BUCKET?versions";
         let (method, target) = self.row.request.split_once(' ').unwrap();
         let is_on_document = method != "POST" && target.contains('?') && self.entry != Entry::Console;

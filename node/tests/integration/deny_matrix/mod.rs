@@ -7,6 +7,7 @@ mod bucket;
 mod caller;
 mod cells;
 mod explain;
+mod fenced;
 mod issuer;
 mod server;
 mod sessions;

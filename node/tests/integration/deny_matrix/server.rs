@@ -114,6 +114,11 @@ fn form(signer: &Signer, mut fields: Pairs, size: usize) -> String {
 
 impl Server {
     pub(super) async fn start() -> Self {
+        Self::start_without(&[]).await
+    }
+
+    /// Omits these sections of the configuration.
+    async fn start_without(sections: &[&str]) -> Self {
         let folder = cluster_tests_kit::data::scratch_folder();
         let root = folder.path();
         let address = free_address();
@@ -132,7 +137,7 @@ impl Server {
         accounts[2]["allowed_buckets"] = json!(["*"]);
         accounts[2]["scopes"] = json!(["elsewhere"]);
         let issuer = Issuer::start().await;
-        let config = json!({
+        let mut config = json!({
             "server": {
                 "listen_addr": address,
                 "header_v2": true,
@@ -154,6 +159,9 @@ impl Server {
                 },
             ],
         });
+        for section in sections {
+            config.as_object_mut().unwrap().remove(*section);
+        }
         let manager = Manager::in_folder(&folder);
         let mut command = holdfast(&["serve", "--config", &file(&folder, &config.to_string())]);
         command.env("NOTIFY_SOCKET", root.join("notify"));
@@ -175,6 +183,31 @@ impl Server {
             server.sessions.insert(user.to_owned(), session);
         }
         server
+    }
+
+    /// Starts a second site, and pairs this one with it. The pair does not cover the buckets that match `excluded`.
+    pub(super) async fn start_standby(&self, excluded: &str) -> Self {
+        // It would have roles of the same names with another issuer.
+        let standby = Self::start_without(&["oidc"]).await;
+        let invite = format!("site invite {}", standby.site_flags());
+        let token = self.folder.path().join("token");
+        fs::write(&token, standby.run_admin(&invite).await.unwrap()).unwrap();
+        let pair = format!(
+            "site pair {} --token-file {} --exclude {excluded} --yes",
+            self.site_flags(),
+            token.display()
+        );
+        self.run_admin(&pair).await.unwrap();
+        standby
+    }
+
+    fn site_flags(&self) -> String {
+        let certificate = self.folder.path().join("cert.pem");
+        format!(
+            "--endpoint https://{} --ca-file {}",
+            self.address,
+            certificate.display()
+        )
     }
 
     /// Connects to the node's admin socket.
@@ -349,7 +382,7 @@ impl Server {
                 );
             }
             Entry::Console => headers.extend(self.sessions[&caller.access_key].clone()),
-            Entry::ShareLink => {}
+            Entry::ShareLink | Entry::Anonymous => {}
             Entry::Website => {
                 let (bucket, key) = target[1..].split_once('/').unwrap();
                 headers.insert("host", format!("{bucket}.web.test").parse().unwrap());

@@ -102,6 +102,8 @@ pub(super) enum Entry {
     ShareLink,
     /// An anonymous request to the website listener.
     Website,
+    /// An unsigned request to the S3 listener.
+    Anonymous,
 }
 
 /// One variant of a row through one entry point.
