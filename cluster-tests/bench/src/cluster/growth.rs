@@ -1,26 +1,38 @@
 //! Background work at two sizes, a factor of ten apart, on the cluster that `holdfast init` sets up.
 
+use std::io::{Read, Seek, SeekFrom};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use cluster_tests_kit::wait;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::init_cluster::{InitCluster, Machine};
-use super::small_objects::{count_replicas, repair, write};
+use super::small_objects::{count_replicas, repair, write, write_batch};
 use crate::report::{Figure, Goal, Report};
 use crate::servers::{Holdfast, output};
 use crate::suite::{Plan, SuiteError};
 
-/// How long a full backup, or the attachment of a disk, may take.
-const LIMIT: Duration = Duration::from_secs(600);
+/// How long a full backup, the attachment of a disk or the start of a scrub may take.
+const LIMIT: Duration = Duration::from_secs(180);
+const POLL: Duration = Duration::from_millis(100);
 /// Objects written between two polls.
 const FEW: usize = 200;
 /// Objects written to measure a new disk's share.
 const SAMPLE: usize = 2_000;
+const SCRUBBED: &str = r#"s3o_integrity_checks_total{operation="scrub"}"#;
 const SCRUB_TIME: Duration = Duration::from_secs(10);
 
+/// The output of `holdfast admin backends disks add`.
+#[derive(Deserialize)]
+struct AddedDisk {
+    backend: String,
+}
+
 pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    fs::create_dir_all(&plan.disk)?;
     let mut snapshot_goal = Goal::None;
     for objects in [plan.objects / 10, plan.objects] {
         let mut add = |mut figure: Figure| {
@@ -40,11 +52,23 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
         let written = write(&cluster, objects)?;
         let write_rate = written.value;
         add(written);
-        add(log_backups(plan, &cluster)?);
-        add(new_disk(plan, &cluster)?);
-        add(repair(plan, &mut cluster, write_rate)?);
-        add(scrub(plan, &cluster)?);
-        add(scrub_warning(plan, &cluster)?);
+        // Filling the cluster takes long, so a failed step does not cancel the others.
+        let mut errors = Vec::new();
+        let mut record = |result: Result<Figure, SuiteError>| match result {
+            Ok(figure) => add(figure),
+            Err(error) => {
+                eprintln!("{objects} objects: {error}");
+                errors.push(error);
+            }
+        };
+        record(log_backups(plan, &cluster));
+        record(new_disk(plan, &cluster));
+        record(repair(plan, &mut cluster, write_rate));
+        record(scrub(plan, &cluster));
+        record(scrub_warning(plan, &cluster));
+        if let Some(error) = errors.into_iter().next() {
+            return Err(error);
+        }
         cluster.remove()?;
     }
     Ok(())
@@ -93,6 +117,7 @@ fn leader(cluster: &InitCluster) -> Result<(&Machine, &Holdfast), SuiteError> {
 /// Writes objects until `is_done`, and returns how long that took.
 fn write_until(
     cluster: &InitCluster,
+    node: &Holdfast,
     what: &str,
     mut is_done: impl FnMut() -> Result<bool, SuiteError>,
 ) -> Result<Duration, SuiteError> {
@@ -101,7 +126,7 @@ fn write_until(
         if begun.elapsed() > LIMIT {
             return Err(SuiteError::Invalid(format!("timed out waiting for {what}")));
         }
-        write(cluster, FEW)?;
+        write_batch(cluster, node.address, 0..FEW)?;
     }
     Ok(begun.elapsed())
 }
@@ -109,11 +134,10 @@ fn write_until(
 fn log_backups(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
     const WRITTEN: &str = "s3o_backup_last_write_timestamp_seconds";
     let (machine, node) = leader(cluster)?;
-    let full_backups = || {
-        let log = fs::read_to_string(machine.folder.join("holdfast.log"));
-        log.map(|log| log.matches("wrote a metadata snapshot").count())
-    };
-    let before = full_backups()?;
+    // The log has a line per request. Reading all of it would delay the polls.
+    let mut log = fs::File::open(machine.folder.join("holdfast.log"))?;
+    log.seek(SeekFrom::End(0))?;
+    let mut appended = Vec::new();
     output(
         machine
             .admin_command(&plan.holdfast)
@@ -122,33 +146,36 @@ fn log_backups(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError>
     let mut newest = 0.0;
     let mut changed = Instant::now();
     let mut longest = Duration::ZERO;
-    let took = write_until(cluster, "the full backup", || {
+    let took = write_until(cluster, node, "the full backup", || {
         let written = node.metric(WRITTEN).ok_or(SuiteError::Metric(WRITTEN))?;
         longest = longest.max(changed.elapsed());
         if written > newest {
             newest = written;
             changed = Instant::now();
         }
-        Ok(full_backups()? > before)
+        log.read_to_end(&mut appended)?;
+        Ok(String::from_utf8_lossy(&appended).contains("wrote a metadata snapshot"))
     })?;
-    let name = "longest time between log backups during a full backup, at an interval of 1 s";
+    let name =
+        format!("longest time between log backups during a full backup of {took:.1?}, at an interval of 1 s");
     Ok(Figure {
         detail: json!({ "full_backup_seconds": took.as_secs_f64() }),
-        ..figure(name, longest.as_secs_f64(), "s", Goal::Under(3.0))
+        ..figure(&name, longest.as_secs_f64(), "s", Goal::Under(3.0))
     })
 }
 
 fn new_disk(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
-    let (machine, _) = leader(cluster)?;
+    let (machine, node) = leader(cluster)?;
     let path = machine.folder.join("state/added");
     fs::create_dir(&path)?;
     let mut command = machine.admin_command(&plan.holdfast);
     command.args(["backends", "disks", "add", "--same-filesystem"]);
-    output(command.arg(&machine.name).arg(&path))?;
-    let replicas = || count_replicas(plan, machine, |name| name.ends_with("-added"));
-    write_until(cluster, "the new disk", || Ok(replicas()? > 0))?;
+    let printed = output(command.arg(&machine.name).arg(&path))?;
+    let added: AddedDisk = serde_json::from_slice(&printed).map_err(io::Error::other)?;
+    let replicas = || count_replicas(plan, machine, |name| name == added.backend);
+    write_until(cluster, node, "the new disk", || Ok(replicas()? > 0))?;
     let before = replicas()?;
-    write(cluster, SAMPLE)?;
+    write_batch(cluster, node.address, 0..SAMPLE)?;
     let share = replicas()?.saturating_sub(before) as f64 / SAMPLE as f64;
     Ok(figure(
         "writes that reach a new disk",
@@ -173,8 +200,10 @@ fn scrub(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
             .args(["settings", "apply"])
             .arg(&path),
     )?;
-    let checks = || node.metric_sum("s3o_integrity_checks_total");
-    let before = checks();
+    let checks = || node.metric(SCRUBBED).unwrap_or(0.0);
+    let idle = checks();
+    let before = wait::blocking(LIMIT, POLL, || Some(checks()).filter(|count| *count > idle));
+    let before = before.ok_or_else(|| SuiteError::Invalid("timed out waiting for the scrub".to_owned()))?;
     std::thread::sleep(SCRUB_TIME);
     let rate = (checks() - before) / SCRUB_TIME.as_secs_f64();
     Ok(figure("replicas scrubbed", rate, "per second", Goal::None))

@@ -1,6 +1,8 @@
 //! Many 1 KiB objects on the cluster that `holdfast init` sets up: write rate, disk space, memory, and the repair of
 //! a lost disk.
 
+use std::net::SocketAddr;
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ use serde_json::json;
 
 use super::init_cluster::{InitCluster, Machine};
 use super::{head, load};
-use crate::load::Until;
+use crate::load::{Outcome, Until};
 use crate::report::{Figure, Goal, Report};
 use crate::servers::output;
 use crate::suite::{FOLDERS, Plan, SuiteError, checked, noise};
@@ -51,11 +53,7 @@ pub(super) fn write(cluster: &InitCluster, objects: usize) -> Result<Figure, Sui
     let mut batches = Vec::new();
     for first in (0..objects).step_by(BATCH) {
         let end = objects.min(first + BATCH);
-        let paths = (first..end).map(|n| format!("/{BUCKET}/{:04}/{n:035}", n % FOLDERS));
-        let heads = paths.map(|path| head(&cluster.signer, "PUT", &path, SIZE));
-        let leader = vec![cluster.leader()?.address];
-        let requests = load(leader, CLIENTS, Until::AllSent, heads.collect(), noise(SIZE));
-        let batch = checked("write objects", requests.run()?)?;
+        let batch = write_batch(cluster, cluster.leader()?.address, first..end)?;
         eprintln!("{end} objects written, {:.0}/s", batch.per_second);
         batches.push(batch);
     }
@@ -67,6 +65,17 @@ pub(super) fn write(cluster: &InitCluster, objects: usize) -> Result<Figure, Sui
         goal: Goal::None,
         detail: json!(batches),
     })
+}
+
+pub(super) fn write_batch(
+    cluster: &InitCluster,
+    node: SocketAddr,
+    numbers: Range<usize>,
+) -> Result<Outcome, SuiteError> {
+    let paths = numbers.map(|n| format!("/{BUCKET}/{:04}/{n:035}", n % FOLDERS));
+    let heads = paths.map(|path| head(&cluster.signer, "PUT", &path, SIZE));
+    let requests = load(vec![node], CLIENTS, Until::AllSent, heads.collect(), noise(SIZE));
+    checked("write objects", requests.run()?)
 }
 
 fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
@@ -127,10 +136,14 @@ fn replace_disk(plan: &Plan, machine: &Machine, disk: &str) -> Result<(), SuiteE
     command.args(["backends", "disks", "replace", disk, "--same-filesystem"]);
     let mut process = Process::spawn(command.args(["--timeout", "1h"]), &log)?;
     let mut fewest = u64::MAX;
-    let mut progressed = Instant::now();
+    let begun = Instant::now();
+    let mut progressed = begun;
     while fewest > 0 {
         std::thread::sleep(POLL);
         let left = count_replicas(plan, machine, |name| name == disk)?;
+        if left / (BATCH as u64) < fewest / (BATCH as u64) {
+            eprintln!("{left} replicas left to repair after {:.0?}", begun.elapsed());
+        }
         if left < fewest {
             fewest = left;
             progressed = Instant::now();
