@@ -8,13 +8,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use node_common::names;
+use node_planner::Availability;
 use node_planner::repair::{
-    Action, Finding, Findings, Hold, Lane, Move, Obstacle, Step, next_action, pending_backends,
+    Action, Finding, Findings, Hold, Lane, Move, Obstacle, Policy, Step, next_action, pending_backends,
 };
 use raft_machine::queries;
 use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica, RetireReplica};
 use raft_types::current::{Command, Feature, Outcome};
-use raft_types::records::{BackendState, BlobRecord, Replica};
+use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
 use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, limits};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -44,6 +45,19 @@ fn subject<'a>(action: &'a Action, record: &'a BlobRecord) -> Option<&'a Replica
         Action::Step(Step::Copy { sources, .. }) => sources.first(),
         _ => None,
     }
+}
+
+/// Whether a replica is on a draining backend that is down, such as a replaced disk. The blob is at risk then, although
+/// the replica counts until `unhealthy_threshold` has passed.
+fn is_on_lost_backend(policy: &Policy, record: &BlobRecord) -> bool {
+    policy
+        .backends
+        .iter()
+        .filter(|one| one.state == BackendState::Draining && one.availability == Availability::Down)
+        .any(|lost| {
+            let mut replicas = record.replicas.iter();
+            replicas.any(|replica| replica.backend == lost.backend && replica.state == ReplicaState::Present)
+        })
 }
 
 /// The work on one blob.
@@ -128,7 +142,8 @@ impl RepairTask {
         {
             action = copy;
         }
-        self.urgent = goal.is_at_risk(&record).then(|| context.urgent.begin());
+        let is_urgent = goal.is_at_risk(&record) || is_on_lost_backend(&goals.policies.default, &record);
+        self.urgent = is_urgent.then(|| context.urgent.begin());
         let uses_codec = !matches!(action, Action::Step(_) | Action::Remove { .. });
         let is_salvage = matches!(action, Action::Salvage { .. });
         let is_optional = goal.is_class && !is_salvage && self.is_optional(&goals.policies.default, &record);

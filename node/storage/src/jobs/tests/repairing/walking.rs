@@ -248,3 +248,18 @@ async fn the_walk_shows_what_is_done_and_what_is_left_whether_it_adds_or_removes
     assert_eq!(pass().await, (10, Some(5)), "held back");
     world.finish().await;
 }
+
+#[tokio::test]
+async fn the_drain_of_a_lost_backend_is_not_paced() {
+    let world = world(3, 2).await;
+    let blob = put(&world, "k", SMALL).await;
+    let mut background = node_common::BackgroundSettings::default();
+    background.bytes_per_sec = Some(1);
+    world.jobs.shared.backends.pace().configure(background);
+    set_state(&world, 1, Active, Draining).await;
+    world.take_down(1).await;
+    let blobs = [blob];
+    tokio::join!(world.jobs.replicate(), until_present(&world, &blobs, &[0, 2]));
+    world.bring_up(1).await;
+    world.finish().await;
+}
