@@ -386,7 +386,7 @@ impl Jobs {
             reached: Default::default(),
         });
         jobs.add(|_| rewrap::Rewrap::new());
-        jobs.add(|_| scrub::Scrub);
+        jobs.add(|_| scrub::Scrub::default());
         jobs.add(|with| sweep::Sweep::new(&with.shared));
         jobs.add(|_| transfer::Transfers::default());
         Self {

@@ -28,7 +28,11 @@ const LONGEST_RUN: f64 = 1.0 / 30.0;
 const SHORTEST_SAMPLE: Duration = Duration::from_hours(1);
 const SUBJECT: &str = "scrub period";
 
-pub(super) struct Scrub;
+#[derive(Default)]
+pub(super) struct Scrub {
+    /// The period at the last step, which the problem in the status refers to.
+    period: Option<Duration>,
+}
 
 impl Job for Scrub {
     const SCOPE: Scope = Scope::Controlled(JobId::Scrub);
@@ -47,7 +51,8 @@ impl Job for Scrub {
         let shared = &turn.shared;
         let settings = shared.backends.policy().maintenance.scrub;
         let period = shared.backends.pace().settings().scrub_period;
-        if period.is_none() || settings.interval.is_none() {
+        if period != self.period || settings.interval.is_none() {
+            self.period = period;
             shared.local_status.set_problem(SUBJECT, None);
         }
         let now = shared.metadata.agreed_now();
@@ -83,6 +88,12 @@ impl Job for Scrub {
             }
             if last.is_none() || end.is_none() {
                 break;
+            }
+            // A run can take days, so the next one continues from here under the new settings.
+            if shared.backends.policy().maintenance.scrub != settings
+                || shared.backends.pace().settings().scrub_period != period
+            {
+                return progress.save(shared, JobId::Scrub).await;
             }
         }
         let was_requested = progress.requested;

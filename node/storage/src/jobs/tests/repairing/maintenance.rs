@@ -225,7 +225,7 @@ async fn scrubbing_reads_backends_in_parallel_and_reports_a_missed_period() {
         world.jobs.shared.backends.pace().configure(background);
     };
     set_period(interval / 10);
-    let job = RunningJob::start(&world, Scrub);
+    let job = RunningJob::start(&world, Scrub::default());
     for (script, stall) in stalls {
         script.until_fired(stall, 1).await;
     }
@@ -241,8 +241,43 @@ async fn scrubbing_reads_backends_in_parallel_and_reports_a_missed_period() {
                 .ok_or(problems)
         })
         .await;
+        // The problem must go before the next run.
+        world.change_policy(|policy| policy.maintenance.scrub.interval = Some(Duration::from_mins(10)));
         set_period(Duration::from_hours(1));
     }
+    job.stop().await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn disabling_scrub_ends_its_run_and_keeps_the_position() {
+    let world = world(1, 1).await;
+    let blobs = put_many(&world, 3).await;
+    let hour = Some(Duration::from_hours(1));
+    world.change_policy(|policy| {
+        policy.maintenance.scrub = ScrubSettings {
+            interval: hour,
+            batch_size: 1,
+            mode: ScrubMode::Full,
+        };
+    });
+    let mut background = node_common::BackgroundSettings::default();
+    background.scrub_period = hour;
+    world.jobs.shared.backends.pace().configure(background);
+    let script = &world.backends[0].script;
+    let stall = on_reads(&world, blobs[0], 0, Fault::Stall);
+    let job = RunningJob::start(&world, Scrub::default());
+    script.until_fired(stall, 1).await;
+    world.change_policy(|policy| policy.maintenance.scrub.interval = None);
+    script.end(stall);
+    script.release().await;
+    until("the saved position", || async {
+        let after = Progress::of(&job_record(&world, JobId::Scrub)).after();
+        (after == Some(blobs[0]))
+            .then_some(())
+            .ok_or(format!("{after:?}"))
+    })
+    .await;
     job.stop().await;
     world.finish().await;
 }

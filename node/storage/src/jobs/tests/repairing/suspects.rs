@@ -150,7 +150,7 @@ async fn scrubbing_reports_the_suspects_that_it_skips() {
     let world = world(2, 2).await;
     let blob = put(&world, "k", SMALL).await;
     suspect(&world, blob, 0).await;
-    let job = RunningJob::start(&world, Scrub);
+    let job = RunningJob::start(&world, Scrub::default());
     maintenance::run(&world, JobId::Scrub).await;
     job.stop().await;
     let report = world.jobs.shown(JobId::Scrub);
@@ -164,7 +164,7 @@ async fn scrubbing_reports_the_suspects_that_it_skips() {
 async fn a_requested_scrub_wraps_around_once() {
     let world = world(1, 1).await;
     put_many(&world, 5).await;
-    let job = RunningJob::start(&world, Scrub);
+    let job = RunningJob::start(&world, Scrub::default());
     for (batch_size, total) in [(3, 3), (3, 6), (100, 11)] {
         world.change_policy(|policy| {
             policy.maintenance.scrub.interval = None;
