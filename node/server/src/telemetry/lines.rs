@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::mem;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::fmt::MakeWriter;
@@ -12,6 +13,9 @@ use tracing_subscriber::fmt::MakeWriter;
 /// said in the log and counted, instead of stopping the process.
 const CAPACITY: usize = 4 << 20;
 
+/// How long access lines collect after a write, so that a busy node does not wake the thread for each request.
+const BATCH_DELAY: Duration = Duration::from_millis(5);
+
 /// Where lines wait. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Lines(Arc<Queue>);
@@ -19,6 +23,8 @@ pub(super) struct Lines(Arc<Queue>);
 struct Queue {
     waiting: Mutex<Waiting>,
     arrived: Condvar,
+    /// Ends the batch delay.
+    urgent: Condvar,
 }
 
 #[derive(Default)]
@@ -26,6 +32,8 @@ struct Waiting {
     bytes: Vec<u8>,
     dropped: u64,
     closed: bool,
+    /// Whether a line other than an access line is queued. It may be the last one before an abort.
+    is_urgent: bool,
 }
 
 /// Writes what waits; writes the rest when it is dropped.
@@ -44,6 +52,7 @@ impl Lines {
         let lines = Self(Arc::new(Queue {
             waiting: Mutex::default(),
             arrived: Condvar::new(),
+            urgent: Condvar::new(),
         }));
         let queue = lines.clone();
         let thread = thread::Builder::new().name("log".to_owned()).spawn(move || {
@@ -68,26 +77,34 @@ impl Lines {
         ))
     }
 
-    fn push(&self, line: &[u8]) {
+    fn push(&self, line: &[u8], is_urgent: bool) {
         let mut waiting = self.0.waiting.lock();
         if waiting.bytes.len() + line.len() > CAPACITY {
             waiting.dropped += 1;
         } else {
             waiting.bytes.extend_from_slice(line);
         }
+        waiting.is_urgent |= is_urgent;
         drop(waiting);
         self.0.arrived.notify_one();
+        if is_urgent {
+            self.0.urgent.notify_one();
+        }
     }
 
     /// Waits for lines and takes them all; `None` once nothing more will come.
     fn take(&self, into: &mut Vec<u8>) -> Option<u64> {
         let mut waiting = self.0.waiting.lock();
+        if !waiting.is_urgent && !waiting.closed {
+            self.0.urgent.wait_for(&mut waiting, BATCH_DELAY);
+        }
         while waiting.bytes.is_empty() && waiting.dropped == 0 {
             if waiting.closed {
                 return None;
             }
             self.0.arrived.wait(&mut waiting);
         }
+        waiting.is_urgent = false;
         mem::swap(&mut waiting.bytes, into);
         Some(mem::take(&mut waiting.dropped))
     }
@@ -109,7 +126,8 @@ pub(super) struct LineSink<'a>(&'a Lines, Option<(&'static str, tracing::Level)>
 
 impl Write for LineSink<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.push(line);
+        let is_urgent = self.1.is_none_or(|(target, _)| target != super::requests::ACCESS);
+        self.0.push(line, is_urgent);
         if let Some((target, level)) = self.1 {
             super::recent::keep(target, level, line);
         }
@@ -187,6 +205,27 @@ mod tests {
         drop(writer);
         let expected: String = (0..1000).map(|number| format!("{number}\n")).collect();
         assert_eq!(String::from_utf8(written.lock().clone()).unwrap(), expected);
+    }
+
+    #[test]
+    fn only_access_lines_wait_for_a_batch() {
+        let lines = Lines(Arc::new(Queue {
+            waiting: Mutex::default(),
+            arrived: Condvar::new(),
+            urgent: Condvar::new(),
+        }));
+        for (target, is_urgent) in [
+            ("", true),
+            (crate::telemetry::requests::ACCESS, false),
+            (node_common::audit::TARGET, true),
+        ] {
+            let mut sink = LineSink(&lines, Some((target, tracing::Level::INFO)));
+            sink.write_all(b"{}\n").unwrap();
+            assert_eq!(lines.0.waiting.lock().is_urgent, is_urgent, "{target}");
+            let mut taken = Vec::new();
+            assert_eq!(lines.take(&mut taken), Some(0));
+            assert_eq!(taken, b"{}\n");
+        }
     }
 
     #[test]
