@@ -22,12 +22,13 @@ use super::tables::{Tables, TablesCursor, Tier};
 use crate::consensus::StoredLogId;
 
 /// Tables whose rows most requests read, some of them twice. A view caches the rows that it finds in them.
-const CACHED_TABLES: [Table; 5] = [
+const CACHED_TABLES: [Table; 6] = [
     Table::BucketNames,
     Table::Buckets,
     Table::BackendCounters,
     Table::Keys,
     Table::NamedKeys,
+    Table::Pair,
 ];
 /// Limit of cached rows per snapshot. Further rows are read from RocksDB each time.
 const MAX_CACHED_ROWS: usize = 1024;
@@ -48,7 +49,7 @@ struct Shared {
     settings_revision: OnceLock<u64>,
     users_revision: OnceLock<u64>,
     backends: OnceLock<Vec<(BackendId, BackendRecord)>>,
-    rows: RwLock<BTreeMap<Vec<u8>, Bytes>>,
+    rows: RwLock<BTreeMap<Vec<u8>, Option<Bytes>>>,
 }
 
 /// All tables as they were at one moment.
@@ -243,16 +244,18 @@ impl ReadTables for View {
             return self.tables().get(key);
         }
         if let Some(row) = self.shared.rows.read().get(key) {
-            return Ok(Some(row.clone()));
+            return Ok(row.clone());
         }
-        let Some(row) = self.tables().get(key)? else {
+        let row = self.tables().get(key)?;
+        // Most clusters have no pair row. Other missing keys are chosen by clients, and could fill the cache.
+        if row.is_none() && !key.starts_with(&[Table::Pair.number()]) {
             return Ok(None);
-        };
+        }
         let mut rows = self.shared.rows.write();
         if rows.len() < MAX_CACHED_ROWS {
             rows.insert(key.to_vec(), row.clone());
         }
-        Ok(Some(row))
+        Ok(row)
     }
 
     fn cursor(&self, lower: &[u8], upper: &[u8]) -> Result<TablesCursor<'_>, StorageFault> {
@@ -288,6 +291,9 @@ mod tests {
         assert!(store.state.view().shared.rows.read().len() >= 2);
         assert_eq!(read(&store.state.view()), found);
         assert_eq!(read(&old), None);
+        assert!(old.shared.rows.read().is_empty());
+        assert!(raft_machine::pair::get(&old).unwrap().is_none());
+        assert_eq!(old.shared.rows.read().len(), 1);
         assert!(old.backends().unwrap().is_empty());
         assert_eq!(store.state.view().backends().unwrap().len(), 1);
     }
