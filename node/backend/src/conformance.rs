@@ -301,7 +301,7 @@ macro_rules! conformance_suite {
             each_target_of_a_batch_has_its_own_outcome,
             a_delete_without_a_version_only_hides_what_is_versioned,
             tidying_removes_no_body_and_hinders_no_put,
-            slow_ten_thousand_keys_are_listed_in_order_by_pages,
+            ten_thousand_keys_are_listed_in_order_by_pages,
             a_page_begins_strictly_after_its_position,
             keys_are_ordered_by_their_bytes_whatever_folders_they_form,
             incomplete_puts_are_listed_once_by_pages_of_any_size,

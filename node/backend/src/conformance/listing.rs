@@ -31,7 +31,7 @@ fn sorted(keys: &[BackendKey]) -> Vec<String> {
     keys
 }
 
-pub async fn slow_ten_thousand_keys_are_listed_in_order_by_pages(fixture: Fixture) {
+pub async fn ten_thousand_keys_are_listed_in_order_by_pages(fixture: Fixture) {
     let mut keys: Vec<BackendKey> = (0..10_000)
         .map(|number| fixture.attempt(if number % 10 == 0 { 2 } else { 1 }, number))
         .collect();
