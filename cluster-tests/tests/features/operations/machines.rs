@@ -53,7 +53,13 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
     first.join(&line);
     first.until_status("can survive 1 node failure").await;
     first.until_healthy().await;
-    assert!(backend::attempts(&first.path("var/objects")).len() >= usize::from(OBJECTS) / 2);
+    // Placement is random, so only the total is known.
+    let replicas = [&first, &second, &third].map(|one| backend::attempts(&one.path("var/objects")).len());
+    assert_eq!(
+        replicas.iter().sum::<usize>(),
+        2 * usize::from(OBJECTS),
+        "{replicas:?}"
+    );
 
     // Deleted parts must not hold the drain up for garbage.min_age. History would keep them from becoming garbage.
     first
