@@ -93,6 +93,15 @@ fn note_error(circuit: &Circuit, error: &Error) {
     );
     if error.class() == Class::Retry || is_locked_out {
         circuit.failed();
+    } else {
+        note_denial(circuit, error);
+    }
+}
+
+/// A denial can mean a missing permission or a revoked key. A probe tells them apart.
+fn note_denial(circuit: &Circuit, error: &Error) {
+    if matches!(error.kind(), ErrorKind::Denied) && error.budget_refusal().is_none() {
+        circuit.denied();
     }
 }
 
@@ -130,7 +139,12 @@ impl<B: Backend> Backend for Breaker<B> {
         Box::pin(async move {
             match self.inner.delete(targets).await {
                 // Nothing was deleted, which is no sign of health.
-                Ok(each) if each.iter().all(Result::is_err) => Ok(each),
+                Ok(each) if each.iter().all(Result::is_err) => {
+                    if let Some(Err(error)) = each.first() {
+                        note_denial(&self.circuit, error);
+                    }
+                    Ok(each)
+                }
                 result => self.note(result),
             }
         })
@@ -139,13 +153,19 @@ impl<B: Backend> Backend for Breaker<B> {
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         // An adapter may know this answer, like that of `tidy`, without asking its backend.
         if request.listing == Listing::Incomplete {
-            return self.inner.list(request);
+            return Box::pin(async move {
+                let page = self.inner.list(request).await;
+                page.inspect_err(|error| note_denial(&self.circuit, error))
+            });
         }
         Box::pin(async move { self.note(self.inner.list(request).await) })
     }
 
     fn probe(&self) -> Reply<'_, Option<Findings>> {
-        self.inner.probe()
+        Box::pin(async move {
+            let findings = self.inner.probe().await;
+            findings.inspect_err(|error| note_denial(&self.circuit, error))
+        })
     }
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {

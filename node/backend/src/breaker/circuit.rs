@@ -93,6 +93,7 @@ struct Observed {
     /// Tracked separately, because a full or read-only backend still serves reads and probes.
     failed_writes: Streak,
     hint: Hint,
+    was_denied: bool,
     latency: Option<(Duration, Instant)>,
 }
 
@@ -164,6 +165,16 @@ impl Circuit {
                 observed.hint = Hint::Heard;
             }
         });
+    }
+
+    pub(super) fn denied(&self) {
+        self.observed.lock().was_denied = true;
+    }
+
+    /// Whether the backend has denied a request other than a get since the last call.
+    #[doc(hidden)]
+    pub fn take_denial(&self) -> bool {
+        std::mem::take(&mut self.observed.lock().was_denied)
     }
 
     /// Notes that no other node's circuit is open.

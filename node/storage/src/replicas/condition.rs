@@ -130,9 +130,10 @@ impl Backends {
         }
     }
 
-    /// Probes a backend if its circuit is due, or if it is a provider that has denied a write.
+    /// Probes a backend if its circuit is due, or if it is a provider that has denied a request.
     pub(crate) async fn probe(&self, attached: &AttachedBackend) {
-        let is_key_suspected = attached.provider.lock().take_key_check();
+        let was_denied = attached.circuit.take_denial();
+        let is_key_suspected = attached.provider.lock().take_key_check(was_denied);
         if is_key_suspected && self.is_provider(attached) {
             attached.circuit.hint();
         }

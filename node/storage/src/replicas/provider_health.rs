@@ -83,7 +83,6 @@ impl ProviderHealth {
         if matches!(kind, ErrorKind::Denied | ErrorKind::Full) {
             self.refused.extend();
         }
-        self.is_key_suspected |= matches!(kind, ErrorKind::Denied);
     }
 
     pub(super) fn forget_refusals(&mut self) {
@@ -91,7 +90,8 @@ impl ProviderHealth {
     }
 
     /// Whether to probe now. A provider at its cap also responds with 403, so only a read can blame the key.
-    pub(super) fn take_key_check(&mut self) -> bool {
+    pub(super) fn take_key_check(&mut self, was_denied: bool) -> bool {
+        self.is_key_suspected |= was_denied;
         let is_due = self.is_key_suspected
             && self
                 .key_checked
@@ -155,12 +155,11 @@ mod tests {
     async fn key_checks_are_rate_limited() {
         let mut health = ProviderHealth::default();
         for expected in [true, false] {
-            health.write_failed(&ErrorKind::Denied);
-            assert_eq!(health.take_key_check(), expected);
+            assert_eq!(health.take_key_check(true), expected);
         }
         for expected in [true, false] {
             tokio::time::advance(KEY_CHECK_INTERVAL).await;
-            assert_eq!(health.take_key_check(), expected);
+            assert_eq!(health.take_key_check(false), expected);
         }
     }
 }

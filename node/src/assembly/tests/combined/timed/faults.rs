@@ -276,37 +276,32 @@ pub(super) fn impair_backend(world: &mut World) -> Option<()> {
     inject_under_load(world, Fault::Backend(store, impairment))
 }
 
-/// Status must name a provider that has refused several requests. After only listings or batch deletes, which need
-/// permissions of their own, the failing job is enough.
+/// Status must name a provider that has refused several requests.
 pub(super) fn revoke_provider_key(world: &mut World) -> Option<()> {
     let store = world
         .rng
         .choice(world.timed.shape.disks..world.timed.stores.len())?;
     end_faults(world);
     let requests = |world: &World| {
-        let provider = world.timed.stores[store].provider.as_ref().unwrap();
-        let account = provider.account.lock();
-        (account.requests, account.object_requests)
+        world.timed.stores[store]
+            .provider
+            .as_ref()
+            .unwrap()
+            .account
+            .lock()
+            .requests
     };
-    let (all_before, objects_before) = requests(world);
+    let before = requests(world);
     inject(world, Fault::Backend(store, Impairment::KeyRefused));
-    let name = world.timed.stores[store].name.clone();
-    let mut expected = vec![format!("provider {name} refuses")];
-    let is_named = |world: &mut World, lines: &[String]| {
+    let expected = format!("provider {} refuses", world.timed.stores[store].name);
+    let is_named = |world: &mut World| {
         send(world, &format!("PUT /{PLAIN}/unchecked"), &[], b"body");
-        problems(world).filter(|text| lines.iter().any(|line| text.contains(line.as_str())))
+        problems(world).filter(|text| text.contains(&expected))
     };
-    if retry(world, SECOND * 10, |world| is_named(world, &expected)).is_some() {
+    if retry(world, SECOND * 10, is_named).is_some() {
         sim::reach("refused key named");
-    } else {
-        let (all, objects) = requests(world);
-        if objects < objects_before + 3 {
-            expected.push(format!("job sweep keeps failing on backend {name}."));
-            expected.push(format!("garbage on backend {name} cannot be deleted"));
-        }
-        if all >= all_before + 3 && retry(world, SECOND * 60, |world| is_named(world, &expected)).is_none() {
-            fail(world, 2, "status hides a refused key", &expected.join(", or "));
-        }
+    } else if requests(world) >= before + 3 && retry(world, SECOND * 60, is_named).is_none() {
+        fail(world, 2, "status hides a refused key", &expected);
     }
     if !can_write(world) {
         end_faults(world);

@@ -42,7 +42,6 @@ pub(super) struct Account {
     pub(super) refusal: Option<(u16, &'static str)>,
     pub(super) delay: Duration,
     pub(super) requests: u64,
-    pub(super) object_requests: u64,
     egress_by_month: BTreeMap<String, u64>,
 }
 
@@ -101,7 +100,6 @@ impl Account {
     fn respond(&mut self, head: &Parts, body: Bytes) -> Reply {
         let key = head.uri.path()[1..].split_once('/').map_or("", |(_, key)| key);
         self.requests += 1;
-        self.object_requests += u64::from(!key.is_empty());
         if let Some((status, code)) = self.refusal {
             return error(status, code);
         }

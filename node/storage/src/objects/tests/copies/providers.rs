@@ -107,6 +107,27 @@ async fn one_denied_write_finds_a_revoked_key() {
 }
 
 #[tokio::test]
+async fn denied_background_requests_check_the_key() {
+    use node_backend::{ListRequest, Listing};
+
+    for is_revoked in [true, false] {
+        let world = with_provider(2).await;
+        let script = &world.backends[0].script;
+        script.on(Operation::List, When::Always, DENIED);
+        if is_revoked {
+            script.on(Operation::Get, When::Always, DENIED);
+        }
+        let attached = world.attached.get(world.backends[0].id).unwrap();
+        let request = ListRequest::first(Listing::Versions, attached.prefix.clone());
+        assert!(attached.backend.list(&request).await.is_err());
+        probe(&world).await;
+        assert_eq!(world.attached.condition(attached.id).refuses_key, is_revoked);
+        assert_eq!(world.attached.is_usable(attached.id), !is_revoked);
+        world.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn key_can_be_refused_before_the_attachment() {
     let world = with_provider(2).await;
     let name = world.attached.policy().backends[0].name.clone();
