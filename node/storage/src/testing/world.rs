@@ -1,5 +1,6 @@
 //! A single-node cluster with its backends, use cases and jobs.
 
+use std::io::Read;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -217,9 +218,17 @@ impl World {
         .await
     }
 
+    /// A backup of the metadata, which [`Self::next_life`] restores.
+    pub async fn back_up(&self) -> Vec<u8> {
+        let mut state = self.metadata.copy_state().await.unwrap();
+        let mut backup = Vec::new();
+        state.read_to_end(&mut backup).unwrap();
+        backup
+    }
+
     /// Another node that goes on from a copy of this one's state, with the same backends and keys, in a life above
     /// this one.
-    pub async fn next_life(&self, copy: &mut dyn std::io::Read, above: u32, options: Options) -> Self {
+    pub async fn next_life(&self, copy: &mut dyn Read, above: u32, options: Options) -> Self {
         let folder = cluster_tests_kit::data::scratch_folder();
         let beginning = Beginning {
             above: IncarnationCounter(above),

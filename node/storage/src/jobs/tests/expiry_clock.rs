@@ -1,6 +1,5 @@
 //! When the leader saves the expiry clock.
 
-use std::io::Read;
 use std::time::Duration;
 
 use raft_machine::queries;
@@ -46,14 +45,7 @@ async fn an_unsaved_clock_ignores_a_jump_across_the_start() {
     let next_day = queries::clock(&earlier.metadata.local())
         .unwrap()
         .plus_millis(86_400_000);
-    let mut backup = Vec::new();
-    earlier
-        .metadata
-        .copy_state()
-        .await
-        .unwrap()
-        .read_to_end(&mut backup)
-        .unwrap();
+    let backup = earlier.back_up().await;
     let options = Options {
         bounded_expiry: true,
         ..Options::default()

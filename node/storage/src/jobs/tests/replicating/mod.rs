@@ -9,7 +9,6 @@ mod named_keys;
 mod retries;
 mod verification;
 
-use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +62,13 @@ impl Source {
         let source = Self::without_rule().await;
         source.add_rule().await;
         source
+    }
+
+    /// Replaces the node with one restored from `backup`, which has the same destination.
+    async fn restore(&mut self, mut backup: &[u8]) {
+        let restored = Box::pin(self.world.next_life(&mut backup, 0, Options::default())).await;
+        restored.add_s3_target("site", Arc::<Destination>::clone(&self.there));
+        std::mem::replace(&mut self.world, restored).shutdown().await;
     }
 
     async fn execute(&self, command: Command) {
@@ -331,15 +337,7 @@ async fn restored_source_hides_nothing_newer() {
     source.tag("sent", "old").await;
     source.write("expired", &[1]).await;
     source.write("lost", &[1]).await;
-    let mut backup = Vec::new();
-    source
-        .world
-        .metadata
-        .copy_state()
-        .await
-        .unwrap()
-        .read_to_end(&mut backup)
-        .unwrap();
+    let backup = source.world.back_up().await;
     source.tag("sent", "new").await;
     source.write("sent", &[2]).await;
     source.write("expired", &[2]).await;
@@ -354,14 +352,7 @@ async fn restored_source_hides_nothing_newer() {
         .remove(0);
     source.there.state.lock().keys.remove("lost");
 
-    let restored = Box::pin(
-        source
-            .world
-            .next_life(&mut backup.as_slice(), 0, Options::default()),
-    )
-    .await;
-    restored.add_s3_target("site", Arc::<Destination>::clone(&source.there));
-    std::mem::replace(&mut source.world, restored).shutdown().await;
+    Box::pin(source.restore(&backup)).await;
     source.step().await;
     assert_eq!(source.backlog(), (3, 0));
     source.execute(RecoveryHold::end()).await;
@@ -454,23 +445,8 @@ async fn restored_primary_resends_removed_markers() {
     source.step().await;
     assert_eq!(requests(), 2);
 
-    let mut backup = Vec::new();
-    source
-        .world
-        .metadata
-        .copy_state()
-        .await
-        .unwrap()
-        .read_to_end(&mut backup)
-        .unwrap();
-    let restored = Box::pin(
-        source
-            .world
-            .next_life(&mut backup.as_slice(), 0, Options::default()),
-    )
-    .await;
-    restored.add_s3_target("site", Arc::<Destination>::clone(&there));
-    std::mem::replace(&mut source.world, restored).shutdown().await;
+    let backup = source.world.back_up().await;
+    Box::pin(source.restore(&backup)).await;
     source.execute(RecoveryHold::end()).await;
     source
         .change(ReplicationChange::Demote("peer".parse().unwrap()))
