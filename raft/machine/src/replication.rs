@@ -263,6 +263,7 @@ pub(crate) fn written_here(
         revisions: Revisions::default(),
         received: None,
         remote: None,
+        expired: None,
     })
 }
 
@@ -276,6 +277,7 @@ pub fn replica(entry: &VersionEntry, tracked: &TrackedRecord) -> Replica {
         etag: etag(entry),
         is_null: false,
         replaces_lost: false,
+        expired: tracked.expired,
     }
 }
 

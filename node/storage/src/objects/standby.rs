@@ -127,7 +127,7 @@ pub(super) fn late_order(
         Lookup::Nothing => return Ok(None),
     };
     let newest = replication::tracked(tables, bucket, version, modified).map_err(state_fault)?;
-    Ok((newest.origin > replica.origin).then_some(OrderStamp {
+    Ok((newest.rank() > replica.rank()).then_some(OrderStamp {
         incarnation: IncarnationCounter(1),
         read_index: 0,
         time: replica.origin.time,
@@ -140,6 +140,7 @@ pub(super) fn commit_for(gateway: &Gateway, caller: &Caller, command: Command) -
         return command;
     };
     replica.is_null &= is_site_upload(caller);
+    replica.expired = None;
     let replaces_lost = move |bucket: BucketId, key: &ObjectKey| {
         // After a fault, the next comparison tries again.
         is_site_upload(caller)
@@ -267,7 +268,11 @@ impl Gateway {
             _ if !guarded.is_replication => return Err(Error::AccessDenied),
             PeerRequest::List(list) => {
                 require(Permission::ListBucketVersions, "")?;
-                let page = replication::list(tables, id, list.after.as_ref()).map_err(state_fault)?;
+                let mut page = replication::list(tables, id, list.after.as_ref()).map_err(state_fault)?;
+                // The caller may run 0.4.0.
+                for version in &mut page.versions {
+                    version.replica.expired = None;
+                }
                 Accepted::Read(PeerResponse::Versions(page))
             }
             PeerRequest::Examine(list) => {
@@ -308,6 +313,9 @@ impl Gateway {
                 // Older nodes cannot read these fields.
                 replica.is_null &= site.is_covered();
                 replica.replaces_lost = false;
+                if !queries::has_feature(tables, Feature::ReplicatedDeletes).map_err(state_fault)? {
+                    replica.expired = None;
+                }
                 require(Permission::DeleteObject, key.as_str())?;
                 // A listing fails on a key that no S3 request could name.
                 translate::port_object_key(&key).ok_or_else(|| invalid("The key is not valid."))?;

@@ -23,6 +23,7 @@ impl Link {
             period: self.pair.as_ref().map_or(0, |pair| pair.period),
             is_null: false,
             legal_hold: tracked.revisions.legal_hold,
+            expired: tracked.expired,
         })
     }
 

@@ -9,8 +9,8 @@ use raft_types::current::Feature;
 use raft_types::named_key::{DEFAULT_KEY, NamedKeyState};
 use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
-    MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, ReplicaAttributes, Revisions,
-    SiteAttributes, TrackedRecord,
+    MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, Replica, ReplicaAttributes,
+    Revisions, SiteAttributes, TrackedRecord,
 };
 use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -148,11 +148,7 @@ impl Link {
         let mut replica = replication::replica(&item.entry, &item.tracked);
         replica.is_null = self.pair.is_some() && item.entry.is_null();
         let VersionEntry::Object(object) = &item.entry else {
-            let key = item.key.clone();
-            return self
-                .store_at_peer(PeerRequest::Marker(PeerMarker { key, replica }))
-                .await
-                .map(Progress::Sent);
+            return self.send_marker(&item.key, replica).await.map(Progress::Sent);
         };
         let mut version = new_version(self, item, object, rule).await?;
         export::add_checksum(&mut version, object);
@@ -181,6 +177,21 @@ impl Link {
         // If the lock clock cannot be read, the retention counts as binding.
         let now = || self.gateway.lock_time(item.view.tables()).unwrap_or_default();
         upload.details.retention.is_none() && held.is_some_and(|held| held.is_binding(now(), false))
+    }
+
+    async fn send_marker(&self, key: &ObjectKey, mut replica: Replica) -> Result<String, Error> {
+        loop {
+            let key = key.clone();
+            let may_be_unknown = replica.expired.is_some() && self.pair.is_none();
+            match self
+                .store_at_peer(PeerRequest::Marker(PeerMarker { key, replica }))
+                .await
+            {
+                // The peer runs 0.4.0.
+                Err(error) if error.scope == Scope::Version && may_be_unknown => replica.expired = None,
+                stored => return stored,
+            }
+        }
     }
 
     async fn store_at_peer(&self, request: PeerRequest) -> Result<String, Error> {

@@ -7,7 +7,7 @@ use raft::View;
 use raft_machine::{pair, queries, replication};
 use raft_time::Age as _;
 use raft_types::records::{MetadataPair, VersionName};
-use raft_types::replication::{Kind, ListedVersion, Mark, Origin, Progress};
+use raft_types::replication::{Kind, ListedVersion, Mark, Origin, Progress, Rank};
 use raft_types::{MillisUtc, ObjectKey};
 
 use super::listing::{Histories, Local, Remote, Walk, content_of, written_at};
@@ -46,8 +46,8 @@ pub struct Verification {
     pub(crate) repairs: Vec<Mark>,
     /// The origins of queued removals.
     removed: HashSet<Origin>,
-    /// For each key, the origin up to which its null version is about to be replaced or removed.
-    outdated_nulls: BTreeMap<ObjectKey, Origin>,
+    /// For each key, the rank up to which its null version is about to be replaced or removed.
+    outdated_nulls: BTreeMap<ObjectKey, Rank>,
 }
 
 #[derive(Debug)]
@@ -96,7 +96,8 @@ impl Link {
         for (_, removal) in raft_time::spawn_blocking(read).await?? {
             walk.found.removed.insert(removal.origin);
             if removal.is_null {
-                walk.found.outdated_nulls.insert(removal.key, removal.origin);
+                let rank = Rank::new(removal.origin, removal.expired);
+                walk.found.outdated_nulls.insert(removal.key, rank);
             }
         }
         while let Some(key) = walk.next_key().await? {
@@ -123,7 +124,7 @@ impl Link {
             && self.is_mirror()
             && null.pending.is_some()
         {
-            result.outdated_nulls.insert(key.key.clone(), null.tracked.origin);
+            result.outdated_nulls.insert(key.key.clone(), null.tracked.rank());
         }
         for remote in &key.there {
             if !paired.contains(&remote.id) {
@@ -178,7 +179,8 @@ impl Link {
         let origin = listed.replica.origin;
         let is_ours = origin.cluster != peer.first.cluster;
         let is_earlier = origin.version.incarnation < self.goal.incarnation.counter;
-        let is_outdated = listed.is_null && result.outdated_nulls.get(&listed.key) >= Some(&origin);
+        let is_outdated =
+            listed.is_null && result.outdated_nulls.get(&listed.key) >= Some(&listed.replica.rank());
         let kind = match remote.finding {
             _ if is_outdated || result.removed.contains(&origin) => return,
             Some(Kind::Unsent) if self.pair.is_some() => Kind::Unsent,
@@ -205,7 +207,7 @@ impl Link {
         let Some(replica) = replica else {
             if self.is_mirror() {
                 let mut there = key.there.iter().filter_map(|remote| remote.listed.as_ref());
-                let has_later_null = there.any(|one| one.is_null && one.replica.origin > here.replica.origin);
+                let has_later_null = there.any(|one| one.is_null && one.replica.rank() > here.replica.rank());
                 let is_outranked = here.is_null && has_later_null;
                 return Ok(found(if is_outranked {
                     Kind::Superseded

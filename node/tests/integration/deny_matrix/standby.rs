@@ -46,6 +46,7 @@ fn replica() -> Replica {
         etag: Some(ETag::of_parts([7; 16], 1)),
         is_null: false,
         replaces_lost: false,
+        expired: None,
     }
 }
 

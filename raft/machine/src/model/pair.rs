@@ -6,6 +6,7 @@ use raft_types::history::{HistoryChange, Window};
 use raft_types::pair::removals::{Removal, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState};
 use raft_types::records::{ClassSet, ObjectRecord, RetentionMode, VersionEntry};
+use raft_types::replication::Rank;
 use raft_types::{BucketId, Committed, Gone, MillisUtc, ObjectKey};
 
 use super::object::{as_object, name_of};
@@ -119,9 +120,11 @@ impl Model {
         let Some((bucket, _)) = found.filter(|(bucket, _)| self.is_covered(*bucket)) else {
             return Ok(DeleteResult::Rejected(Rejection::NoSuchVersion));
         };
-        let earlier_null = self.entries(bucket, key).iter().find(|entry| {
-            removal.is_null && entry.is_null() && self.tracking(bucket, entry).origin <= removal.origin
-        });
+        let rank = Rank::new(removal.origin, removal.expired);
+        let earlier_null = self
+            .entries(bucket, key)
+            .iter()
+            .find(|entry| removal.is_null && entry.is_null() && self.tracking(bucket, entry).rank() <= rank);
         let named = self.entry_with_origin(bucket, key, removal.origin);
         let Some(entry) = named.or(earlier_null).cloned() else {
             return Ok(DeleteResult::Rejected(Rejection::NoSuchVersion));

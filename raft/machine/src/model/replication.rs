@@ -10,8 +10,8 @@ use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, RetentionMode, VersionEntry, VersionName, Versioning,
 };
 use raft_types::replication::{
-    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Removal, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
-    ReplicationChange, Revisions, TrackedRecord,
+    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Rank, Removal, Replica, ReplicaAttributes, ReplicaWrite,
+    ReplicatedContent, ReplicationChange, Revisions, TrackedRecord,
 };
 use raft_types::{BucketId, Committed, ETag, Gone, MillisUtc, ObjectKey, VersionId, limits};
 
@@ -31,8 +31,8 @@ pub(super) struct Site {
     pub(super) public: BTreeMap<VersionId, VersionId>,
     /// The origin time of every version that has ever arrived.
     arrivals: Vec<MillisUtc>,
-    /// The latest future origin time of a client's write, or just after that of a removed version.
-    latest_write: Option<MillisUtc>,
+    /// The latest origin time of a version whose removal follows.
+    latest_removed: Option<MillisUtc>,
     late_versions: u32,
 }
 
@@ -124,24 +124,17 @@ impl Model {
         let Some(identity) = &self.identity else {
             return Ok(());
         };
-        let leaves_gaps = !is_expiry && self.has(Feature::ReplicatedDeletes);
         self.sites.retain(|bucket, _| self.buckets.contains_key(bucket));
         for (bucket, site) in &mut self.sites {
             let later = site.arrivals.iter().map(|time| time.plus_millis(1));
-            let time = later.chain(site.latest_write).fold(self.now, Ord::max);
+            let time = later.chain(site.latest_removed).fold(self.now, Ord::max);
             let mut known = std::mem::take(&mut site.tracked);
             let keys = self.versions.iter().filter(|((of, _), _)| of == bucket);
-            let mut previous: Option<Origin> = None;
+            let mut previous: Option<TrackedRecord> = None;
             for (index, entry) in keys.flat_map(|(_, entries)| entries.iter().enumerate()) {
                 let version = entry.version();
-                let time = match previous.filter(|_| index > 0) {
-                    Some(older) if leaves_gaps && older.time.min(time) > self.now => {
-                        let time = time.max(older.time.plus_millis(2));
-                        if !known.contains_key(&version) {
-                            site.latest_write = site.latest_write.max(Some(time));
-                        }
-                        time
-                    }
+                let beneath = previous.take().filter(|_| is_expiry && index > 0);
+                let time = match beneath.as_ref().map(|older| older.origin) {
                     _ if !is_expiry => time,
                     Some(older) => {
                         let loses_tie = (identity.cluster, version) < (older.cluster, older.version);
@@ -161,15 +154,15 @@ impl Model {
                         revisions: Revisions::default(),
                         received: None,
                         remote: None,
+                        expired: beneath.map(|older| older.rank().write()),
                     },
                 };
-                previous = Some(tracked.origin);
+                previous = Some(tracked.clone());
                 site.tracked.insert(version, tracked);
             }
-            for gone in known.values() {
-                if site.is_covered && gone.origin.time > self.now {
-                    site.latest_write = site.latest_write.max(Some(gone.origin.time.plus_millis(2)));
-                }
+            if site.is_covered {
+                let removed = known.values().map(|gone| gone.origin.time);
+                site.latest_removed = site.latest_removed.max(removed.max());
             }
             if site.is_covered && self.pair.as_ref().is_some_and(|pair| pair.state.sends()) {
                 self.unsent
@@ -241,7 +234,9 @@ impl Model {
             etag,
             is_null,
             replaces_lost,
+            expired,
         } = write.replica;
+        let rank = write.replica.rank();
         let (target, key) = target_of(bucket, &write.content);
         if target != bucket {
             return malformed("the write is for another bucket");
@@ -274,7 +269,7 @@ impl Model {
             .iter()
             .find(|entry| is_null && entry.is_null());
         if let Some(rival) = rival.cloned() {
-            if origin < self.tracking(bucket, &rival).origin {
+            if rank < self.tracking(bucket, &rival).rank() {
                 self.discard_duplicate(&write.content)?;
                 return Ok(outcome_of(&rival));
             }
@@ -286,7 +281,7 @@ impl Model {
         let arrival = Arrival {
             is_null,
             replaces_lost: false,
-            version: self.arrival_id(bucket, key, origin)?,
+            version: self.arrival_id(bucket, key, rank)?,
             modified: modified.min(self.now),
             etag,
         };
@@ -304,6 +299,7 @@ impl Model {
             revisions,
             received: Some(self.now),
             remote: None,
+            expired,
         };
         let site = self.site_mut(bucket);
         site.tracked.insert(arrival.version, tracked);
@@ -311,12 +307,12 @@ impl Model {
         Ok(outcome)
     }
 
-    /// A version sinks past the entries with newer origins. It goes beneath the last of them that did not itself arrive
+    /// A version sinks past the entries with higher ranks. It goes beneath the last of them that did not itself arrive
     /// late, or else beneath the first.
-    fn arrival_id(&mut self, bucket: BucketId, key: &ObjectKey, origin: Origin) -> Result<VersionId, No> {
+    fn arrival_id(&mut self, bucket: BucketId, key: &ObjectKey, rank: Rank) -> Result<VersionId, No> {
         let newest_first = self.entries(bucket, key).iter().rev();
         let newer: Vec<VersionId> = newest_first
-            .take_while(|entry| self.tracking(bucket, entry).origin > origin)
+            .take_while(|entry| self.tracking(bucket, entry).rank() > rank)
             .map(VersionEntry::version)
             .collect();
         let Some(above) = newer.iter().rfind(|id| !id.is_late()).or(newer.first()) else {

@@ -90,7 +90,7 @@ record! {
 }
 
 record! {
-    /// Identifies a version in all clusters. The greater origin is the newer version of a key.
+    /// Identifies a version in all clusters. Of two writes to a key, the newer has the greater origin.
     #[derive(Copy, PartialOrd, Ord, Hash)]
     pub struct Origin {
         /// A hybrid logical clock: when it was written, or later if that is needed to follow its predecessors.
@@ -160,6 +160,8 @@ record! {
         3 => received: Option<MillisUtc>,
         /// Its id at the destination, once it is known to be there.
         4 => remote: Option<String>,
+        /// For a lifecycle marker, the origin of the version that it expired. Set from level 8.
+        5 => expired: Option<Origin>,
     }
 }
 

@@ -39,6 +39,8 @@ record! {
         5 => is_null: bool,
         /// The revision at which its legal hold was lifted, which may not have been sent.
         6 => legal_hold: u64,
+        /// For a lifecycle marker, the origin of the version that it expired.
+        7 => expired: Option<Origin>,
     }
 }
 

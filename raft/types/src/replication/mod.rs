@@ -6,6 +6,7 @@
 
 mod comparison;
 mod peer;
+mod rank;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ pub use peer::{
     Gaps, ListPosition, ListVersions, ListedVersion, PeerMarker, PeerRequest, PeerResponse, PeerSite,
     VersionPage,
 };
+pub use rank::Rank;
 
 /// The sub-resource of a bucket to which a [`PeerRequest`] is posted.
 pub const SUBRESOURCE: &str = "holdfast-replication";

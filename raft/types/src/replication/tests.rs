@@ -32,6 +32,7 @@ fn encoding_is_stable() {
         etag: None,
         is_null: false,
         replaces_lost: false,
+        expired: None,
     };
     assert_encoded(&replica.encode(), "0a26 0802 1210C 1a10V 1003 1a06 080410051806");
     assert_encoded(&PeerRequest::Describe.encode(), "0a00");

@@ -51,6 +51,7 @@ async fn a_late_replica_stays_beneath() {
             etag: None,
             is_null: false,
             replaces_lost: false,
+            expired: None,
         };
         site.old
             .put_replica("a", &bytes(seed, LENGTH), replica)

@@ -6,7 +6,7 @@ use raft_types::history::MAX_WINDOW;
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord, SITE_USER};
 use raft_types::records::{ObjectRecord, VersionEntry, VersionName};
-use raft_types::replication::{SiteKey, SiteRecord, TrackedRecord};
+use raft_types::replication::{Rank, SiteKey, SiteRecord, TrackedRecord};
 use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, VersionId};
 
 use crate::apply::changes::Change;
@@ -90,6 +90,7 @@ pub(super) fn enqueue_removal<T: ReadTables>(
             period: pair.period,
             is_null: change.is_null,
             legal_hold: tracked.revisions.legal_hold,
+            expired: tracked.expired,
         };
         context.put(&row, &removal);
     }
@@ -173,7 +174,7 @@ fn remove<T: ReadTables>(
     }
     let entry = required(entry, Rejection::NoSuchVersion)?;
     let tracked = replication::tracked(tables, bucket, entry.version(), entry.modified())?;
-    if tracked.origin > removal.origin {
+    if tracked.origin != removal.origin && tracked.rank() > Rank::new(removal.origin, removal.expired) {
         return Err(Rejection::NoSuchVersion.into());
     }
     if !site.is_protected {

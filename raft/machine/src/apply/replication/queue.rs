@@ -3,8 +3,8 @@
 use raft_types::current::{Feature, Rejection};
 use raft_types::records::EventKind;
 use raft_types::replication::{
-    MAX_MARKS, Mark, Origin, PendingKey, PendingRecord, Progress, ReceivedKey, Role, SiteKey, SiteRecord,
-    TrackedKey, TrackedRecord,
+    MAX_MARKS, Mark, Origin, PendingKey, PendingRecord, Progress, Rank, ReceivedKey, Role, SiteKey,
+    SiteRecord, TrackedKey, TrackedRecord,
 };
 use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId, limits};
 
@@ -26,7 +26,6 @@ pub(in crate::apply) fn record<T: ReadTables>(
         return Ok(());
     };
     let mut replaced = None;
-    let mut latest = site.earliest_origin;
     for change in changes {
         let version = change.version;
         let tracked = match change.kind {
@@ -35,16 +34,14 @@ pub(in crate::apply) fn record<T: ReadTables>(
                 if site.is_covered() {
                     let old = replication::tracked(&*context.tx, bucket, version, change.modified)?;
                     if change.kind == ChangeKind::Replaced && change.is_null {
-                        replaced = Some(old.origin);
+                        replaced = Some(old);
                     } else {
                         covered::enqueue_removal(context, change, &old)?;
                     }
                 } else if sends_removal(context, &site, change, cause)? {
                     enqueue_removal(context, &mut site, change)?;
                 }
-                if let Some(kept) = forget(context, bucket, &mut site, version)? {
-                    latest = latest.max(after_expiry(kept, context.now));
-                }
+                forget(context, bucket, &mut site, version)?;
                 None
             }
             _ if context.is_replicated => None,
@@ -61,21 +58,19 @@ pub(in crate::apply) fn record<T: ReadTables>(
                     && queries::has_feature(&*context.tx, Feature::ReplicatedDeletes)?
                 {
                     // The marker must not hide what a client has written to the other site meanwhile.
+                    tracked.expired = expired_by(&*context.tx, change, replaced.as_ref())?;
+                    // A receiver below level 8 orders by origin alone.
                     tracked.origin.time = MillisUtc(0);
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
                 } else if queries::clock_rewind(&*context.tx)?.is_some() {
                     // Raising `earliest_origin` instead would make a receiver below level 8 refuse every key.
                     outrank_previous(&*context.tx, bucket, &change.key, &mut tracked)?;
-                    outrank_expiry(context, change, replaced, &mut tracked)?;
-                } else if time > context.now
-                    && queries::has_feature(&*context.tx, Feature::ReplicatedDeletes)?
-                {
-                    outrank_expiry(context, change, replaced, &mut tracked)?;
-                    latest = latest.max(tracked.origin.time);
                 }
-                // The standby keeps the later of two null versions.
-                if let Some(old) = replaced.take().filter(|old| *old > tracked.origin) {
-                    tracked.origin.time = old.time.plus_millis(1);
+                // The standby keeps the later of two null versions. The new origin has yet to get its flag.
+                if let Some(old) = replaced.take()
+                    && old.origin > tracked.origin.hashed()
+                {
+                    tracked.origin.time = old.origin.time.plus_millis(1);
                 }
                 Some(tracked)
             }
@@ -96,7 +91,6 @@ pub(in crate::apply) fn record<T: ReadTables>(
             }
         }
     }
-    site.earliest_origin = site.earliest_origin.max(latest);
     context.put(&SiteKey { bucket }, &site);
     Ok(())
 }
@@ -207,39 +201,26 @@ fn outrank_previous(
     Ok(())
 }
 
-/// The least time of a client's write that follows `older`. Writes after a future origin would share its time, and the
-/// other site's lifecycle marker can be 1 ms above that. A gap after every write would drive hot keys ahead of the clock.
-fn after_expiry(older: Origin, now: MillisUtc) -> MillisUtc {
-    older.time.plus_millis(if older.time > now { 2 } else { 0 })
+/// The origin of the version that a new lifecycle marker hides or replaces.
+fn expired_by(
+    tables: &impl ReadTables,
+    marker: &Change,
+    replaced: Option<&TrackedRecord>,
+) -> Result<Option<Origin>, Stop> {
+    let mut newest = replaced.map(TrackedRecord::rank);
+    if let Some(older) = replication::entry_before(tables, marker.bucket, &marker.key, marker.version)? {
+        let older = replication::tracked(tables, marker.bucket, older.version(), older.modified())?;
+        newest = newest.max(Some(older.rank()));
+    }
+    Ok(newest.map(Rank::write))
 }
 
-/// Moves the origin of a client's write above any lifecycle marker for the version that it follows or replaces.
-fn outrank_expiry<T: ReadTables>(
-    context: &Context<'_, '_, T>,
-    change: &Change,
-    replaced: Option<Origin>,
-    tracked: &mut TrackedRecord,
-) -> Result<(), Stop> {
-    let tables = &*context.tx;
-    let mut beneath = None;
-    if let Some(older) = replication::entry_before(tables, change.bucket, &change.key, change.version)? {
-        beneath =
-            Some(replication::tracked(tables, change.bucket, older.version(), older.modified())?.origin);
-    }
-    if let Some(older) = replaced.max(beneath) {
-        tracked.origin.time = tracked.origin.time.max(after_expiry(older, context.now));
-    }
-    Ok(())
-}
-
-/// From level 8, returns the version's origin if the other site may still have it.
 fn forget<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     site: &mut SiteRecord,
     version: VersionId,
-) -> Result<Option<Origin>, Stop> {
-    let mut kept = None;
+) -> Result<(), Stop> {
     if let Some(tracked) = context.get(&TrackedKey { bucket, version })? {
         context.delete(&TrackedKey { bucket, version });
         // A site pair sends the origin with the removal.
@@ -247,7 +228,6 @@ fn forget<T: ReadTables>(
         if is_known_there && queries::has_feature(&*context.tx, Feature::ClockRewind)? {
             // The other site keeps this version, and must not put later writes beneath it if its origin is ahead.
             site.earliest_origin = site.earliest_origin.max(tracked.origin.time);
-            kept = Some(tracked.origin);
         }
         if tracked.received.is_some() {
             context.delete(&ReceivedKey {
@@ -257,7 +237,7 @@ fn forget<T: ReadTables>(
         }
         dequeue(context, site, &PendingKey { bucket, version })?;
     }
-    Ok(kept)
+    Ok(())
 }
 
 /// A version that is already pending keeps its age.

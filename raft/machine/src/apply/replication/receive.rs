@@ -7,7 +7,7 @@ use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, ObjectRecord, RetentionMode, VersionEntry, VersionName, Versioning,
 };
 use raft_types::replication::{
-    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes,
+    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Rank, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes,
     ReplicaWrite, ReplicatedContent, Revisions, SiteRecord, TrackedKey, TrackedRecord,
 };
 use raft_types::{BucketId, Committed, ETag, MillisUtc, VersionId};
@@ -71,14 +71,16 @@ pub(super) fn write<T: ReadTables>(
     if replica.is_null
         && let Some(null) = replication::named_entry(&*context.tx, bucket, &key, Some(&VersionName::Null))?
     {
-        if replication::tracked(&*context.tx, bucket, null.version(), null.modified())?.origin > origin {
+        if replication::tracked(&*context.tx, bucket, null.version(), null.modified())?.rank()
+            > replica.rank()
+        {
             // The sender's version enters its own history when this one arrives there.
             return discard(context, content).map(|()| committed(&null));
         }
         covered::remove_entry(context, &place, &null, false)?;
     }
     let mut late = None;
-    if let Some(newer) = successor(context, &place, origin)? {
+    if let Some(newer) = successor(context, &place, replica.rank())? {
         site.late_versions += 1;
         late = Some(required(newer.beneath(site.late_versions), Rejection::TooLarge)?);
     }
@@ -146,17 +148,17 @@ fn discard<T: ReadTables>(context: &mut Context<'_, '_, T>, content: ReplicatedC
     Ok(())
 }
 
-/// The entry beneath which a version of this origin belongs; `None` if it is the newest. Late versions beneath the same
+/// The entry beneath which a version of this rank belongs; `None` if it is the newest. Late versions beneath the same
 /// entry keep the order of their arrival.
 fn successor<T: ReadTables>(
     context: &Context<'_, '_, T>,
     place: &Place<'_>,
-    origin: Origin,
+    rank: Rank,
 ) -> Result<Option<VersionId>, Stop> {
     let tables = &*context.tx;
     let mut found = None;
     if let Some(current) = versions::current(context, place)? {
-        if replication::tracked(tables, place.bucket, current.version, current.modified)?.origin < origin {
+        if replication::tracked(tables, place.bucket, current.version, current.modified)?.rank() < rank {
             return Ok(None);
         }
         found = Some(current.version);
@@ -166,7 +168,7 @@ fn successor<T: ReadTables>(
         let Some((row, entry)) = entries.take()? else {
             break;
         };
-        if replication::tracked(tables, place.bucket, row.version, entry.modified())?.origin < origin {
+        if replication::tracked(tables, place.bucket, row.version, entry.modified())?.rank() < rank {
             break;
         }
         if found.is_none() || !row.version.is_late() {
@@ -254,6 +256,7 @@ fn note_received<T: ReadTables>(
         revisions,
         received: Some(context.now),
         remote: None,
+        expired: replica.expired,
     };
     context.put(&TrackedKey { bucket, version }, &tracked);
     context.put(&ReceivedKey { bucket, origin }, &ReceivedRecord { version });

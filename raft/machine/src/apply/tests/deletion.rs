@@ -156,6 +156,7 @@ fn add_received(machine: &mut Machine, name: &str) -> Committed {
         etag: None,
         is_null: false,
         replaces_lost: false,
+        expired: None,
     };
     let content = ReplicatedContent::Marker(key(name));
     let report = Report {

@@ -16,6 +16,7 @@ async fn failed_removals_stop_neither_other_buckets_nor_writes() {
             bucket: name.parse().unwrap(),
             key: "key".parse().unwrap(),
             origin: replication::first_origin(&a.world.metadata.local(), MillisUtc(0)).unwrap(),
+            expired: None,
             period: 1,
             is_null: false,
             legal_hold: 0,

@@ -286,6 +286,9 @@ impl VersionedStore for Destination {
                 state.peer_requests.push(request);
                 PeerResponse::Done
             }
+            PeerRequest::Marker(marker) if state.is_old && marker.replica.expired.is_some() => {
+                return Box::pin(ready(Err(self.error(ErrorKind::invalid("unknown field")))));
+            }
             PeerRequest::Marker(_) | PeerRequest::Attributes(_) => {
                 state.peer_requests.push(request);
                 PeerResponse::Stored(VersionName::Null)

@@ -39,6 +39,7 @@ async fn retag_does_not_return_a_deleted_version() {
         etag: None,
         is_null: false,
         replaces_lost: false,
+        expired: None,
     };
     source
         .world

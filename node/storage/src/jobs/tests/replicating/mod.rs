@@ -15,7 +15,7 @@ use std::time::Duration;
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::port::Versioning;
 use raft_machine::{RecoveryHold, queries, replication};
-use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
+use raft_types::commands::{ChangeObject, ExpireObjects, ExpireTarget, ObjectChange, TagSet};
 use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::document::PutDocument;
 use raft_types::named_key::{Grantee, KeyName};
@@ -391,6 +391,36 @@ async fn standby_gets_origins_and_never_becomes_plain() {
     source.world.shutdown().await;
 }
 
+#[tokio::test]
+async fn expiry_marker_names_its_version_unless_the_peer_is_old() {
+    let source = Source::new().await;
+    source.there.state.lock().role = Some(Role::Standby);
+    for (key, is_old) in [("a", false), ("b", true)] {
+        source.there.state.lock().is_old = is_old;
+        source.write(key, &[1]).await;
+        source.step().await;
+        let record = queries::bucket(&source.world.metadata.local(), source.bucket).unwrap();
+        let expire = ExpireObjects {
+            bucket: source.bucket,
+            documents_revision: record.unwrap().documents_revision,
+            targets: vec![ExpireTarget {
+                key: key.parse().unwrap(),
+                version: source.current(key).version,
+                is_current: true,
+                tags: Vec::new(),
+            }],
+        };
+        source.execute(Command::ExpireObjects(expire)).await;
+        source.step().await;
+        let request = source.there.state.lock().peer_requests.pop();
+        let Some(PeerRequest::Marker(marker)) = request else {
+            panic!("no marker was sent for {key}");
+        };
+        assert_eq!(marker.replica.expired.is_none(), is_old);
+    }
+    source.world.shutdown().await;
+}
+
 /// The peer lists nothing, as if it had deleted every version.
 #[tokio::test]
 async fn deleted_versions_return_only_after_a_repair_or_restore() {
@@ -410,6 +440,7 @@ async fn deleted_versions_return_only_after_a_repair_or_restore() {
             etag: None,
             is_null: false,
             replaces_lost: false,
+            expired: None,
         },
         content: ReplicatedContent::Marker("received".parse().unwrap()),
     };

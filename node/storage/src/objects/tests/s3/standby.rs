@@ -49,6 +49,7 @@ fn replica(second: u64) -> Replica {
         etag: Some(ETAG),
         is_null: false,
         replaces_lost: false,
+        expired: None,
     }
 }
 
@@ -126,6 +127,35 @@ async fn an_upload_keeps_its_date_and_etag() {
         Some("Thu, 01 Jan 1970 00:00:02 GMT")
     );
     assert_eq!(read.header("x-amz-replication-status"), Some("REPLICA"));
+}
+
+#[tokio::test]
+async fn only_examine_lists_the_version_that_a_marker_expired() {
+    let house = standby().await;
+    let expired = Some(replica(1).origin);
+    let marker = PeerMarker {
+        key: "a".parse().unwrap(),
+        replica: Replica {
+            expired,
+            ..replica(2)
+        },
+    };
+    peer(&PeerRequest::Marker(marker))
+        .by(&house, BOB)
+        .await
+        .expect(200);
+    for (request, expected) in [
+        (PeerRequest::List(ListVersions { after: None }), None),
+        (PeerRequest::Examine(ListVersions { after: None }), expired),
+    ] {
+        let response = peer(&request).by(&house, BOB).await.expect(200);
+        let page = match PeerResponse::decode(response.body).unwrap() {
+            PeerResponse::Versions(page) => page,
+            PeerResponse::Examined(examined) => examined.page,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(page.versions[0].replica.expired, expected);
+    }
 }
 
 /// The version id in the response.

@@ -263,3 +263,53 @@ fn expiry_hides_no_successor_of_a_future_version() {
         }
     }
 }
+
+#[test]
+fn expiry_hides_no_write_of_the_same_millisecond() {
+    use Versioning::{Enabled, Suspended};
+    // The cluster ids break ties between origins.
+    for (versioning, writing) in [(Enabled, 0), (Enabled, 1), (Suspended, 0), (Suspended, 1)] {
+        let mut both = sites(false);
+        both.swap(0, writing);
+        for machine in &mut both {
+            enter(machine, Some(PairState::Primary));
+            machine.set_versioning(versioning);
+        }
+        let [mut writer, mut other] = both;
+        let [old, unsent] = [(); 2].map(|()| write(&mut writer));
+        assert_eq!(old.replica.origin.time, unsent.replica.origin.time);
+
+        enter(&mut other, Some(PairState::Standby));
+        send(&mut other, &old, false);
+        enter(&mut other, Some(PairState::Primary));
+        let stored = versions(&other)[0].version;
+        assert!(expires(&mut other, stored, true));
+        let mut marker = versions(&other).remove(0);
+        marker.replica.is_null = marker.is_null;
+        assert!(marker.replica.rank() > old.replica.rank());
+
+        for (machine, entry) in [(&mut writer, &marker), (&mut other, &unsent)] {
+            enter(machine, Some(PairState::Standby));
+            assert!(matches!(send(machine, entry, false), Outcome::Committed(_)));
+            assert_eq!(origins(machine)[0], unsent.replica.origin);
+        }
+        assert_eq!(origins(&writer), origins(&other));
+    }
+}
+
+#[test]
+fn removing_a_null_expiry_marker_spares_a_later_write() {
+    let [mut writer, mut other] = sites(false);
+    let [old, unsent] = [(); 2].map(|()| write(&mut writer));
+    send(&mut other, &old, false);
+    enter(&mut other, Some(PairState::Primary));
+    other.set_versioning(Versioning::Suspended);
+    let stored = versions(&other)[0].version;
+    assert!(expires(&mut other, stored, true));
+    other.delete(KEY, Some(VersionName::Null));
+    assert_eq!(queued(&other).removals.len(), 1);
+
+    enter(&mut writer, Some(PairState::Standby));
+    assert!(matches!(follow(&mut writer, queued(&other)), Outcome::Deleted(_)));
+    assert_eq!(origins(&writer), [unsent.replica.origin]);
+}

@@ -160,6 +160,7 @@ impl History {
                 bucket: self.model.bucket(BUCKET)?.name,
                 key,
                 origin: known.origin,
+                expired: known.expired,
                 period: u64::from(!dice.once_in(12)),
                 is_null: dice.once_in(2),
                 legal_hold: near(known.revisions.legal_hold, dice),
@@ -221,6 +222,13 @@ impl History {
             target_of(BUCKET, &content).1.clone()
         };
         let origin = self.some_replica_origin(&origin_key, dice);
+        let is_expiry =
+            matches!(content, ReplicatedContent::Marker(_)) && origin.version.index.is_multiple_of(2);
+        let expired = self
+            .model
+            .entries(BUCKET, &origin_key)
+            .first()
+            .filter(|_| is_expiry);
         let replica = Replica {
             origin,
             modified: origin.time,
@@ -228,6 +236,7 @@ impl History {
             etag: dice.once_in(2).then(|| ETag::of_whole([6; 16])),
             is_null: self.model.pair.is_some() && dice.once_in(3),
             replaces_lost: self.model.pair.is_some() && dice.once_in(2),
+            expired: expired.map(|entry| self.model.tracking(BUCKET, entry).origin),
         };
         let write = ReplicaWrite { replica, content };
         Some(Command::replication(BUCKET, ReplicationChange::Write(write)))
