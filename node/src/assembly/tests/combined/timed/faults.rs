@@ -124,11 +124,7 @@ pub(super) fn end_faults(world: &mut World) -> Option<()> {
         match fault {
             Fault::Down(node) => boot(world, node),
             Fault::CutOff(node, _) => set_wires(world, node, None),
-            Fault::WrongClock { node, minutes } => {
-                let shown = sim::now().saturating_add_signed(minutes * 60_000);
-                world.timed.sites.latest_clock = world.timed.sites.latest_clock.max(shown);
-                sim::set_clock_offset(NAMES[node], 0);
-            }
+            Fault::WrongClock { node, .. } => sim::set_clock_offset(NAMES[node], 0),
             Fault::Backend(store, _) => set_backend(world, store, None),
         }
     }

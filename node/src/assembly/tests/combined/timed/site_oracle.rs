@@ -27,8 +27,6 @@ pub(super) struct SiteOracle {
     /// The users whose keys must work.
     pub(super) users: Vec<User>,
     pub(super) removed: Vec<Removed>,
-    /// The latest time that a wrong clock has shown.
-    pub(super) latest_clock: u64,
 }
 
 /// An object in the protected history of the site that received its removal.

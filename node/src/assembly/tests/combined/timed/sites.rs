@@ -167,10 +167,7 @@ pub(super) fn fail_over_and_back(world: &mut World) -> Option<()> {
         "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>{key}</Prefix></Filter>\
          <Expiration><Days>{EXPIRY_DAYS}</Days></Expiration></Rule></LifecycleConfiguration>"
     );
-    // A documented limit: writes that follow a future origin share its time, so a lifecycle marker can hide them.
-    if sim::now() > world.timed.sites.latest_clock {
-        First.insist(world, &format!("PUT /{bucket}?lifecycle"), rules.as_bytes());
-    }
+    First.insist(world, &format!("PUT /{bucket}?lifecycle"), rules.as_bytes());
     put(world, First, &target);
     fail_over(world);
 
