@@ -28,6 +28,7 @@ impl Link {
             origin: replication::tracked(&view, bucket, id, MillisUtc(0))?.origin,
             newest: Some(tracked.origin),
         };
+        // Only a peer below level 8 refuses, and it orders by origin, not by rank.
         let is_uncovered = tracked.origin < removal.origin
             && queries::current(&view, bucket, key)?.is_some_and(|current| current.version == version);
         match self.call(PeerRequest::Remove(removal)).await {

@@ -1,8 +1,8 @@
 //! Bucket replication: its rows, its command, and the messages between two clusters. They need
 //! [`Feature::Targets`](crate::current::Feature::Targets).
 //!
-//! Positions are local to a cluster. Across clusters, a version is identified and ordered by its [`Origin`]. A standby
-//! stores each origin once and in that order, so the result does not depend on when or how often a request arrives.
+//! Positions are local to a cluster. Across clusters, a version is identified by its [`Origin`]. A standby stores
+//! each origin once, in order of [`Rank`], so the result does not depend on when or how often a request arrives.
 
 mod comparison;
 mod peer;

@@ -242,6 +242,9 @@ fn expiry_hides_no_write_of_the_other_site() {
         returning.now.0 += 5000;
         assert!(expires(&mut returning, old.version, true));
         assert!(origins(&returning)[0] > old.replica.origin);
+        // 0.4.0 must be able to read the rows of level 7.
+        let expired = versions(&returning)[0].replica.expired;
+        assert_eq!(expired, (level == 8).then_some(old.replica.origin));
         demote(&mut returning);
         send(&mut returning, &new, false);
         assert_eq!(origins(&returning)[0] == new.replica.origin, level == 8);
@@ -275,6 +278,18 @@ fn expiry_hides_no_write_after_a_future_origin() {
         send(&mut other, &unsent, false);
         assert_eq!(origins(&other)[0], unsent.replica.origin);
     }
+}
+
+#[test]
+fn a_marker_cannot_rank_above_its_origin() {
+    let (mut primary, mut standby) = pair();
+    primary.delete(KEY, None);
+    let mut marker = versions(&primary).remove(0);
+    let newer = put(&mut primary);
+    marker.replica.expired = Some(put(&mut primary).replica.origin);
+    send(&mut standby, &newer, false);
+    send(&mut standby, &marker, false);
+    assert_eq!(origins(&standby), [newer.replica.origin, marker.replica.origin]);
 }
 
 #[test]
