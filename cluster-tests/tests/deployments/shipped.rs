@@ -448,6 +448,7 @@ fn an_upgrade_is_tested_from_what_has_landed_last() {
     .unwrap();
     fs::write(checkout.join("test"), "").unwrap();
     fs::copy(deploy("test-upgrade"), checkout.join("deploy/test-upgrade")).unwrap();
+    std::os::unix::fs::symlink(deploy("../.ci"), checkout.join(".ci")).unwrap();
     let git = |arguments: &[&str]| {
         let mut git = Command::new(&git);
         git.args(["-c", "user.name=t", "-c", "user.email=t@example.com"]);
