@@ -26,12 +26,19 @@ pub(super) fn wrong_clock(world: &mut World) -> Option<()> {
     world.clock.set_ahead(Duration::ZERO);
     // Covers the real time that the expiry clock has measured meanwhile.
     world.advance(Duration::from_mins(10));
+    wait_for_rewind(world);
+    if world.standby.is_some() {
+        world.at_standby(wait_for_rewind);
+    }
+    world.settle();
+    Some(())
+}
+
+fn wait_for_rewind(world: &World) {
     sim::wait(Duration::from_secs(30), Duration::from_millis(200), || {
         (queries::clock(&world.node().view()).unwrap().0 <= world.now()).then_some(())
     })
     .expect("cluster time returns");
-    world.settle();
-    Some(())
 }
 
 fn asks_for_confirmation(world: &World) -> bool {

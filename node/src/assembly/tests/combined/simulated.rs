@@ -82,6 +82,12 @@ fn slow_replication_resumes_after_a_clock_is_set_back() {
 }
 
 #[test]
+fn slow_the_later_write_wins_after_both_sites_set_their_clocks_back() {
+    let steps = "wrong_clock:9942 fail_over_and_back:24997 fail_over_and_back:25937";
+    History::parse(18_764_713_016_226, steps).simulate();
+}
+
+#[test]
 fn slow_status_forgets_the_read_errors_of_a_mended_disk() {
     let steps =
         "put_and_read:57472 put_and_read:47775 impair_backend:30055 impair_backend:29657 pass_hours:7600";
