@@ -215,6 +215,18 @@ impl MetadataHandle {
         Duration::from_millis(offset.map_or(0, i64::unsigned_abs))
     }
 
+    /// Whether the node is known to withhold its vote, as it does after a rollback until it has caught up.
+    #[must_use]
+    pub fn abstains(&self, node: raft_types::NodeId) -> bool {
+        let known = self.shared().health.known.lock();
+        let stage = if node.0 == known.peers.own {
+            Some(known.record.stage())
+        } else {
+            known.peers.fresh(node.0).map(|peer| peer.report.stage())
+        };
+        stage.is_some_and(|stage| stage != Stage::Sound)
+    }
+
     /// Whether the node is running, and alone has changes that the cluster has lost.
     #[must_use]
     pub fn is_diverged(&self, node: raft_types::NodeId) -> bool {

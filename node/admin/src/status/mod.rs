@@ -49,12 +49,14 @@ impl AdminService {
         let nodes = queries::nodes(&view).map_err(fault)?;
         let identity = queries::identity(&view).map_err(fault)?;
         let reports = overview.as_ref().map_or(&[][..], |overview| &overview.reports);
+        let ids = nodes.iter().map(|(id, _)| *id);
         let facts = Facts {
             // Its feature level may have been raised since this node has started.
             identity: identity.as_ref().unwrap_or(&self.identity),
             leadership,
             own: (self.agreement.node, own),
             received: by_node(&nodes, reports),
+            abstaining: ids.filter(|id| self.metadata.handle().abstains(*id)).collect(),
             overview,
             nodes,
             backends: queries::backends(&view).map_err(fault)?,
@@ -145,6 +147,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) overview: Option<Overview>,
     /// The node reports that the leader has received.
     pub(crate) received: BTreeMap<NodeId, ReceivedReport>,
+    /// The nodes that would not vote in an election now.
+    pub(crate) abstaining: Vec<NodeId>,
     pub(crate) nodes: Vec<(NodeId, NodeRecord)>,
     pub(crate) backends: Vec<(BackendId, BackendRecord)>,
     pub(crate) incidents: u32,
@@ -182,6 +186,11 @@ impl Facts<'_> {
         let voters = overview.members.iter().filter(|member| member.role.votes());
         let (there, away): (Vec<_>, Vec<_>) = voters.partition(|member| member.heard.is_some_and(is_recent));
         (there.len() > away.len()).then_some(overview.leader)
+    }
+
+    /// Whether the voter would help to elect the next leader.
+    fn can_vote(&self, voter: &Member) -> bool {
+        voter.heard.is_some_and(is_recent) && !self.abstaining.contains(&voter.node)
     }
 
     fn member(&self, id: NodeId) -> Option<&Member> {

@@ -4,15 +4,20 @@ use std::time::Duration;
 
 use api_admin::port::{ClusterStatus, Role, Vote};
 use node_storage::node_report::{About, Drift, NodeReport};
+use node_storage::testing::{Options, World};
 use raft::{Leadership, Member, MemberRole, Overview, Role as RaftRole};
+use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{
     BackendId, BackendName, BackendNonce, ClusterId, DiskId, EncryptionDomain, FeatureLevel, Incarnation,
     IncarnationCounter, MillisUtc, NodeId, NodeName,
 };
 
+use super::admin_service;
+use crate::census::Caller;
 use crate::service::ReceivedReport;
 use crate::status::Facts;
+use crate::status::health::Findings;
 
 const NOW: u64 = 1_800_000_000_000;
 
@@ -112,6 +117,7 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
             reports: Vec::new(),
         }),
         received: (1..=3).map(|id| (NodeId(id), received(about()))).collect(),
+        abstaining: Vec::new(),
         nodes: (1..=3).map(node).collect(),
         backends: vec![(BackendId(1), backend)],
         incidents: 0,
@@ -298,4 +304,35 @@ fn lag_is_what_a_node_does_not_have_or_has_not_applied() {
         (1..=3).for_each(|id| seat(facts, id).matched = Some(500));
     };
     assert_eq!(lags(since), [0, 0, 0]);
+}
+
+#[tokio::test]
+async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
+    let world = Box::pin(World::with(Options::default())).await;
+    let service = admin_service(&world);
+    let census = service
+        .census
+        .get(&service.metadata, Caller::Operator)
+        .await
+        .unwrap();
+    let mut overview = service.settled_overview().await.unwrap();
+    overview.members.extend([8, 9].map(member));
+    for (abstaining, survivable) in [(vec![], 1), (vec![NodeId(9)], 0)] {
+        let view = world.metadata.local();
+        let facts = Facts {
+            identity: &world.identity,
+            leadership: world.metadata.leadership(),
+            own: (overview.leader, about()),
+            overview: Some(overview.clone()),
+            received: [(overview.leader, received(about()))].into(),
+            abstaining,
+            nodes: queries::nodes(&view).unwrap(),
+            backends: queries::backends(&view).unwrap(),
+            incidents: 0,
+            now_ms: NOW,
+        };
+        let findings = Findings::of(&service, &view, &facts, census.as_deref(), None).unwrap();
+        assert_eq!(findings.health.survivable_node_failures, Some(survivable));
+    }
+    world.finish().await;
 }

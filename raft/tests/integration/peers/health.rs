@@ -120,6 +120,8 @@ async fn slow_a_rolled_back_voter_does_not_elect_a_lagging_one() {
     cluster.rejoin(1);
     let returning = tokio::spawn(cluster.starting(2));
     cluster.until_found(1, 2, "does not vote").await;
+    let abstains = [2, 3].map(|id| cluster.handle(1).abstains(raft_types::NodeId(id)));
+    assert_eq!(abstains, [false, true]);
     assert!(cluster.handle(1).read().await.is_err());
 
     cluster.start(&[0]).await;

@@ -143,9 +143,7 @@ impl<'a> Findings<'a> {
                 .flat_map(|overview| &overview.members)
                 .filter(|member| member.role.votes())
         };
-        let up = voters()
-            .filter(|member| member.heard.is_some_and(is_recent))
-            .count();
+        let up = voters().filter(|voter| self.facts.can_vote(voter)).count();
         let to_lose_quorum = up.saturating_sub(voters().count() / 2);
         self.health.survivable_node_failures = survivable(
             spreads

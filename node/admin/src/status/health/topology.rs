@@ -10,7 +10,6 @@ use node_planner::repair::Goals;
 use super::{Findings, survivable};
 use crate::census::{Census, failures_below};
 use crate::holders::{Holders, Spread};
-use crate::service::is_recent;
 
 impl Findings<'_> {
     pub(super) fn links(&mut self) {
@@ -80,7 +79,7 @@ impl Findings<'_> {
         let members = self.facts.overview.iter().flat_map(|overview| &overview.members);
         let voters: Vec<_> = members.filter(|member| member.role.votes()).collect();
         let quorum = voters.len() / 2 + 1;
-        let up = voters.iter().filter(|voter| voter.heard.is_some_and(is_recent));
+        let up = voters.iter().filter(|voter| self.facts.can_vote(voter));
         let to_lose_quorum = failures_below(quorum, up.map(|voter| zone_of(voter)).collect());
         self.health.survivable_zone_failures = survivable(
             spreads

@@ -10,7 +10,7 @@ use super::super::world::World;
 use super::churn::{during_requests, put_and_read};
 use super::disks::{self, Mode};
 use super::promises::{read_everything, survivable};
-use super::requests::{PATIENCE, Pending, fail, problems, retry, send};
+use super::requests::{PATIENCE, Pending, fail, problems, retry, send, status_at};
 use super::worlds::PLAIN;
 use super::{MIB, SECOND};
 
@@ -336,8 +336,32 @@ pub(super) fn roll_back_node(world: &mut World) -> Option<()> {
         fs::rename(folder.with_extension(&suffix), folder).unwrap();
     }
     end_faults(world);
+    check_vote(world, node);
     read_everything(world, 1);
+    // Until then, a fault of another node could cost the quorum.
+    if retry(world, PATIENCE, |world| check_vote(world, node)).is_none() {
+        fail(world, 4, "a rolled-back node does not vote again", NAMES[node]);
+    }
     Some(())
+}
+
+/// `None` while `node` abstains. Its status must not count on its vote then.
+fn check_vote(world: &mut World, node: usize) -> Option<()> {
+    let status = status_at(world, node)?;
+    if !status["problems"].to_string().contains("does not vote") {
+        return Some(());
+    }
+    sim::reach("abstaining node");
+    let spare = status["nodes"].as_array()?.len() as u64 / 2;
+    if status["health"]["survivable_node_failures"].as_u64() >= Some(spare) {
+        fail(
+            world,
+            2,
+            "status counts on a node that does not vote",
+            NAMES[node],
+        );
+    }
+    None
 }
 
 fn copy_folder(from: &Path, to: &Path) {

@@ -88,6 +88,7 @@ pub(super) const SITE_ACTIONS: &[Action] = actions! {
 pub(super) const REACHABLE: &[&str] = &[
     "unknown outcome",
     "write retried",
+    "abstaining node",
     "write during a fault",
     "kept version read",
     "lock enforced",

@@ -211,6 +211,10 @@ pub(super) fn attempt(world: &mut World, words: &str) -> Option<Value> {
 /// `None` without a leader.
 pub(super) fn status(world: &mut World) -> Option<Value> {
     let node = any_node(world)?;
+    status_at(world, node)
+}
+
+pub(super) fn status_at(world: &mut World, node: usize) -> Option<Value> {
     // Not in the journal, where polls would bury the actions.
     let line = format!(
         "holdfast admin --json --data-dir {} status",
