@@ -856,5 +856,6 @@ use raft_types::{
 
 // A new field can remove an auto trait from a released type.
 const _: () = assert_unwind_safe::<node_config::ClusterSettings>();
+const _: () = assert_unwind_safe::<raft::StateCopy>();
 
 const fn assert_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
