@@ -1,6 +1,5 @@
 //! Put checks: puts are atomic.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -116,12 +115,7 @@ pub async fn a_put_to_a_taken_key_is_refused_and_changes_nothing(fixture: Fixtur
             .put(&key, streamed(&pattern(2, length), PIECE), PutOptions::default())
             .await
             .unwrap_err();
-        // MinIO closes the connection without reading a large body, and the reset can overtake its response.
-        let is_cut_off = length > first.len() && is_closed_connection(&error);
-        assert!(
-            is_cut_off || matches!(error.kind(), ErrorKind::AlreadyExists),
-            "{error:?}"
-        );
+        assert!(matches!(error.kind(), ErrorKind::AlreadyExists), "{error:?}");
         assert!(fixture.read(&key).await.unwrap() == first);
     }
     assert!(
@@ -130,17 +124,6 @@ pub async fn a_put_to_a_taken_key_is_refused_and_changes_nothing(fixture: Fixtur
             .await
             .is_empty()
     );
-}
-
-fn is_closed_connection(error: &(dyn std::error::Error + 'static)) -> bool {
-    std::iter::successors(Some(error), |error| error.source())
-        .filter_map(|error| error.downcast_ref::<io::Error>())
-        .any(|error| {
-            matches!(
-                error.kind(),
-                io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe
-            )
-        })
 }
 
 pub async fn of_racing_creates_exactly_one_wins(fixture: Fixture) {
