@@ -15,6 +15,7 @@ mod client;
 mod clock;
 mod connector;
 mod direct;
+mod early_response;
 mod failure;
 mod list;
 mod options;

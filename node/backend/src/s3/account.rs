@@ -120,6 +120,6 @@ impl Account {
         if request.method() != Method::OPTIONS {
             signature.apply_to_request_http1x(&mut request);
         }
-        Ok(self.connector.send(request).await?)
+        self.connector.send(request).await
     }
 }

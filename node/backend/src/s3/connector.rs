@@ -13,15 +13,18 @@ use http::uri::Scheme;
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::Limited;
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
+use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
-use hyper_util::client::legacy::{Client, Error as ClientError};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use raft_time::Age as _;
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, OnceCell};
+use tower::util::MapResponse;
 
 use super::clock;
+use super::early_response::{EARLY_SUCCESS, ReadAfterReset, was_cut_off};
 use super::resolver::Resolver;
 use crate::capabilities::ClockReading;
 use crate::https::{self, Trust};
@@ -41,10 +44,13 @@ pub(super) const MAX_DOCUMENT: usize = 16 << 20;
 /// The 2 KiB of user metadata that S3 allows fit in this many response headers. hyper's default is 100.
 const MAX_HEADERS: usize = 1100;
 
+type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
+type Dialer = MapResponse<HttpsConnector<TcpConnector<Resolver>>, fn(Stream) -> ReadAfterReset<Stream>>;
+
 /// Sends signed requests. Clones share the connection pool.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
-    pool: Client<HttpsConnector<TcpConnector<Resolver>>, SdkBody>,
+    pool: Client<Dialer, SdkBody>,
     /// Overrides the scheme of each request.
     scheme: Option<Scheme>,
     /// The latest reading of the provider's clock.
@@ -77,13 +83,14 @@ impl Connector {
         } else {
             schemes.https_or_http()
         };
+        let dialer = Dialer::new(schemes.enable_http1().wrap_connector(tcp), ReadAfterReset::new);
         let pool = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE)
             .http1_max_buf_size(MAX_BUFFER)
             .http1_max_headers(MAX_HEADERS)
-            .build(schemes.enable_http1().wrap_connector(tcp));
+            .build(dialer);
         Ok(Self {
             pool,
             scheme,
@@ -95,7 +102,7 @@ impl Connector {
     pub(super) fn send(
         &self,
         mut request: Request<SdkBody>,
-    ) -> impl Future<Output = Result<Response<Incoming>, ClientError>> + use<> {
+    ) -> impl Future<Output = Result<Response<Incoming>, BoxError>> + use<> {
         // Added after signing, so that a proxy in front of the provider may replace it.
         if let Some(Ok(context)) = raft_trace::traceparent().map(TryInto::try_into) {
             request.headers_mut().insert(raft_trace::TRACEPARENT, context);
@@ -108,6 +115,9 @@ impl Connector {
             let response = response.await?;
             if let Some(reading) = clock::reading(response.headers(), asked, asked.age()) {
                 *latest.lock() = Some(reading);
+            }
+            if response.status().is_success() && was_cut_off(&response) {
+                return Err(EARLY_SUCCESS.into());
             }
             // A server that has refused a body unread closes the connection, and not each one says so.
             if !response.status().is_success()
@@ -145,7 +155,7 @@ impl HttpConnector for Connector {
         }
         let response = self.send(request);
         HttpConnectorFuture::new(async move {
-            let response = response.await.map_err(|cause| ConnectorError::io(cause.into()))?;
+            let response = response.await.map_err(ConnectorError::io)?;
             let response = response.map(|body| SdkBody::from_body_1_x(Limited::new(body, MAX_DOCUMENT)));
             HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))
         })

@@ -288,7 +288,7 @@ impl S3Backend {
         request: Request<SdkBody>,
     ) -> Result<Response<Incoming>> {
         let response = self.connector.send(request).await;
-        let response = response.map_err(|cause| self.unanswered(operation, cause.into()))?;
+        let response = response.map_err(|cause| self.unanswered(operation, cause))?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -296,8 +296,11 @@ impl S3Backend {
         if head.status == 403 {
             self.signer.note_refusal(&head.headers);
         }
-        let refusal = Refusal::read(&head, &self.words(operation, body).await?);
-        Err(self.refused(operation, refusal))
+        let document = match self.words(operation, body).await {
+            Err(_) if Refusal::needs_no_code(head.status.as_u16()) => Bytes::new(),
+            document => document?,
+        };
+        Err(self.refused(operation, Refusal::read(&head, &document)))
     }
 
     /// Sends a request and returns only the response headers.

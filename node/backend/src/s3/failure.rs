@@ -62,6 +62,11 @@ impl Refusal {
         error.source()?.downcast_ref()
     }
 
+    /// Whether `status` alone decides the error kind, so that it counts even if a reset cuts off the error document.
+    pub(super) fn needs_no_code(status: u16) -> bool {
+        matches!(status, 412 | 429 | 507)
+    }
+
     /// Whether the provider does not support the operation.
     pub(super) fn is_unsupported(&self) -> bool {
         matches!(self.status, 405 | 501) || self.code == "NotImplemented"
@@ -177,12 +182,14 @@ impl S3Backend {
     where
         E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
     {
-        let SdkError::ServiceError(answer) = &failure else {
-            return self.unanswered(operation, failure.into());
+        let response = match &failure {
+            SdkError::ServiceError(answer) => answer.raw(),
+            SdkError::ResponseError(partial) if Refusal::needs_no_code(partial.raw().status().as_u16()) => {
+                partial.raw()
+            }
+            _ => return self.unanswered(operation, failure.into()),
         };
-        let response = answer.raw();
-        let said = answer.err();
-        let mut refusal = Refusal::new(response.status().as_u16(), said.code(), said.message());
+        let mut refusal = Refusal::new(response.status().as_u16(), failure.code(), failure.message());
         if response.status().is_success() && refusal.code.is_empty() {
             "not a valid S3 response".clone_into(&mut refusal.message);
         }

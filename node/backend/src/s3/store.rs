@@ -10,6 +10,7 @@ use md5::{Digest, Md5};
 use raft_types::checksum::Crc64;
 
 use super::direct::{Call, header};
+use super::early_response::EARLY_SUCCESS;
 use super::failure::Refusal;
 use super::options::{Payload, SdkHeaders};
 use super::upload::{Digests, Hasher, Pieces, Upload};
@@ -142,12 +143,7 @@ impl S3Backend {
                 // A body that fails breaks the connection, which is not the provider's fault.
                 let sent = upload.end().transpose().map_err(failed)?;
                 let receipt = receipt?;
-                let sent = sent.ok_or_else(|| {
-                    self.garbled(
-                        Operation::Put,
-                        "the provider reported success before the last byte was sent",
-                    )
-                })?;
+                let sent = sent.ok_or_else(|| self.garbled(Operation::Put, EARLY_SUCCESS))?;
                 (size, sent, receipt)
             }
         };

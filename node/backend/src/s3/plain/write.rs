@@ -24,6 +24,7 @@ use crate::download::ReadBody;
 use crate::error::{Class, Operation, Result};
 use crate::plain::{Head, NewVersion, Part, Reread, Retention};
 use crate::s3::S3Backend;
+use crate::s3::early_response::EARLY_SUCCESS;
 use crate::s3::upload::{Hasher, Upload};
 
 /// The part size of aws-cli, so that its objects keep their ETags. One part is buffered at a time.
@@ -243,14 +244,18 @@ impl S3Backend {
             return self.within(limit, Box::pin(response)).await;
         };
         let (writer, body) = Body::channel(part.size);
-        let (_upload, pieces) = Upload::begin(body, Hasher::new(None, None));
+        let (upload, pieces) = Upload::begin(body, Hasher::new(None, None));
         let body = ByteStream::new(SdkBody::from_body_1_x(pieces));
-        tokio::select! {
-            response = self.answer(Operation::Put, send(body, BASE64_STANDARD.encode(md5))) => response,
+        let response = tokio::select! {
+            response = self.answer(Operation::Put, send(body, BASE64_STANDARD.encode(md5))) => response?,
             fed = self.feed(unsent, part.size, writer) => {
                 fed?;
-                Err(self.garbled(Operation::Put, "the upload timed out"))
+                return Err(self.garbled(Operation::Put, "the upload timed out"));
             }
+        };
+        match upload.end() {
+            Some(Ok(_)) => Ok(response),
+            _ => Err(self.garbled(Operation::Put, EARLY_SUCCESS)),
         }
     }
 

@@ -3,6 +3,7 @@ mod dialects;
 mod plain;
 mod probing;
 mod requests;
+mod resets;
 mod servers;
 mod tls;
 mod versions;

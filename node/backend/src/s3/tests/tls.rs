@@ -8,9 +8,8 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 
-#[tokio::test]
-async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name() {
-    let rig = Rig::new().await;
+/// A server with a certificate for `localhost`, and the roots that trust it.
+pub(super) fn localhost() -> (TlsAcceptor, Trust) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let private = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
@@ -19,7 +18,14 @@ async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name()
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], private)
         .unwrap();
-    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let trusted = Trust::new(vec![made.cert.der().clone()]);
+    (TlsAcceptor::from(Arc::new(config)), trusted)
+}
+
+#[tokio::test]
+async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name() {
+    let rig = Rig::new().await;
+    let (acceptor, trusted) = localhost();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (port, plain) = (listener.local_addr().unwrap().port(), rig.provider.address());
     tokio::spawn(async move {
@@ -32,7 +38,6 @@ async fn an_https_endpoint_is_used_only_with_a_trusted_certificate_of_its_name()
             });
         }
     });
-    let trusted = Trust::new(vec![made.cert.der().clone()]);
 
     for (place, roots, expected) in [
         (format!("localhost:{port}"), &trusted, "ok"),

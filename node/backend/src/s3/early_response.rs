@@ -1,0 +1,138 @@
+//! Reads the response of a provider that closes the connection during an upload.
+//!
+//! A provider may refuse a put after its headers, and close with the body unread. The next write then fails, and hyper
+//! would drop the connection with the response still in the socket. A full or throttled provider would look unreachable.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use http::Response;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use tokio::time::{Sleep, sleep};
+
+/// How long a write error is delayed. The response arrives before the reset, so this only covers scheduling. Without a
+/// limit, hyper would wait forever to flush the connection before closing it.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// The error for a success response to an incomplete request.
+pub(super) const EARLY_SUCCESS: &str = "the provider reported success before the last byte was sent";
+
+/// The pool attaches this to every response of a connection.
+#[derive(Clone, Default)]
+struct WriteFailed(Arc<AtomicBool>);
+
+/// Whether a reset has cut off the request that `response` belongs to.
+pub(super) fn was_cut_off<B>(response: &Response<B>) -> bool {
+    let failed = response.extensions().get::<WriteFailed>();
+    failed.is_some_and(|failed| failed.0.load(Ordering::Relaxed))
+}
+
+/// Delays the write error of a reset connection, while reads continue. Without a response, the read fails at once.
+pub(super) struct ReadAfterReset<S> {
+    stream: S,
+    reset: Option<Reset>,
+    write_failed: WriteFailed,
+}
+
+struct Reset {
+    kind: ErrorKind,
+    grace: Pin<Box<Sleep>>,
+}
+
+impl<S: Unpin> ReadAfterReset<S> {
+    pub(super) fn new(stream: S) -> Self {
+        Self {
+            stream,
+            reset: None,
+            write_failed: WriteFailed::default(),
+        }
+    }
+
+    fn delay_reset<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let reset = match &mut self.reset {
+            Some(reset) => reset,
+            None => match ready!(write(Pin::new(&mut self.stream), cx)) {
+                Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
+                    self.write_failed.0.store(true, Ordering::Relaxed);
+                    self.reset.insert(Reset {
+                        kind: error.kind(),
+                        grace: Box::pin(sleep(GRACE)),
+                    })
+                }
+                result => return Poll::Ready(result),
+            },
+        };
+        ready!(reset.grace.as_mut().poll(cx));
+        Poll::Ready(Err(reset.kind.into()))
+    }
+}
+
+impl<S: Read + Unpin> Read for ReadAfterReset<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl<S: Write + Unpin> Write for ReadAfterReset<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.delay_reset(cx, |stream, cx| stream.poll_write(cx, bytes))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.delay_reset(cx, |stream, cx| stream.poll_write_vectored(cx, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.delay_reset(cx, Write::poll_flush)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+impl<S: Connection> Connection for ReadAfterReset<S> {
+    fn connected(&self) -> Connected {
+        self.stream.connected().extra(self.write_failed.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper_util::rt::TokioIo;
+    use tokio::io::{AsyncWriteExt, duplex};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_fails_after_the_grace_period() {
+        let (near, far) = duplex(16);
+        drop(far);
+        let mut stream = TokioIo::new(ReadAfterReset::new(TokioIo::new(near)));
+        assert!(timeout(GRACE / 2, stream.write_all(b"body")).await.is_err());
+        let flushed = timeout(GRACE, stream.flush()).await.unwrap();
+        assert_eq!(flushed.unwrap_err().kind(), ErrorKind::BrokenPipe);
+    }
+}
