@@ -13,7 +13,7 @@ use raft_types::{
     IncarnationCounter, MillisUtc, NodeId, NodeName,
 };
 
-use super::admin_service;
+use super::{admin_service, file};
 use crate::census::Caller;
 use crate::service::ReceivedReport;
 use crate::status::Facts;
@@ -317,6 +317,11 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
         .unwrap();
     let mut overview = service.settled_overview().await.unwrap();
     overview.members.extend([8, 9].map(member));
+    let mut settings = "backends:\n- {name: memory-1, type: memory}\n".to_owned();
+    for Member { name, .. } in &overview.members {
+        settings += &format!("- {{name: {name}, type: node, node: {name}, path: /disk, domain: {name}}}\n");
+    }
+    Box::pin(service.agreement.reach(&file(&settings))).await.unwrap();
     for (abstaining, survivable) in [(vec![], 1), (vec![NodeId(9)], 0)] {
         let view = world.metadata.local();
         let facts = Facts {
@@ -333,6 +338,7 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
         };
         let findings = Findings::of(&service, &view, &facts, census.as_deref(), None).unwrap();
         assert_eq!(findings.health.survivable_node_failures, Some(survivable));
+        assert_eq!(findings.health.survivable_zone_failures, Some(survivable));
     }
     world.finish().await;
 }
