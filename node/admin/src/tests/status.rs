@@ -308,7 +308,12 @@ fn lag_is_what_a_node_does_not_have_or_has_not_applied() {
 
 #[tokio::test]
 async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
-    let world = Box::pin(World::with(Options::default())).await;
+    let options = Options {
+        backends: 2,
+        copies: 2,
+        ..Options::default()
+    };
+    let world = Box::pin(World::with(options)).await;
     let service = admin_service(&world);
     let census = service
         .census
@@ -317,7 +322,8 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
         .unwrap();
     let mut overview = service.settled_overview().await.unwrap();
     overview.members.extend([8, 9].map(member));
-    let mut settings = "backends:\n- {name: memory-1, type: memory}\n".to_owned();
+    let mut settings =
+        "backends:\n- {name: memory-1, type: memory}\n- {name: memory-2, type: memory}\n".to_owned();
     for Member { name, .. } in &overview.members {
         settings += &format!("- {{name: {name}, type: node, node: {name}, path: /disk, domain: {name}}}\n");
     }
