@@ -160,7 +160,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: holdfast
-          image: "holdfast:0.5.0"
+          image: "holdfast:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - serve
