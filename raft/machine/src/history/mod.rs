@@ -99,7 +99,7 @@ pub fn position_at(
 ) -> Result<Option<VersionId>, Fault> {
     let history = record(tables, bucket)?;
     let second = TimeMarkKey::containing(bucket, time);
-    if history.window_millis == 0 || second.time < history.complete_from {
+    if history.window_millis == 0 || second.time < history.intact_from() {
         return Ok(None);
     }
     let later = KeyRange {
@@ -120,17 +120,18 @@ pub fn position_at(
     Ok(Some(PRESENT))
 }
 
-/// The oldest known position from which a history is complete; `None` if it is off. Unlike [`position_at`], it can lie
-/// within the second in which the history was cut.
+/// The oldest known position that a history has; `None` if it is off. Unlike [`position_at`], it can lie within the
+/// second in which the history was cut, and it lacks some versions if the history is partly evicted.
 #[doc(hidden)]
 pub fn oldest_position(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<VersionId>, Fault> {
-    let start = record(tables, bucket)?.complete_from;
+    let history = record(tables, bucket)?;
+    let first_second = MillisUtc(history.intact_from().0.next_multiple_of(1000));
     // A new delete marker removes nothing, so only the time marks show it.
-    let Some(marked) = position_at(tables, bucket, MillisUtc(start.0.next_multiple_of(1000)))? else {
+    let Some(marked) = position_at(tables, bucket, first_second)? else {
         return Ok(None);
     };
     let unexpired = KeyRange {
-        lower: RemovalKey::bound(bucket, start),
+        lower: RemovalKey::bound(bucket, history.complete_from),
         ..KeyRange::under(Table::Removals, &bucket)
     };
     let oldest = rows::scan::<_, RemovalKey>(tables, &unexpired)?.peek()?;

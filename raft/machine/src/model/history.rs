@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::history::{
-    CreateSnapshot, DeleteSnapshot, DeletedBucket, ExpireHistory, HistoryChange, HistoryRecord,
+    CreateSnapshot, DeleteSnapshot, DeletedBucket, EvictHistory, ExpireHistory, HistoryChange, HistoryRecord,
     MAX_SNAPSHOTS, MAX_WINDOW, Point, RemovedVersion, Schedule, SnapshotName, SnapshotRecord, Window,
 };
 use raft_types::records::{BucketRecord, Content, ObjectRecord, VersionEntry};
@@ -35,7 +35,10 @@ fn whole_second(time: MillisUtc) -> MillisUtc {
 
 impl BucketHistory {
     pub(super) fn reaches(&self, time: MillisUtc) -> bool {
-        self.settings.window_millis > 0 && whole_second(time) >= self.settings.complete_from
+        let second = whole_second(time);
+        let start = self.settings.complete_from;
+        let is_whole = self.settings.evicted_within != Some(start);
+        self.settings.window_millis > 0 && (second > start || second == start && is_whole)
     }
 
     fn is_empty(&self) -> bool {
@@ -43,12 +46,17 @@ impl BucketHistory {
     }
 
     /// Takes out the versions that neither the window nor a snapshot needs, in the order of their removal.
-    fn take_expired(&mut self) -> Vec<RemovedVersion> {
+    fn take_expired(&mut self, last: Option<EvictHistory>) -> Vec<RemovedVersion> {
         let start = self.settings.complete_from;
         let mut expired = Vec::new();
         for (place, row) in std::mem::take(&mut self.removed) {
             let mut positions = self.snapshots.values().map(|snapshot| snapshot.at.position);
-            if row.removed.time >= start || positions.any(|at| place.1 < at && row.removed.position >= at) {
+            let is_evicted = last.is_some_and(|last| {
+                row.removed.time == last.time
+                    && (row.removed.position, place.1) <= (last.position, last.version)
+            });
+            let is_in_window = row.removed.time >= start && !is_evicted;
+            if is_in_window || positions.any(|at| place.1 < at && row.removed.position >= at) {
                 self.removed.insert(place, row);
             } else {
                 expired.push(row);
@@ -97,7 +105,19 @@ impl Model {
             HistoryChange::CreateSnapshot(create) => self.create_snapshot(bucket, create)?,
             HistoryChange::DeleteSnapshot(delete) => self.delete_snapshot(bucket, delete)?,
             HistoryChange::Expire(expire) => {
-                return Ok(Outcome::Released(self.expire_history(bucket, *expire)));
+                return Ok(Outcome::Released(self.expire_history(bucket, *expire, None)));
+            }
+            HistoryChange::Evict(last) => {
+                self.require(Feature::ExactEviction)?;
+                let expire = ExpireHistory {
+                    before: last.time,
+                    for_space: true,
+                };
+                return Ok(Outcome::Released(self.expire_history(
+                    bucket,
+                    expire,
+                    Some(*last),
+                )));
             }
             HistoryChange::Restore(list) => return self.restore_versions(bucket, &list.targets),
             HistoryChange::DeleteCurrent(list) => return self.delete_if_current(bucket, &list.targets),
@@ -240,7 +260,12 @@ impl Model {
     }
 
     /// A deleted bucket is destroyed by the step after the one that empties its history.
-    fn expire_history(&mut self, bucket: BucketId, command: ExpireHistory) -> Released {
+    fn expire_history(
+        &mut self,
+        bucket: BucketId,
+        command: ExpireHistory,
+        last: Option<EvictHistory>,
+    ) -> Released {
         let now = self.now;
         let history = self.history_mut(bucket);
         let settings = &mut history.settings;
@@ -249,6 +274,12 @@ impl Model {
         settings.complete_from = settings.complete_from.max(wanted.min(window_start));
         if wanted > settings.complete_from && command.for_space && !settings.is_protected {
             settings.complete_from = wanted;
+            settings.shortened = Some(now);
+        }
+        let last =
+            last.filter(|last| !settings.is_protected && (settings.complete_from..=now).contains(&last.time));
+        if last.is_some() {
+            settings.evicted_within = Some(wanted);
             settings.shortened = Some(now);
         }
         let ended = settings
@@ -264,7 +295,7 @@ impl Model {
                 after: 0,
             };
         }
-        let expired = history.take_expired();
+        let expired = history.take_expired(last);
         let date = history.garbage_date(&expired);
         self.moment.backdated = date;
         for row in &expired {

@@ -132,4 +132,6 @@ features! {
     SitePairs since 8: "site pairs",
     /// The state has entities, sign-on roles may name groups, and policies may use `ID` and the `Arn` operators.
     Teams since 8: "groups, grants, policies on users and the IAM API",
+    /// History can be evicted up to one removed version, instead of a whole millisecond at a time.
+    ExactEviction since 9: "a full backend evicts only as much of a batch delete as it needs",
 }

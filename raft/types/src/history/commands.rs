@@ -1,5 +1,6 @@
 //! The commands of history.
 
+use super::keys::RemovalKey;
 use super::records::{Schedule, Window};
 use crate::codec::{choice, record};
 use crate::ids::{BucketId, VersionId};
@@ -17,8 +18,8 @@ record! {
 }
 
 choice! {
-    /// What a [`ChangeHistory`] does. A deleted bucket accepts the changes of its window, `Expire`, `Purge` and
-    /// `RestoreBucket`.
+    /// What a [`ChangeHistory`] does. A deleted bucket accepts the changes of its window, `Expire`, `Evict`, `Purge`
+    /// and `RestoreBucket`.
     pub enum HistoryChange {
         /// Gives the bucket its own window.
         1 => SetWindow(Window),
@@ -45,6 +46,8 @@ choice! {
         /// Brings a deleted bucket back, empty, under this name. Under a new name it has no policy, whose resources
         /// would name another bucket. Repeat it while the outcome is an unfinished `Released`.
         11 => RestoreBucket(BucketName),
+        /// Like `Expire` for lack of space, but can stop within a millisecond. Needs feature level 9.
+        12 => Evict(EvictHistory),
     }
 }
 
@@ -80,6 +83,38 @@ record! {
         1 => before: MillisUtc,
         /// Shortens a window that is not protected.
         2 => for_space: bool,
+    }
+}
+
+record! {
+    /// Shortens a window that is not protected, up to and including one removal. The fields are those of its
+    /// [`RemovalKey`].
+    #[derive(Copy)]
+    pub struct EvictHistory {
+        /// When the version was removed.
+        1 => time: MillisUtc,
+        /// The position of the removal.
+        2 => position: VersionId,
+        /// The version.
+        3 => version: VersionId,
+    }
+}
+
+impl EvictHistory {
+    /// The command that evicts `last` and all earlier removals.
+    #[must_use]
+    pub fn through(last: &RemovalKey) -> Self {
+        Self {
+            time: last.time,
+            position: last.position,
+            version: last.version,
+        }
+    }
+
+    /// Whether the command reaches a removal of its bucket.
+    #[must_use]
+    pub fn includes(&self, removal: &RemovalKey) -> bool {
+        (removal.time, removal.position, removal.version) <= (self.time, self.position, self.version)
     }
 }
 

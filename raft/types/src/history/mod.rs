@@ -11,7 +11,7 @@ mod tests;
 
 pub use crate::names::SnapshotName;
 pub use commands::{
-    ChangeHistory, CreateSnapshot, DeleteSnapshot, ExpireHistory, HistoryChange, RestoreTarget,
+    ChangeHistory, CreateSnapshot, DeleteSnapshot, EvictHistory, ExpireHistory, HistoryChange, RestoreTarget,
     RestoreTargets, VersionTarget, VersionTargets,
 };
 pub use keys::{DroppedDocumentsKey, HistoryKey, RemovalKey, RemovedVersionKey, SnapshotKey, TimeMarkKey};

@@ -86,7 +86,7 @@ record! {
         2 => is_protected: bool,
         /// Whether the window was set for this bucket. Otherwise it follows the cluster's default.
         3 => has_own_window: bool,
-        /// The history is complete from this time on, unless it is off.
+        /// The history is complete from this time on, unless it is off or [partly evicted](Self::is_partly_evicted).
         4 => complete_from: MillisUtc,
         /// When the window was last shortened for lack of space.
         5 => shortened: Option<MillisUtc>,
@@ -107,6 +107,8 @@ record! {
         12 => schedule: Option<Schedule>,
         /// Set while the bucket is deleted.
         13 => deleted: Option<Box<DeletedBucket>>,
+        /// The millisecond within which an eviction last stopped. Set from feature level 9.
+        14 => evicted_within: Option<MillisUtc>,
     }
 }
 
@@ -124,6 +126,25 @@ impl HistoryRecord {
     #[must_use]
     pub fn expires_before(&self, now: MillisUtc) -> MillisUtc {
         MillisUtc(now.0.saturating_sub(self.window_millis)).max(self.complete_from)
+    }
+
+    /// Whether some removals of the millisecond `complete_from` are gone. The others stay until they leave the window.
+    #[must_use]
+    pub fn is_partly_evicted(&self) -> bool {
+        self.evicted_within == Some(self.complete_from)
+    }
+
+    /// The time from which no removal has expired or been evicted.
+    #[must_use]
+    pub fn intact_from(&self) -> MillisUtc {
+        self.complete_from
+            .plus_millis(u64::from(self.is_partly_evicted()))
+    }
+
+    /// The earliest time within the window at which the bucket can be read in full.
+    #[must_use]
+    pub fn readable_from(&self, now: MillisUtc) -> MillisUtc {
+        self.expires_before(now).max(self.intact_from())
     }
 }
 

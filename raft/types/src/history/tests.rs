@@ -116,6 +116,7 @@ fn record_encoding_is_stable() {
         needed_until: Some(MillisUtc(11)),
         schedule: Some(SCHEDULE),
         deleted: None,
+        evicted_within: None,
     };
     assert_record(
         &history,
@@ -134,6 +135,22 @@ fn record_encoding_is_stable() {
     let possible = vec![DocumentKind::Replication];
     assert_record(&DroppedDocuments { kinds, possible }, "0809080b100a");
     assert_record(&DroppedDocuments::default(), "");
+}
+
+#[test]
+fn eviction_encoding_is_stable() {
+    let evict = EvictHistory {
+        time: MillisUtc(2),
+        position: version(),
+        version: version(),
+    };
+    assert_record(&HistoryChange::Evict(evict), "6226 0802 1210V 1a10V");
+    let history = HistoryRecord {
+        complete_from: MillisUtc(2),
+        evicted_within: Some(MillisUtc(2)),
+        ..HistoryRecord::default()
+    };
+    assert_record(&history, "2002 7002");
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! The two ways in which history loses versions: expiry and purge.
+//! The ways in which history loses versions: expiry, eviction and purge.
 
-use raft_types::current::{Outcome, Row};
+use raft_types::current::{Feature, Outcome, Row};
 use raft_types::history::{
-    ExpireHistory, HistoryKey, HistoryRecord, MAX_EXPIRED, RemovalKey, RemovedVersionKey, TimeMarkKey,
-    VersionTarget,
+    EvictHistory, ExpireHistory, HistoryKey, HistoryRecord, MAX_EXPIRED, RemovalKey, RemovedVersionKey,
+    TimeMarkKey, VersionTarget,
 };
 use raft_types::keys::BucketKey;
 use raft_types::records::{EventKind, IncidentKind};
@@ -23,10 +23,25 @@ const EXAMINED_AT_ONCE: usize = 1_000;
 /// Time marks that one step deletes. With six rows per version, this leaves over 200 rows for backend counters.
 const MARKS_AT_ONCE: usize = 100;
 
+pub(super) fn evict<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    command: EvictHistory,
+) -> Result<Outcome, Stop> {
+    context.require(Feature::ExactEviction)?;
+    let earlier = ExpireHistory {
+        before: command.time,
+        for_space: true,
+    };
+    step(context, bucket, earlier, Some(command))
+}
+
+/// `partial` extends the command into the millisecond `command.before`.
 pub(super) fn step<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     command: ExpireHistory,
+    partial: Option<EvictHistory>,
 ) -> Result<Outcome, Stop> {
     let mut record = history::record(&*context.tx, bucket)?;
     // A recovery shortens any window whose bytes are gone.
@@ -39,6 +54,13 @@ pub(super) fn step<T: ReadTables>(
         record.shortened = Some(context.now);
     }
     record.complete_from = record.complete_from.max(before);
+    // `complete_from` stays at the start of this millisecond, so regular expiry spares its other removals.
+    let partial =
+        partial.filter(|last| may_shorten && last.time <= context.now && last.time == record.complete_from);
+    if let Some(last) = partial {
+        record.evicted_within = Some(last.time);
+        record.shortened = Some(context.now);
+    }
 
     let has_ended = record
         .deleted
@@ -52,7 +74,7 @@ pub(super) fn step<T: ReadTables>(
             after: 0,
         }));
     }
-    let mut progress = expire_versions(context, bucket, &mut record)?;
+    let mut progress = expire_versions(context, bucket, &mut record, partial)?;
     progress.finished &= expire_marks(context, bucket, &mut record)? && !has_ended;
     context.put(&HistoryKey { bucket }, &record);
     Ok(Outcome::Released(progress))
@@ -62,6 +84,7 @@ fn expire_versions<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     record: &mut HistoryRecord,
+    partial: Option<EvictHistory>,
 ) -> Result<Released, Stop> {
     let snapshots = history::snapshots(&*context.tx, bucket)?;
     let limit = if snapshots.is_empty() {
@@ -69,8 +92,10 @@ fn expire_versions<T: ReadTables>(
     } else {
         EXAMINED_AT_ONCE
     };
-    let due = history::pending_removals(&*context.tx, bucket, record, record.complete_from, limit + 1)?;
+    let end = partial.map_or(record.complete_from, |last| last.time.plus_millis(1));
+    let mut due = history::pending_removals(&*context.tx, bucket, record, end, limit + 1)?;
     context.scanned(due.len())?;
+    due.retain(|(removal, _)| partial.is_none_or(|last| last.includes(removal)));
     let mut expired = 0;
     let mut bytes = 0_u64;
     context.unreferenced_since = MillisUtc(0);

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use raft_types::commands::{BucketTarget, ConfigureBucket, DeleteBucket, DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, DeleteResult, Outcome, Rejection, Row};
 use raft_types::history::{
-    ExpireHistory, HistoryChange, HistoryKey, HistoryRecord, MAX_EXPIRED, MAX_TARGETS, RestoreTarget,
-    RestoreTargets, VersionTarget, VersionTargets, Window,
+    EvictHistory, ExpireHistory, HistoryChange, HistoryKey, HistoryRecord, MAX_EXPIRED, MAX_TARGETS,
+    RestoreTarget, RestoreTargets, VersionTarget, VersionTargets, Window,
 };
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode, Versioning};
 use raft_types::{FeatureLevel, MillisUtc, Record, VersionId, limits};
@@ -190,6 +190,75 @@ fn lack_of_space_shortens_only_an_unprotected_window() {
         machine.command(expire(&machine, for_space));
         assert_eq!(record(&machine).versions, left);
         assert_eq!(record(&machine).shortened.is_some(), left == 0);
+    }
+}
+
+/// Deletes three keys with one command at the start of a second. Returns the eviction of the first.
+fn delete_batch(machine: &mut Machine) -> Command {
+    let mut targets = Vec::new();
+    for name in ["a", "b", "c"] {
+        machine.put(name);
+        targets.push(DeleteTarget {
+            key: key(name),
+            version: None,
+            conditions: None,
+        });
+    }
+    let bucket = machine.bucket;
+    machine.now.0 = (machine.now.seconds() + 1) * 1000;
+    machine.command(Command::DeleteObjects(DeleteObjects {
+        bucket,
+        targets,
+        owner: None,
+    }));
+    machine.now.0 += 1000;
+    let removals =
+        history::pending_removals(&machine.tables, bucket, &record(machine), machine.now, 1).unwrap();
+    Command::history(
+        bucket,
+        HistoryChange::Evict(EvictHistory::through(&removals[0].0)),
+    )
+}
+
+#[test]
+fn eviction_stops_within_a_batch() {
+    let mut machine = with_window();
+    let bucket = machine.bucket;
+    let evict = delete_batch(&mut machine);
+    for command in [evict.clone(), evict, expire(&machine, false)] {
+        machine.command(command);
+        assert_eq!(record(&machine).versions, 2);
+    }
+    assert!(record(&machine).is_partly_evicted());
+    let deleted = record(&machine).complete_from;
+    assert_eq!(
+        history::position_at(&machine.tables, bucket, deleted).unwrap(),
+        None
+    );
+    let oldest = history::oldest_position(&machine.tables, bucket)
+        .unwrap()
+        .unwrap();
+    for (name, is_kept) in [("a", false), ("b", true), ("c", true)] {
+        let found = history::object_at(&machine.tables, bucket, &key(name), oldest).unwrap();
+        assert_eq!(found.is_some(), is_kept, "{name}");
+    }
+
+    machine.now.0 += HOUR;
+    machine.command(expire(&machine, false));
+    assert_eq!(record(&machine).versions, 0);
+    assert!(!record(&machine).is_partly_evicted());
+}
+
+#[test]
+fn eviction_needs_level_9_and_an_unprotected_window() {
+    for (level, is_protected) in [(8, false), (9, true)] {
+        let mut machine = Machine::ready_at(FeatureLevel(level));
+        set_window(&mut machine, is_protected);
+        let evict = delete_batch(&mut machine);
+        let outcome = machine.command(evict);
+        assert_eq!(matches!(outcome, Outcome::Rejected(_)), level == 8);
+        assert_eq!(record(&machine).versions, 3);
+        assert_eq!(record(&machine).evicted_within, None);
     }
 }
 

@@ -32,6 +32,7 @@ const CASES: &[(&str, &[&str])] = &[
     ("ChangeHistory CreateSnapshot", &["Done", "Changed", "NoSuchRow"]),
     ("ChangeHistory DeleteCurrent", &["Removed", "Changed"]),
     ("ChangeHistory DeleteSnapshot", &["Done"]),
+    ("ChangeHistory Evict", &["Released"]),
     ("ChangeHistory Expire", &["Released"]),
     ("ChangeHistory FollowDefault", &["Done"]),
     ("ChangeHistory Purge", &["Done"]),

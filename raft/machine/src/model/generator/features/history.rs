@@ -6,8 +6,8 @@ use raft_types::commands::{DeleteBucket, DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, DocumentKind};
 use raft_types::document::PutDocument;
 use raft_types::history::{
-    CreateSnapshot, DeleteSnapshot, ExpireHistory, HistoryChange, MAX_WINDOW, RestoreTarget, RestoreTargets,
-    Schedule, VersionTarget, VersionTargets, Window,
+    CreateSnapshot, DeleteSnapshot, EvictHistory, ExpireHistory, HistoryChange, MAX_WINDOW, RestoreTarget,
+    RestoreTargets, Schedule, VersionTarget, VersionTargets, Window,
 };
 use raft_types::{BucketId, MillisUtc};
 
@@ -62,7 +62,7 @@ impl History {
         let kind = if is_deleted && dice.once_in(2) {
             0
         } else {
-            dice.below(22)
+            dice.below(24)
         };
         let change = match kind {
             0 => HistoryChange::RestoreBucket(dice.one(&BUCKETS).parse().unwrap()),
@@ -93,6 +93,15 @@ impl History {
             }),
             15..19 => HistoryChange::Restore(self.some_restore_targets(bucket, dice)),
             19 => HistoryChange::DeleteCurrent(self.some_version_targets(bucket, dice)),
+            20 | 21 => {
+                let rows: Vec<_> = self.model.histories[&bucket].removed.values().collect();
+                let row = dice.pick(&rows)?;
+                HistoryChange::Evict(EvictHistory {
+                    time: if dice.once_in(5) { time } else { row.removed.time },
+                    position: row.removed.position,
+                    version: row.entry.version(),
+                })
+            }
             _ => HistoryChange::Purge(self.some_version_targets(bucket, dice)),
         };
         Some(Command::history(bucket, change))
