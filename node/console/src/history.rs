@@ -69,7 +69,7 @@ impl BucketHistory {
 pub(crate) fn earliest(context: &ConsoleContext<'_>, record: &HistoryRecord) -> Option<u64> {
     (record.window_millis > 0).then(|| {
         record
-            .expires_before(context.expiry_now())
+            .readable_from(context.expiry_now())
             .0
             .next_multiple_of(1000)
     })

@@ -85,7 +85,7 @@ pub(super) fn point_to_undelete(tables: &View, name: &str, time: MillisUtc, erro
 
 /// The first whole second of the window.
 pub(super) fn earliest(history: &HistoryRecord, now: MillisUtc) -> Option<u64> {
-    (history.window_millis > 0).then(|| history.expires_before(now).0.next_multiple_of(1000))
+    (history.window_millis > 0).then(|| history.readable_from(now).0.next_multiple_of(1000))
 }
 
 /// The start of the second of a time that is not in the future.

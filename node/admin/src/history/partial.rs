@@ -36,7 +36,7 @@ pub(super) fn pin(
     Ok(())
 }
 
-/// Warns if the history has been cut past the position of a partial restore. Fails if it has been turned off.
+/// Warns if the history has been cut at or past the position of a partial restore. Fails if it has been turned off.
 pub(super) fn check_cut(
     tables: &View,
     plan: &RestorePlan,
@@ -45,9 +45,19 @@ pub(super) fn check_cut(
     if plan.partial_position.is_empty() {
         return Ok(None);
     }
-    let is_cut = oldest(tables, &scope.bucket)?.min(scope.until) > scope.at;
-    Ok(is_cut
-        .then(|| "more history has expired since the preview began, so fewer objects may return".to_owned()))
+    let start = oldest(tables, &scope.bucket)?;
+    if start.min(scope.until) > scope.at {
+        return Ok(Some(
+            "more history has expired since the preview began, so fewer objects may return".to_owned(),
+        ));
+    }
+    let record = history::record(tables, scope.bucket.id).map_err(fault)?;
+    Ok((record.is_partly_evicted() && start == scope.at).then(|| {
+        format!(
+            "the result is incomplete: some of the versions that were removed at {} were evicted for lack of space",
+            moment(record.complete_from.0)
+        )
+    }))
 }
 
 /// Adds the way forward to the refusal of a time.

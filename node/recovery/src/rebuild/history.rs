@@ -231,7 +231,7 @@ pub(crate) fn report_purges(
                          object: &ObjectRecord,
                          live_at: MillisUtc|
          -> Result<(), RebuildError> {
-            if live_at >= later.complete_from && same_version(newer, bucket, key, object)?.is_none() {
+            if live_at >= later.intact_from() && same_version(newer, bucket, key, object)?.is_none() {
                 report(
                     &record.name,
                     format!(

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::View;
 use raft_machine::{Fault, RecoveryHold, history, queries};
-use raft_types::current::Row;
-use raft_types::history::{HistoryRecord, RemovalKey};
+use raft_types::current::{Feature, Row};
+use raft_types::history::{EvictHistory, HistoryRecord, RemovalKey};
 use raft_types::records::{Content, ReplicaState, VersionEntry};
 use raft_types::{
     BackendId, BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, UploadId, VersionId,
@@ -26,8 +26,51 @@ const ROWS_PER_ESTIMATE: usize = 2_000;
 /// An estimate of the metadata of one removed version.
 const ROW_BYTES: u64 = 512;
 
-/// For each bucket, the time before which its history goes.
-pub(crate) type Cuts = BTreeMap<BucketId, MillisUtc>;
+pub(crate) type Cuts = BTreeMap<BucketId, Cut>;
+
+/// How far a bucket's history is evicted. A greater cut takes more.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Cut {
+    /// Removals from this time on stay.
+    pub(crate) before: MillisUtc,
+    extent: Extent,
+}
+
+/// What a cut takes of its last millisecond.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Extent {
+    Through(RemovalKey),
+    #[default]
+    All,
+}
+
+impl Cut {
+    /// The command for a cut that spares some removals of its last millisecond. Any other cut leaves a complete history.
+    pub(crate) fn partial(&self, view: &View) -> Result<Option<EvictHistory>, Fault> {
+        let Extent::Through(last) = &self.extent else {
+            return Ok(None);
+        };
+        Ok(has_later_in_millisecond(view, last)?.then_some(EvictHistory::through(last)))
+    }
+}
+
+/// Keeps the greater of a bucket's cuts.
+pub(crate) fn extend_cut(cuts: &mut Cuts, bucket: BucketId, cut: Cut) {
+    let known = cuts.entry(bucket).or_default();
+    if cut > *known {
+        *known = cut;
+    }
+}
+
+fn has_later_in_millisecond(view: &View, removal: &RemovalKey) -> Result<bool, Fault> {
+    let later = HistoryRecord {
+        versions: 1,
+        cursor: [&removal.encode_key()[..], &[0]].concat().into(),
+        ..HistoryRecord::default()
+    };
+    let end = removal.time.plus_millis(1);
+    Ok(!history::pending_removals(view, removal.bucket, &later, end, 1)?.is_empty())
+}
 
 /// The order in which history goes. Within a tier, the oldest goes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +137,8 @@ pub(crate) struct Eviction {
     histories: Vec<(BucketId, HistoryRecord)>,
     /// False while a job is paused, or held since a recovery.
     is_allowed: bool,
+    /// Whether the feature level lets a cut stop within a millisecond.
+    is_exact: bool,
     incarnation: IncarnationCounter,
     /// The expiry clock.
     now: MillisUtc,
@@ -121,12 +166,14 @@ impl Eviction {
         let is_allowed = collects(&view)?
             && !queries::job(&view, HISTORY_JOB)?.paused
             && RecoveryHold::on(&view, HISTORY_JOB)?.is_none();
+        let is_exact = queries::has_feature(&view, Feature::ExactEviction)?;
         let latest = metadata.agreed_now().max(queries::clock(&view)?);
         Ok(Self {
             view,
             writers: BTreeSet::new(),
             histories,
             is_allowed,
+            is_exact,
             incarnation,
             now: metadata.expiry_now(),
             // By the time that the leader acts on a request, this millisecond is over.
@@ -182,6 +229,7 @@ impl Eviction {
             }
             evicted.examined += 1;
             let earlier_bytes = evicted.bytes;
+            let mut extent = Extent::All;
             if let Some((removal, key, mut record)) = head {
                 if !self.is_in_snapshot(&record, &removal)? {
                     evicted.bytes += need.row_bytes;
@@ -191,12 +239,15 @@ impl Eviction {
                 }
                 record.cursor = [&removal.encode_key()[..], &[0]].concat().into();
                 self.push_next(&mut heads, bucket, record, need.fence)?;
+                if self.is_exact {
+                    extent = Extent::Through(removal);
+                }
             } else {
                 self.count_uploads(bucket, need, &mut dropped, &mut evicted)?;
             }
             if evicted.bytes > earlier_bytes {
-                let cut = evicted.cuts.entry(bucket).or_default();
-                *cut = time.plus_millis(1).max(*cut);
+                let before = time.plus_millis(1);
+                extend_cut(&mut evicted.cuts, bucket, Cut { before, extent });
                 has_cut_writers |= tier == Tier::Writing;
             }
         }
@@ -267,21 +318,17 @@ impl Eviction {
         Ok(())
     }
 
-    /// Whether any removal of the same millisecond is later than the fence. A cut takes all of them.
+    /// Whether a cut at this removal would take one that is later than the fence.
     fn is_fenced(&self, removal: &RemovalKey, fence: u64) -> Result<bool, Fault> {
         let position = VersionId {
             incarnation: self.incarnation,
             index: fence,
             position: u32::MAX,
         };
-        let bound = RemovalKey { position, ..*removal };
-        let later = HistoryRecord {
-            versions: 1,
-            cursor: [&bound.encode_key()[..], &[0]].concat().into(),
-            ..HistoryRecord::default()
-        };
-        let end = removal.time.plus_millis(1);
-        Ok(!history::pending_removals(&self.view, removal.bucket, &later, end, 1)?.is_empty())
+        if self.is_exact {
+            return Ok(removal.position > position);
+        }
+        has_later_in_millisecond(&self.view, &RemovalKey { position, ..*removal })
     }
 
     fn is_in_snapshot(&self, record: &HistoryRecord, removal: &RemovalKey) -> Result<bool, Fault> {

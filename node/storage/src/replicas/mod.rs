@@ -69,7 +69,7 @@ pub(crate) use demand::{Waiter, max_headroom};
 pub(crate) use destination::{BeginError, Destination, VerifiedReplica};
 pub(crate) use epoch::{AdvanceError, EpochsError};
 pub use epoch::{EpochLimits, Epochs};
-pub(crate) use eviction::{Cuts, Eviction, Need};
+pub(crate) use eviction::{Cut, Cuts, Eviction, Need, extend_cut};
 pub(crate) use key_table::{KeySource, KeyTable};
 pub(crate) use loan::Loan;
 pub use loan::WriteMemory;

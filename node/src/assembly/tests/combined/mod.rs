@@ -159,6 +159,7 @@ const PAST_ACTIONS: &[Action] = actions! {
     5 past_actions::read_earlier,
     4 past_actions::roll_back,
     3 past_actions::undelete_partially,
+    2 past_actions::evict_versions,
     3 past_actions::purge,
     3 past_actions::change_window,
     2 past_actions::change_default_window,

@@ -5,7 +5,7 @@ use api_admin::proto::{RestoreObjectsRequest, RestoreProgress, RestoreRequest};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
 use raft_machine::{history, queries};
 use raft_types::current::{Command, Outcome};
-use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord};
+use raft_types::history::{EvictHistory, ExpireHistory, HistoryChange, HistoryRecord};
 use raft_types::{BucketId, MillisUtc};
 use serde_json::{Value, json};
 
@@ -41,6 +41,19 @@ impl World {
             .execute(Command::history(self.bucket_id(bucket), change));
         assert!(matches!(outcome, Outcome::Released(_)), "{outcome:?}");
         self.past_cut = self.now();
+    }
+
+    /// Evicts up to `count` removed versions, even if that splits a millisecond. `None` if there is none.
+    pub(super) fn evict_oldest(&mut self, bucket: &str, count: usize) -> Option<()> {
+        let id = self.bucket_id(bucket);
+        let record = self.history_of(bucket);
+        let now = MillisUtc(self.now());
+        let removals = history::pending_removals(&self.node().view(), id, &record, now, count).unwrap();
+        let change = HistoryChange::Evict(EvictHistory::through(&removals.last()?.0));
+        let outcome = self.node().execute(Command::history(id, change));
+        assert!(matches!(outcome, Outcome::Released(_)), "{outcome:?}");
+        self.past_cut = self.now();
+        Some(())
     }
 
     pub(super) fn alias_at(&self, bucket: &str, time: u64) -> String {

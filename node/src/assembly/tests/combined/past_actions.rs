@@ -110,6 +110,14 @@ pub(super) fn undelete_partially(world: &mut World) -> Option<()> {
     )
 }
 
+/// Snapshots, later times and recoveries must not be affected.
+pub(super) fn evict_versions(world: &mut World) -> Option<()> {
+    let bucket = own_bucket(world)?;
+    heal(world);
+    let count = world.rng.usize(1..4);
+    world.evict_oldest(&bucket, count)
+}
+
 /// Reads an earlier time through its alias. Returns it with its contents, if it is within the window.
 fn check_any_time(world: &mut World, bucket: &str) -> Option<(u64, Contents)> {
     heal(world);

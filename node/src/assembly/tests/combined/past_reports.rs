@@ -347,6 +347,31 @@ fn partial_undelete_returns_what_cuts_within_one_second_leave() {
 }
 
 #[test]
+fn a_partly_evicted_batch_delete_is_reported_as_incomplete() {
+    let mut world = World::new(PAST);
+    world.send("PUT /small", &[], b"").ok();
+    let mut targets = Vec::new();
+    for number in 0..5 {
+        world.send(&format!("PUT /small/{number}"), &[], b"data").ok();
+        targets.push(format!("<Object><Key>{number}</Key></Object>"));
+    }
+    world.advance(Duration::from_millis(2000 - world.now() % 1000));
+    let at = Timestamp::from_millisecond(world.now().cast_signed()).unwrap();
+    let batch = format!("<Delete>{}</Delete>", targets.concat());
+    world.send("POST /small?delete=", &[], batch.as_bytes()).ok();
+    world.advance(Duration::from_secs(1));
+    world.evict_oldest("small", 2).unwrap();
+    world.node().run_job("history");
+
+    let preview = format!("undelete small --at {at} --dry-run");
+    let refusal = crate::cli::captured::run(&world.admin_line(&preview)).unwrap_err();
+    assert!(refusal.contains("add --partial"), "{refusal}");
+    let report = world.admin(&format!("{preview} --partial"));
+    assert_eq!(report["restored"], 3);
+    assert!(warns(&report, "incomplete") && !warns(&report, "fewer objects"));
+}
+
+#[test]
 fn bucket_only_continues_under_the_name_of_another_deleted_bucket() {
     let mut world = World::new(PAST);
     for line in ["PUT /team", "PUT /other", "PUT /other/unrelated"] {

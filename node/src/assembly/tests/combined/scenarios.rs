@@ -55,6 +55,7 @@ scenarios! {
     with_history_shards_change: (PAST + 9, "put_coded snapshot delete wait_a_month corrupt_shard toggle_coding wait restore_snapshot transition wait change_class", Encoded, Reconstructed, Decoded, Undeleted, Transitioned),
     with_history_metadata_is_recovered: (PAST + 3, "put snapshot delete wait_a_month restore put restore_earlier rebuild back_up_to_file rebuild_from_file undelete"),
     with_history_windows_change: (PAST + 2, "toggle_versioning put snapshot delete_version restore_snapshot put read_earlier roll_back change_default_window change_window wait read_earlier purge delete_snapshot", Undeleted, Purged),
+    with_evicted_versions: (PAST, "put put put put snapshot delete put delete put delete evict_versions put delete evict_versions put read_earlier restore_snapshot"),
     with_history_cut_short: (PAST, "put put put put delete put delete undelete_partially toggle_versioning put delete undelete_partially undelete_partially wait"),
     with_history_versioning_is_suspended: (PAST, "toggle_versioning toggle_versioning put:1 snapshot put:1 restore_snapshot", Undeleted),
     with_history_buckets_are_deleted: (PAST + 1, "put snapshot delete_bucket delete_snapshot delete_bucket rotate_master_key restore"),

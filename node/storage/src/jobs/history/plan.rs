@@ -8,7 +8,7 @@ use raft_types::BackendId;
 
 use crate::jobs::shortage::{SAMPLE, Unplaced};
 use crate::node_report::Demand;
-use crate::replicas::{BackendView, Cuts, Eviction, Need, Space, max_headroom};
+use crate::replicas::{BackendView, Cuts, Eviction, Need, Space, extend_cut, max_headroom};
 
 pub(super) struct Planner {
     pub(super) eviction: Eviction,
@@ -107,9 +107,8 @@ impl Planner {
                 if evicted.bytes < space.shortfall(demand.space.bytes).max(1) {
                     continue;
                 }
-                for (bucket, before) in evicted.cuts {
-                    let cut = cuts.entry(bucket).or_default();
-                    *cut = before.max(*cut);
+                for (bucket, cut) in evicted.cuts {
+                    extend_cut(&mut cuts, bucket, cut);
                 }
             }
             missing -= 1;

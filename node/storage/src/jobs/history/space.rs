@@ -9,7 +9,7 @@ use raft_machine::{Fault, history, queries};
 use raft_time::Age as _;
 use raft_types::current::{Command, Outcome};
 use raft_types::history::{ExpireHistory, HistoryChange};
-use raft_types::{BackendId, BlobId, BucketId, MillisUtc};
+use raft_types::{BackendId, BlobId, BucketId};
 use tokio::sync::watch;
 
 use super::demands::ClusterDemands;
@@ -17,7 +17,7 @@ use super::notice::Notice;
 use super::plan::Planner;
 use crate::jobs::{JobError, JobId, Pass, Shared, goals};
 use crate::node_report::Demand;
-use crate::replicas::{Capacity, Cuts, Eviction, Space};
+use crate::replicas::{Capacity, Cut, Cuts, Eviction, Space};
 
 const WRITE_PROBLEM: &str = "space of history";
 const REPAIR_PROBLEM: &str = "space for repair";
@@ -80,8 +80,8 @@ impl Relief {
             self.next_plan = Some(raft_time::monotonic() + began.age() * REST_FACTOR);
             return Ok(());
         };
-        for (bucket, before) in cuts {
-            shorten(shared, bucket, before, stopped, pass).await?;
+        for (bucket, cut) in cuts {
+            shorten(shared, bucket, &cut, stopped, pass).await?;
         }
         Ok(())
     }
@@ -233,7 +233,7 @@ fn put_under_pressure(shared: &Shared, backend: BackendId) {
 async fn shorten(
     shared: &Shared,
     bucket: BucketId,
-    before: MillisUtc,
+    cut: &Cut,
     stopped: &watch::Receiver<bool>,
     pass: &Pass,
 ) -> Result<(), JobError> {
@@ -244,13 +244,18 @@ async fn shorten(
     let regular = record.expires_before(shared.metadata.expiry_now());
     // The state machine protects history only by cluster time, which follows a wrong clock.
     let before = if record.is_protected {
-        before.min(regular)
+        cut.before.min(regular)
     } else {
-        before
+        cut.before
     };
     let mut for_space = before > regular;
+    let partial = cut.partial(&shared.metadata.local())?.filter(|_| for_space);
     while !*stopped.borrow() && shared.may_run(JobId::History) {
-        let command = Command::history(bucket, HistoryChange::Expire(ExpireHistory { before, for_space }));
+        let change = match partial {
+            Some(evict) => HistoryChange::Evict(evict),
+            None => HistoryChange::Expire(ExpireHistory { before, for_space }),
+        };
+        let command = Command::history(bucket, change);
         let step = match shared.metadata.execute(command).await? {
             Outcome::Released(step) => step,
             outcome => {

@@ -9,6 +9,7 @@ use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, ErrorKind, Operation};
 use raft_machine::{history, queries};
 use raft_types::BucketId;
+use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, Outcome};
 use raft_types::history::{HistoryChange, HistoryRecord, Window};
 use raft_types::limits::CONFIRM_ROWS;
@@ -211,6 +212,31 @@ async fn served<T>(world: &World, request: impl Future<Output = T>) -> T {
         }
     };
     tokio::join!(Box::pin(request), Box::pin(jobs)).0
+}
+
+#[tokio::test]
+async fn a_small_write_takes_only_part_of_a_batch_delete() {
+    let world = with_history(Options::default(), 0).await;
+    let mut targets = Vec::new();
+    for key in ["a", "b", "c", "d"] {
+        world.put(key, &bytes(1, 10_000)).await.unwrap();
+        targets.push(DeleteTarget {
+            key: key.parse().unwrap(),
+            version: None,
+            conditions: None,
+        });
+    }
+    let delete = Command::DeleteObjects(DeleteObjects {
+        bucket: bucket(&world),
+        targets,
+        owner: None,
+    });
+    world.metadata.execute(delete).await.unwrap();
+    leave_free(&world, 0);
+    demand(&world, bucket(&world), 1_000);
+    assert!(step(&world).await.is_partly_evicted());
+    assert_eq!(step(&world).await.versions, 3);
+    world.shutdown().await;
 }
 
 #[tokio::test]
