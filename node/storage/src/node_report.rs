@@ -3,6 +3,7 @@
 //! The facts that jobs act on stay true once they are true, so an old report, or one received by an earlier
 //! leader, is still safe to use. [`About`] can go stale, so its age is checked or shown.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -188,6 +189,9 @@ pub struct DiskSpace {
     /// The size of the file system; 0 from releases up to 0.4.0.
     #[prost(uint64, tag = "4")]
     pub total: u64,
+    /// Missing from the reserve, and so to be freed before any byte is usable; 0 from releases up to 0.5.0.
+    #[prost(uint64, tag = "5")]
+    pub(crate) deficit: u64,
 }
 
 impl About {
@@ -201,7 +205,9 @@ impl DiskSpace {
     /// The least space that any of these nodes reports for a backend.
     pub(crate) fn reported<'a>(nodes: impl IntoIterator<Item = &'a About>, backend: &str) -> Option<Self> {
         let reported = nodes.into_iter().filter_map(|node| node.disks.get(backend));
-        reported.min_by_key(|disk| disk.usable).copied()
+        reported
+            .min_by_key(|disk| (disk.usable, Reverse(disk.deficit)))
+            .copied()
     }
 
     /// Whether deleted data must be freed early, given the bytes that await deletion.

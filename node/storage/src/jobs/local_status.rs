@@ -189,6 +189,7 @@ impl LocalNodeStatus {
                         reserve: space.reserve,
                         preallocated: space.preallocated,
                         total: space.total,
+                        deficit: space.reserve.saturating_sub(space.free),
                     },
                 );
             }

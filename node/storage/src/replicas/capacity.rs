@@ -7,14 +7,18 @@ use raft_time::Age as _;
 use raft_types::BackendId;
 use raft_types::records::BackendCounters;
 
-use crate::node_report::DiskSpace;
+use crate::node_report::{DiskSpace, LIVE_WITHIN};
 
 /// How long a disk stays under pressure after it was last short of space, so that a large delete is freed whole.
 const PRESSURE_LASTS: Duration = Duration::from_secs(120);
 
+/// A measurement waits up to a second for its node's next report, and the report as long until it is recorded.
+const MEASUREMENT_LAG: Duration = Duration::from_secs(2);
+
 #[derive(Clone, Copy, Debug)]
 struct Disk {
     reported: DiskSpace,
+    recorded: Instant,
     /// The bytes that the backend held at the last three reports. The oldest figure predates the measurement.
     used: [u64; 3],
 }
@@ -48,7 +52,15 @@ impl Capacity {
             .disks
             .get(&backend)
             .map_or([now; 3], |disk| [disk.used[1], disk.used[2], now]);
-        self.disks.insert(backend, Disk { reported, used });
+        let recorded = raft_time::monotonic();
+        self.disks.insert(
+            backend,
+            Disk {
+                reported,
+                recorded,
+                used,
+            },
+        );
         if reported.is_short(counters.garbage_bytes) {
             self.put_under_pressure(backend);
         }
@@ -60,6 +72,18 @@ impl Capacity {
 
     pub(super) fn space(&self, backend: BackendId, used: u64) -> Option<DiskSpace> {
         Some(self.disks.get(&backend)?.space(used))
+    }
+
+    /// The last reported space, without an estimate of later writes.
+    pub(crate) fn measured(&self, backend: BackendId) -> Option<DiskSpace> {
+        Some(self.disks.get(&backend)?.reported)
+    }
+
+    /// Whether a disk is still being reported, and was measured after `time`.
+    pub(crate) fn is_measured_since(&self, backend: BackendId, time: Instant) -> bool {
+        self.disks
+            .get(&backend)
+            .is_some_and(|disk| disk.recorded >= time + MEASUREMENT_LAG && disk.recorded.age() < LIVE_WITHIN)
     }
 
     /// The bytes written to or deleted from a disk during its last reports. Its space may be larger by that much.

@@ -87,9 +87,10 @@ impl BackendView {
 
     /// The bytes that it could hold if the bodies in flight never arrived. `None` if placement sees no limit.
     pub fn capacity(&self) -> Option<u64> {
+        let deficit = self.disk.map_or(0, |disk| disk.deficit);
         let disk = self
             .disk_limit()
-            .map(|limit| limit.saturating_add(self.preallocated()));
+            .map(|limit| limit.saturating_add(self.preallocated()).saturating_sub(deficit));
         lower(self.quota, disk)
     }
 

@@ -74,6 +74,12 @@ impl History {
         self.space.notice.skip();
     }
 
+    /// Ends the pause after a plan without effect.
+    #[cfg(test)]
+    pub(super) fn skip_rest(&mut self) {
+        self.space.next_plan = None;
+    }
+
     fn reset(&mut self) {
         *self = Self {
             space: std::mem::take(&mut self.space),

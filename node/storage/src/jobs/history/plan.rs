@@ -13,20 +13,27 @@ use crate::replicas::{BackendView, Cuts, Eviction, Need, Space, extend_cut, max_
 pub(super) struct Planner {
     pub(super) eviction: Eviction,
     pub(super) survey: Vec<BackendView>,
-    /// The reachable backends, those with the most space first.
+    /// The reachable backends, those with the most space first. Each has the highest capacity that recent reports allow.
     pub(super) spaces: Vec<Space>,
+    /// The same backends by their last measurement alone.
+    pub(super) measured: BTreeMap<BackendId, Space>,
+    /// The disks on which writes cost no history until they have been measured again.
+    pub(super) unconfirmed: BTreeSet<BackendId>,
     /// The bytes that clients have sent in the last minute.
     pub(super) received: u64,
     pub(super) metadata_shortfall: u64,
 }
 
-/// The bytes of the replicas that these writes may put on a backend.
-fn bytes_on(space: &Space, demands: &[Demand]) -> u64 {
+/// The sizes of the replicas that these writes may put on a backend.
+fn sizes_on(backend: BackendId, demands: &[Demand]) -> impl Iterator<Item = u64> {
     let demands = demands.iter().map(|demand| &demand.space);
     demands
-        .filter(|demand| demand.backends.contains(&space.backend.0))
+        .filter(move |demand| demand.backends.contains(&backend.0))
         .map(|demand| demand.bytes)
-        .sum()
+}
+
+fn bytes_on(space: &Space, demands: &[Demand]) -> u64 {
+    sizes_on(space.backend, demands).sum()
 }
 
 impl Planner {
@@ -97,23 +104,56 @@ impl Planner {
             if missing == 0 || demand.space.bytes > space.capacity {
                 continue;
             }
-            let bytes = bytes_on(space, served);
-            let headroom = self.headroom(space);
-            // Each round costs a backup request, so the headroom is refilled only once half of it is used.
-            if space.shortfall(bytes + headroom / 2) > 0 {
-                let evicted = self
-                    .eviction
-                    .plan(&Need::on(space, bytes, headroom, demand.fence))?;
-                if evicted.bytes < space.shortfall(demand.space.bytes).max(1) {
+            // An unconfirmed disk keeps its turn, because it may turn out to have the space.
+            if !self.unconfirmed.contains(&space.backend) {
+                let sizes: Vec<_> = sizes_on(space.backend, served).collect();
+                let Some(more) = self.make_space(space, &sizes, self.headroom(space), demand.fence)? else {
                     continue;
-                }
-                for (bucket, cut) in evicted.cuts {
+                };
+                for (bucket, cut) in more {
                     extend_cut(&mut cuts, bucket, cut);
                 }
             }
             missing -= 1;
         }
         Ok(cuts)
+    }
+
+    /// The cuts for those of the files that history can make space for, and for the headroom. `None` if it cannot help
+    /// the first file.
+    ///
+    /// The last measurement decides which files can fit, and the higher capacity of `space` how much goes. So a report
+    /// that lags can only make the cuts too small, which another round corrects.
+    fn make_space(
+        &self,
+        space: &Space,
+        sizes: &[u64],
+        headroom: u64,
+        fence: u64,
+    ) -> Result<Option<Cuts>, Fault> {
+        let measured = self.measured.get(&space.backend).unwrap_or(space);
+        // Each round costs a backup request, so the headroom is refilled only once half of it is used.
+        let is_short = |bytes: u64| space.shortfall(bytes + headroom / 2) > 0;
+        let total: u64 = sizes.iter().sum();
+        if !is_short(total) {
+            return Ok(Some(Cuts::new()));
+        }
+        let available = self.eviction.plan(&Need::on(measured, total, 0, fence))?.bytes;
+        // A capacity of zero hides how much is missing from the reserve.
+        let can_fit = |bytes: u64| measured.capacity > 0 && measured.shortfall(bytes) <= available;
+        let mut bytes = 0;
+        for (place, size) in sizes.iter().copied().enumerate() {
+            if can_fit(bytes + size) {
+                bytes += size;
+            } else if place == 0 {
+                return Ok(None);
+            }
+        }
+        if !is_short(bytes) {
+            return Ok(Some(Cuts::new()));
+        }
+        let evicted = self.eviction.plan(&Need::on(space, bytes, headroom, fence))?;
+        Ok((evicted.bytes > 0).then_some(evicted.cuts))
     }
 
     /// The store returns space only when it compacts, so one write evicts no more than was received.
@@ -138,20 +178,20 @@ impl Planner {
             let files = blocked
                 .iter()
                 .filter(|file| file.backends.contains(&space.backend.0));
-            let sizes: Vec<_> = files.map(|file| file.bytes).collect();
-            let Some(smallest) = sizes.iter().copied().min() else {
+            let mut sizes: Vec<_> = files.map(|file| file.bytes).collect();
+            sizes.sort_unstable();
+            let Some(smallest) = sizes.first_mut() else {
                 continue;
             };
+            // Repair leaves the headroom to clients, so no file fits without it.
+            *smallest += self.headroom(space);
             let unsampled = if unplaced.len() < SAMPLE {
                 0
             } else {
                 max_headroom(space.capacity) / 4
             };
-            let headroom = self.headroom(space);
-            let bytes = sizes.iter().sum::<u64>() + headroom;
-            let evicted = self.eviction.plan(&Need::on(space, bytes, unsampled, fence))?;
-            if evicted.bytes >= space.shortfall(smallest + headroom) {
-                return Ok(evicted.cuts);
+            if let Some(cuts) = self.make_space(space, &sizes, unsampled, fence)? {
+                return Ok(cuts);
             }
         }
         Ok(Cuts::new())

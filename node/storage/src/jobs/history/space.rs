@@ -1,7 +1,7 @@
 //! Frees space for client writes, repairs and drains: garbage first, then history (ADR 67).
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use node_common::{audit, human};
@@ -17,7 +17,7 @@ use super::notice::Notice;
 use super::plan::Planner;
 use crate::jobs::{JobError, JobId, Pass, Shared, goals};
 use crate::node_report::Demand;
-use crate::replicas::{Capacity, Cut, Cuts, Eviction, Space};
+use crate::replicas::{BackendView, Capacity, Cut, Cuts, Eviction, Space};
 
 const WRITE_PROBLEM: &str = "space of history";
 const REPAIR_PROBLEM: &str = "space for repair";
@@ -37,6 +37,8 @@ pub(super) struct Relief {
     cluster: ClusterDemands,
     /// The highest recent capacity of each backend.
     capacities: BTreeMap<BackendId, (u64, Instant)>,
+    /// Since when writes have demanded space on each backend without a break.
+    demanded_since: BTreeMap<BackendId, Instant>,
     /// Each demand, once for every eviction that it has caused.
     served: Vec<Demand>,
     /// The fence and the blobs of the last eviction for repair.
@@ -44,7 +46,7 @@ pub(super) struct Relief {
     pub(super) notice: Notice,
     /// Releases up to this log index must finish before more history goes, because no counter has their bytes.
     awaited: Option<u64>,
-    next_plan: Option<Instant>,
+    pub(super) next_plan: Option<Instant>,
     next_repair_plan: Option<Instant>,
 }
 
@@ -88,6 +90,7 @@ impl Relief {
 
     fn rest(&mut self, shared: &Shared) {
         self.awaited = None;
+        self.demanded_since.clear();
         self.notice.withdraw();
         shared.shortage.headroom.lock().clear();
         shared.local_status.set_problem(WRITE_PROBLEM, None);
@@ -183,10 +186,35 @@ impl Relief {
         Ok(cuts)
     }
 
+    /// The disks that have not been measured since writes began to demand space on them. A quota is counted exactly,
+    /// and needs no measurement.
+    fn unconfirmed(&mut self, survey: &[BackendView], capacity: &Capacity) -> BTreeSet<BackendId> {
+        let mut unconfirmed = BTreeSet::new();
+        for backend in survey {
+            let mut demands = self.cluster.demands.iter().map(|demand| &demand.space);
+            if !demands.any(|demand| !demand.is_unsent && demand.backends.contains(&backend.id.0)) {
+                self.demanded_since.remove(&backend.id);
+                continue;
+            }
+            let since = *self
+                .demanded_since
+                .entry(backend.id)
+                .or_insert_with(raft_time::monotonic);
+            let is_limited_by_disk = backend.capacity() != backend.quota;
+            if is_limited_by_disk && !capacity.is_measured_since(backend.id, since) {
+                unconfirmed.insert(backend.id);
+            }
+        }
+        unconfirmed
+    }
+
     fn planner(&mut self, shared: &Shared, stopped: watch::Receiver<bool>) -> Result<Planner, Fault> {
         let mut eviction = Eviction::new(&shared.metadata, shared.incarnation.counter, Some(stopped))?;
         eviction.writers = self.cluster.heavy_writers();
         let survey = shared.backends.survey(&eviction.view)?;
+        let capacity = shared.backends.capacity.load_full();
+        let unconfirmed = self.unconfirmed(&survey, &capacity);
+        let mut measured = BTreeMap::new();
         let mut spaces = Vec::new();
         for backend in survey.iter().filter(|one| one.condition.is_reachable()) {
             let mut space = Space::of(backend, &eviction.view)?;
@@ -195,7 +223,12 @@ impl Relief {
             if seen.0 >= peak.0 || peak.1.age() > REPORT_LAG {
                 *peak = seen;
             }
-            space.capacity = peak.0;
+            // The survey subtracts recent writes that the measurement may already include.
+            let mut reported = backend.clone();
+            reported.disk = capacity.measured(backend.id);
+            let measurement = Space::of(&reported, &eviction.view)?;
+            space.capacity = peak.0.max(measurement.capacity);
+            measured.insert(backend.id, measurement);
             spaces.push(space);
         }
         spaces.sort_by_key(|space| Reverse(space.free().saturating_add(space.garbage)));
@@ -203,8 +236,10 @@ impl Relief {
             eviction,
             survey,
             spaces,
+            measured,
+            unconfirmed,
             received: self.cluster.received(),
-            metadata_shortfall: shared.backends.capacity.load().metadata_shortfall,
+            metadata_shortfall: capacity.metadata_shortfall,
         })
     }
 }

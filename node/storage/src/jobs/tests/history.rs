@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
 use crate::jobs::runner::{Job, Turn};
-use crate::node_report::{About, SpaceDemand};
+use crate::node_report::{About, DiskSpace, SpaceDemand};
 use crate::objects::BodyBudget;
 use crate::testing::{Options, TestBody, World, bytes, hit_limit};
 
@@ -236,6 +236,68 @@ async fn a_small_write_takes_only_part_of_a_batch_delete() {
     demand(&world, bucket(&world), 1_000);
     assert!(step(&world).await.is_partly_evicted());
     assert_eq!(step(&world).await.versions, 3);
+    world.shutdown().await;
+}
+
+/// Reports the first backend as a disk.
+fn report_disk(world: &World, usable: u64, deficit: u64) {
+    let name = world.attached.policy().backends[0].name.to_string();
+    let disk = DiskSpace {
+        usable,
+        deficit,
+        reserve: 1_000_000,
+        ..DiskSpace::default()
+    };
+    let node = About {
+        disks: [(name, disk)].into(),
+        ..About::default()
+    };
+    world.jobs.shared.follow_load(&[node]).unwrap();
+}
+
+/// The versions left of three after a demand on a disk that seems full, and is then measured again.
+async fn versions_after_measurement(usable: u64, deficit: u64) -> u64 {
+    let world = with_history(Options::default(), 3).await;
+    report_disk(&world, 1_000_000, 0);
+    // The estimate subtracts this write from the next two reports.
+    world.put("recent", &bytes(9, 20_000)).await.unwrap();
+    report_disk(&world, 0, deficit);
+    demand(&world, bucket(&world), 1_000);
+    let mut job = History::default();
+    run(&world, &mut job).await;
+    assert_eq!(record(&world, bucket(&world)).versions, 3);
+
+    tokio::time::sleep(Duration::from_millis(2_100)).await;
+    report_disk(&world, usable, deficit);
+    job.skip_rest();
+    run(&world, &mut job).await;
+    let left = record(&world, bucket(&world)).versions;
+    world.shutdown().await;
+    left
+}
+
+#[tokio::test]
+async fn eviction_needs_a_new_measurement_of_the_shortage() {
+    assert_eq!(Box::pin(versions_after_measurement(15_000, 0)).await, 3);
+}
+
+#[tokio::test]
+async fn eviction_also_refills_the_reserve() {
+    assert_eq!(Box::pin(versions_after_measurement(0, 10_000)).await, 1);
+}
+
+#[tokio::test]
+async fn history_stays_if_it_cannot_refill_the_reserve() {
+    assert_eq!(Box::pin(versions_after_measurement(0, 40_000)).await, 3);
+}
+
+#[tokio::test]
+async fn a_demand_that_cannot_fit_adds_nothing_to_another() {
+    let world = with_history(Options::default(), 3).await;
+    leave_free(&world, 0);
+    demand(&world, bucket(&world), 1_000);
+    demand(&world, bucket(&world), 38_000);
+    assert_eq!(step(&world).await.versions, 2);
     world.shutdown().await;
 }
 

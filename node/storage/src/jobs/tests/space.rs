@@ -33,6 +33,7 @@ fn report(world: &World, usable: &[u64]) {
             row.name.to_string(),
             DiskSpace {
                 preallocated: 0,
+                deficit: 0,
                 usable,
                 reserve: 1000,
                 total: usable.saturating_add(GIB),
