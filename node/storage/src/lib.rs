@@ -10,6 +10,7 @@
 
 mod bounded_clock;
 mod bucket_lookup;
+mod clock_jumps;
 mod comparisons;
 mod disk_gauge;
 mod event_cursors;

@@ -12,13 +12,12 @@ use tokio::time::Instant;
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared, next_tick};
-use crate::metadata::Metadata;
+use crate::metadata::{ClockReading, Metadata};
 use crate::rows;
 
 /// Also names the job's row, whose cursor is the last rewind that all buckets have merged.
 const NAME: &str = "rewind-clock";
-/// A smaller lead ends soon by itself.
-const TOLERATED_LEAD_MILLIS: u64 = 60_000;
+const TOLERATED_LEAD_MILLIS: u64 = ClockReading::TOLERATED_LEAD.as_millis() as u64;
 /// How long a rewind must stay due: the interval at which peers' clocks are read.
 const CONFIRMATION: Duration = Duration::from_secs(5);
 

@@ -13,9 +13,13 @@ use raft_types::current::{Command, Feature};
 
 use super::Metadata;
 use crate::bounded_clock::BoundedClock;
+use crate::clock_jumps::JumpDetector;
 
 /// How many times as fast the clock runs while it makes up a lag.
 const CATCH_UP_SPEED: u32 = 10;
+/// How long catching up waits after a start or a jump of agreed time. Until then the clock gains only elapsed time, so
+/// an error that is corrected meanwhile cannot put it ahead, where it would keep cluster time from returning.
+const CATCH_UP_DELAY: Duration = Duration::from_mins(10);
 
 /// The clocks of a node at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +37,8 @@ impl ClockReading {
     pub const EARLIEST: MillisUtc = MillisUtc(1_577_836_800_000);
     /// The expiry clock makes up only a shorter lag by itself.
     pub const MAX_LAG: Duration = Duration::from_hours(7 * 24);
+    /// Cluster time is rewound only from a larger lead. A smaller one soon ends by itself.
+    pub const TOLERATED_LEAD: Duration = Duration::from_mins(1);
 
     /// The time by which data ends.
     pub fn expiry_now(&self) -> MillisUtc {
@@ -65,6 +71,9 @@ pub(super) struct ExpiryClock {
     estimator: BoundedClock,
     /// Stands in for the stored value until there is one.
     start: Option<MillisUtc>,
+    jumps: JumpDetector,
+    /// The first estimate, or the latest jump of agreed time.
+    steady_since: Option<Instant>,
 }
 
 impl ExpiryClock {
@@ -86,9 +95,15 @@ impl ExpiryClock {
                 start
             }
         };
+        // A node near the skew tolerance makes small jumps all the time, and must still catch up.
+        if self.jumps.observe(agreed, now) > ClockReading::TOLERATED_LEAD {
+            self.steady_since = None;
+        }
+        let steady_since = *self.steady_since.get_or_insert(now);
+        let since_delay = now.saturating_duration_since(steady_since + CATCH_UP_DELAY);
         self.estimator.estimate(floor, agreed, now, |elapsed, lag| {
             if clocks_agree && lag < ClockReading::MAX_LAG {
-                elapsed * (CATCH_UP_SPEED - 1)
+                elapsed.min(since_delay) * (CATCH_UP_SPEED - 1)
             } else {
                 Duration::ZERO
             }
@@ -168,9 +183,7 @@ impl Metadata {
 mod tests {
     use super::*;
 
-    const HOUR: u64 = 3_600_000;
-
-    /// All times are hours after `EARLIEST`.
+    /// All times count from `EARLIEST`.
     struct Node {
         clock: ExpiryClock,
         now: Instant,
@@ -179,7 +192,11 @@ mod tests {
     }
 
     fn time(hours: u64) -> MillisUtc {
-        ClockReading::EARLIEST.plus_millis(hours * HOUR)
+        minute(hours * 60)
+    }
+
+    fn minute(minutes: u64) -> MillisUtc {
+        ClockReading::EARLIEST.plus_millis(minutes * 60_000)
     }
 
     impl Node {
@@ -193,10 +210,35 @@ mod tests {
         }
 
         fn after(&mut self, elapsed: u64, agreed: u64) -> MillisUtc {
-            self.now += Duration::from_hours(elapsed);
-            self.clock
-                .estimate(self.base, time(agreed), self.clocks_agree, self.now)
+            self.after_minutes(elapsed * 60, agreed * 60)
         }
+
+        fn after_minutes(&mut self, elapsed: u64, agreed: u64) -> MillisUtc {
+            self.now += Duration::from_mins(elapsed);
+            self.clock
+                .estimate(self.base, minute(agreed), self.clocks_agree, self.now)
+        }
+    }
+
+    #[test]
+    fn a_brief_error_at_boot_does_not_put_the_clock_ahead() {
+        let mut node = Node::new(Base::Stored(minute(0)));
+        assert_eq!(node.after_minutes(0, 120), minute(0));
+        assert_eq!(node.after_minutes(9, 129), minute(9));
+        assert_eq!(node.after_minutes(1, 10), minute(10));
+    }
+
+    #[test]
+    fn a_clock_six_days_ahead_is_followed_late_and_gradually() {
+        let error = 6 * 24 * 60;
+        let mut node = Node::new(Base::Stored(minute(0)));
+        assert_eq!(node.after_minutes(0, 0), minute(0));
+        assert_eq!(node.after_minutes(60, 60), minute(60));
+        assert_eq!(node.after_minutes(1, error + 61), minute(61));
+        assert_eq!(node.after_minutes(9, error + 70), minute(70));
+        // Only the second of these minutes counts tenfold.
+        assert_eq!(node.after_minutes(2, error + 72), minute(81));
+        assert_eq!(node.after_minutes(60, error + 132), minute(681));
     }
 
     #[test]

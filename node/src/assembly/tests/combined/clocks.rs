@@ -90,3 +90,28 @@ fn a_jump_expires_nothing_until_it_is_confirmed() {
     assert_eq!(kept(&world), [false; 3]);
     assert!(!asks_for_confirmation(&world));
 }
+
+#[test]
+fn a_clock_six_days_ahead_expires_nothing_at_once() {
+    let mut world = World::new(PAST);
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>log</Prefix></Filter>\
+                 <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+    world.send("PUT /data", &[], b"").ok();
+    world.send("PUT /data?lifecycle", &[], rules.as_bytes()).ok();
+    world.admin("buckets history set data --window 1h --yes");
+    world.advance(DAY);
+    world.send("PUT /data/log", &[], b"log").ok();
+    world.admin("snapshots create data keep --expires 1d");
+    world.put_and_delete("data", &[], b"deleted");
+    let deleted = format!("/{}/key", world.alias_at("data", world.now()));
+    world.settle();
+
+    world.clock.set_ahead(DAY * 6);
+    world.settle();
+    world.advance(Duration::from_mins(8));
+    world.settle();
+    assert_eq!(world.get("/data/log").status, 200);
+    assert_eq!(world.get(&deleted).status, 200);
+    assert!(!world.observe_snapshots("data").is_empty());
+    assert!(!asks_for_confirmation(&world));
+}
