@@ -16,7 +16,7 @@ const MAX_DELAY: u64 = 10 * 60 * 1000;
 
 #[derive(Clone, Copy)]
 pub(super) struct Now {
-    /// Creates snapshots.
+    /// Creates snapshots, and ends history that is turned off.
     agreed: MillisUtc,
     /// Ends snapshots and history.
     expiry: MillisUtc,
@@ -96,11 +96,18 @@ pub(super) fn changes(
             now.expiry,
         );
     }
+    // Without a window, nothing is kept for its age, so a wrong clock cannot end anything early. Agreed time covers
+    // the removals that a lagging expiry clock has not reached. Snapshots hold their versions by log position.
+    let time = if record.window_millis == 0 {
+        now.agreed
+    } else {
+        now.expiry
+    };
     let delay = (record.window_millis / 100).min(MAX_DELAY);
-    let overdue = record.expires_before(MillisUtc(now.expiry.0.saturating_sub(delay)));
+    let overdue = record.expires_before(MillisUtc(time.0.saturating_sub(delay)));
     if history::has_expired(view, bucket, record, overdue)? {
         changes.push(HistoryChange::Expire(ExpireHistory {
-            before: record.expires_before(now.expiry),
+            before: record.expires_before(time),
             for_space: false,
         }));
     }

@@ -80,6 +80,25 @@ async fn buckets_follow_the_default_window() {
 }
 
 #[tokio::test]
+async fn turning_history_off_does_not_wait_for_the_expiry_clock() {
+    let world = World::with(Options {
+        bounded_expiry: true,
+        ..Options::default()
+    })
+    .await;
+    world.change_policy(|policy| policy.history_window = Duration::from_hours(1));
+    step(&world).await;
+    world.clock.set_ahead(Duration::from_hours(60));
+    world.put("k", &bytes(0, 10)).await.unwrap();
+    world.delete("k").await.unwrap();
+    world.clock.set_ahead(Duration::from_hours(62));
+    assert_eq!(step(&world).await.versions, 1);
+    world.change_policy(|policy| policy.history_window = Duration::ZERO);
+    assert_eq!(step(&world).await.versions, 0);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_lagging_expiry_clock_keeps_only_protected_history_from_writes() {
     let world = World::with(Options {
         bounded_expiry: true,
