@@ -152,6 +152,13 @@ fn details(health: &Health) -> String {
             "\nnamed key {key} will be destroyed at {due}; `holdfast admin keys named cancel {key}` keeps it\n"
         );
     }
+    if let Some(lag) = health.expiry_lag_ms {
+        out += &format!(
+            "\nthe expiry clock is {} behind, so data and keys expire late until it has caught up; if the nodes' \
+             clocks are right, `holdfast admin cluster confirm-time` ends the wait\n",
+            node_common::human::span(lag)
+        );
+    }
     for forecast in &health.budget_forecasts {
         out += &format!(
             "\nat this month's rate, the {} budget of backend {} runs out on {}, and resets on {}; see \
@@ -231,6 +238,14 @@ mod tests {
         health.budget_forecasts.resize_with(1, Default::default);
         health.budget_forecasts[0].exhausted_ms = 86_400_000;
         assert!(details(&health).contains("runs out on 1970-01-02,"));
+    }
+
+    #[test]
+    fn a_lagging_expiry_clock_names_its_remedy() {
+        let mut health = Health::default();
+        assert!(!details(&health).contains("expiry clock"));
+        health.expiry_lag_ms = Some(86_400_000);
+        assert!(details(&health).contains("cluster confirm-time"));
     }
 
     #[test]

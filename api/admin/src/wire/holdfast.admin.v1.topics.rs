@@ -1888,6 +1888,9 @@ pub struct Health {
     pub key_destructions: ::prost::alloc::vec::Vec<KeyDestruction>,
     #[prost(message, repeated, tag = "19")]
     pub budget_forecasts: ::prost::alloc::vec::Vec<BudgetForecast>,
+    /// How far the expiry clock is behind. Set above two hours; from seven days, the lag is a problem instead.
+    #[prost(uint64, optional, tag = "20")]
+    pub expiry_lag_ms: ::core::option::Option<u64>,
 }
 /// A budget that is not spent yet, but runs out before its month ends at the month's average rate.
 #[derive(serde::Serialize, serde::Deserialize)]
