@@ -37,6 +37,7 @@ mod notify;
 mod per_backend;
 mod progress;
 mod prove_keys;
+mod provider_clocks;
 mod recheck_disks;
 mod recheck_requests;
 mod recovery_hold;

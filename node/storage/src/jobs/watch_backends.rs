@@ -1,5 +1,5 @@
 //! Backend health monitor: probes failed backends, takes other nodes' reports into account, and forwards provider
-//! clock readings. Runs on every node and sends no requests to a backend with no sign of failure.
+//! clock readings. Runs on every node and sends no requests without a sign of failure or of a wrong clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use raft_machine::queries;
 use raft_types::{BackendId, NodeId, SessionId};
 
 use super::per_backend::PerBackend;
+use super::provider_clocks::ProviderClocks;
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, Shared};
 use crate::jobs::next_tick;
@@ -29,7 +30,10 @@ const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Probes the backends whose circuit is open or whose key is in doubt, and reports slow and refusing providers.
 #[derive(Default)]
-pub(super) struct ProbeBackends(PerBackend);
+pub(super) struct ProbeBackends {
+    probes: PerBackend,
+    clocks: ProviderClocks,
+}
 
 impl Job for ProbeBackends {
     const SCOPE: Scope = Scope::EveryNode("probe");
@@ -40,13 +44,10 @@ impl Job for ProbeBackends {
     }
 
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
-        shared
-            .metadata
-            .handle()
-            .set_backend_clocks(&shared.backends.clocks());
+        self.clocks.step(shared);
         for attached in shared.backends.all() {
             let backends = Arc::clone(&shared.backends);
-            self.0
+            self.probes
                 .start(attached.id, async move { backends.probe(&attached).await });
         }
         shared

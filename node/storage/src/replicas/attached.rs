@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use node_backend::breaker::{Breaker, Circuit, CircuitState};
-use node_backend::identity::{Identity, Verdict};
+use node_backend::identity::{Identity, Verdict, read_identity};
 use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix, Operation};
 use node_common::MinSpread;
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ pub struct AttachedBackend {
     pub prefix: KeyPrefix,
     /// The decorated adapter. Rejects writes and deletes while the identity does not match.
     pub backend: Arc<dyn Backend>,
+    /// The adapter without the guard and the circuit breaker.
+    adapter: Arc<dyn Backend>,
     /// The circuit breaker, which tracks request outcomes.
     pub(super) circuit: Arc<Circuit>,
     pub(super) guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
@@ -68,12 +70,13 @@ impl AttachedBackend {
     pub fn new(adapter: Arc<dyn Backend>, prefix: KeyPrefix, expected: Identity) -> Result<Self, KeyError> {
         let id = expected.backend;
         let circuit = Arc::new(Circuit::new(Arc::clone(adapter.name()), copies::circuit_changed));
-        let adapter = Breaker::new(adapter, Arc::clone(&circuit));
-        let guard = Arc::new(Guard::new(adapter, prefix.clone(), expected)?);
+        let breaker = Breaker::new(Arc::clone(&adapter), Arc::clone(&circuit));
+        let guard = Arc::new(Guard::new(breaker, prefix.clone(), expected)?);
         Ok(Self {
             id,
             prefix,
             backend: Arc::<Guard<_>>::clone(&guard),
+            adapter,
             circuit,
             guard,
             not_ours_since: Mutex::default(),
@@ -109,6 +112,14 @@ impl AttachedBackend {
             self.provider.lock().forget_refusals();
         }
         checked
+    }
+
+    /// Sends a small request for the date of its response, which the adapter takes from a refusal too.
+    /// It does not count for the circuit breaker, or a briefly wrong clock would open the circuit of a sound provider.
+    pub(crate) async fn sample_clock(&self) {
+        if let Err(error) = read_identity(&*self.adapter, &self.prefix).await {
+            tracing::debug!(%error, "request for the provider's time failed");
+        }
     }
 
     /// Records the time from a get to its response.

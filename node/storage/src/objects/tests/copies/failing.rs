@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use node_backend::capabilities::ClockReading;
 use node_common::Shortage;
-use raft::ClockVerdict;
+use raft::{Clock as _, ClockVerdict};
 use raft_types::MillisUtc;
 
 use super::*;
@@ -183,16 +183,37 @@ async fn probes_go_to_the_failing_backend_alone_until_it_is_back() {
     world.finish().await;
 }
 
+async fn until_verdict(world: &World, wanted: ClockVerdict) {
+    until("the verdict", || async {
+        let verdict = world.metadata.handle().clock_verdict();
+        (verdict == wanted).then_some(()).ok_or(format!("{verdict:?}"))
+    })
+    .await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the fake system clock")]
+async fn clock_samples_from_before_a_suspend_lose_their_vote() {
+    let mut world = world(2, 2, 2).await;
+    world.clock.install();
+    let evening = ClockReading {
+        shown: world.clock.now(),
+        at: Instant::now(),
+    };
+    for backend in &world.backends {
+        backend.memory.tell_time(evening);
+    }
+    let jobs = Jobs::start(world.take_jobs());
+    until_verdict(&world, ClockVerdict::Agrees).await;
+    world.clock.set_ahead(Duration::from_hours(8));
+    assert_eq!(world.metadata.handle().clock_verdict(), ClockVerdict::Off);
+    until_verdict(&world, ClockVerdict::TooFew).await;
+    jobs.stop().await;
+    world.shutdown().await;
+}
+
 #[tokio::test]
 async fn c6_the_clocks_of_two_servers_outvote_a_node_and_two_buckets_of_one_do_not() {
-    async fn until_verdict(world: &World, wanted: ClockVerdict) {
-        until("the verdict", || async {
-            let verdict = world.metadata.handle().clock_verdict();
-            (verdict == wanted).then_some(()).ok_or(format!("{verdict:?}"))
-        })
-        .await;
-    }
-
     let mut world = world(2, 2, 2).await;
     let long_ago = ClockReading {
         shown: MillisUtc(1_000),
