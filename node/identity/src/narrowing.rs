@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 /// The inline policy for the Denies that a user or group would otherwise lose.
 pub const RESTORED_DENIES: &str = "restored-denies";
 
-/// `later` knows nothing of the keys that were created after `fork`.
+/// Keeps the rights that both records give. A key that `later` lacks stays only if it was created after `fork`, by the
+/// clock of the node that created it.
 pub fn narrow(mut user: UserRecord, later: &UserRecord, fork: MillisUtc) -> UserRecord {
     user.disabled |= later.disabled;
     user.create_buckets &= later.create_buckets;

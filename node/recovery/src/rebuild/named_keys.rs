@@ -70,6 +70,32 @@ pub(crate) fn carry(
     Ok(messages)
 }
 
+/// Repeats the restrictions in `theirs`, the keys that another branch of history has changed, where [`carry`] would
+/// skip them. `changed` rises along one log, but between branches it only compares their clocks. Neither record is known
+/// to be the newer one, so this takes access away and schedules no destruction.
+pub(crate) fn carry_concurrent(
+    draft: &mut Draft,
+    theirs: Vec<(KeyName, NamedKeyRecord)>,
+) -> Result<Vec<String>, RebuildError> {
+    let mut limits = Vec::new();
+    for (name, other) in theirs {
+        let ours = named_keys::get(&draft.view(), &name)?;
+        // An equal value marks a change of ours that an earlier recovery has carried to the other branch.
+        let Some(mut limit) = ours.filter(|ours| ours.base == other.base && ours.changed > other.changed)
+        else {
+            continue;
+        };
+        if limit.state == Enabled && other.state != Enabled {
+            limit.state = Disabled;
+        }
+        limit.users = other.users;
+        limit.buckets = other.buckets;
+        limit.changed = limit.changed.plus_millis(1);
+        limits.push((name, limit));
+    }
+    carry(draft, limits)
+}
+
 /// Describes the rotations that a restore undoes. A rebuild adopts them instead.
 pub(crate) fn lost_rotations(
     draft: &Draft,

@@ -22,15 +22,21 @@ impl Comparison<'_> {
         }
         // Roles are those of the later state, so they need its groups.
         let later_groups = theirs.keys().filter(|key| key.kind == EntityKind::Group);
+        // A deleted group or policy leaves no trace but the revision of the table.
+        let may_have_deleted = teams::revision(&self.later)? >= self.fork.later_changes_from;
         // Holders sort before what they link to.
         let mut linked = BTreeSet::<EntityKey>::new();
         for key in BTreeSet::from_iter(ours.keys().chain(later_groups)) {
             let own = ours.get(key);
             let later = theirs.get(key);
-            let is_only_ours = own.is_some_and(|own| match later {
-                Some(later) => self.fork.is_only_ours(own.revision, later.revision),
-                None => own.revision >= self.fork.index && own.created > self.fork.time,
-            });
+            let is_only_ours = match (own, later) {
+                (None, _) => false,
+                (Some(own), Some(later)) => self.fork.is_only_ours(own.revision, later.revision),
+                (Some(own), None) if key.kind == EntityKind::User => {
+                    self.is_new_user(&key.name, own.revision)?
+                }
+                (Some(own), None) => own.revision >= self.fork.index && !may_have_deleted,
+            };
             let is_kept = later.is_some() || key.kind == EntityKind::User || linked.contains(key);
             let merged = if is_only_ours {
                 own.cloned()

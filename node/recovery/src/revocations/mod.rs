@@ -2,7 +2,8 @@
 //! `raft_types::rules::recovery` declares which is which.
 //!
 //! The recovered state is compared with every later state at hand. Such a state may be on another branch of history,
-//! after an earlier restore; what it has never known does not count as revoked.
+//! after an earlier restore; what it has never known does not count as revoked. Log positions decide which branch has
+//! changed a row. The times in a row come from clocks that may be wrong, so they never order two branches.
 
 mod buckets;
 pub(crate) mod documents;
@@ -22,7 +23,7 @@ use node_config::Config;
 use node_crypto::ClusterSecret;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation};
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, RecoveryHold, queries};
 use raft_types::current::Table;
 use raft_types::rules::recovery::{Carried, OnRestore};
 use raft_types::{IncarnationCounter, MillisUtc};
@@ -53,10 +54,15 @@ pub struct AccessReport {
 }
 
 /// The end of the history that two states share.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 struct Fork {
+    /// The first log index that they do not share.
     index: u64,
-    time: MillisUtc,
+    /// The first index at which the later branch can have a change of its own. If a recovery began that branch, its
+    /// entries only repeat the revocations of other states.
+    later_changes_from: u64,
+    /// Whether the recovered state has entries that the later one lacks, besides those of this recovery.
+    has_diverged: bool,
 }
 
 impl Fork {
@@ -73,7 +79,17 @@ impl Fork {
             return Ok(None);
         }
         let branches = ours.symmetric_difference(&theirs);
-        Ok(branches.map(|&(_, _, index, time)| Self { index, time }).min())
+        let Some(index) = branches.map(|&(_, _, index, _)| index).min() else {
+            return Ok(None);
+        };
+        // The hold knows where the last recovery ended. Without it, every entry may be a change.
+        let is_last_recovery = theirs.last().is_some_and(|&(_, _, first, _)| first == index);
+        let hold = RecoveryHold::read(later)?.filter(|_| is_last_recovery);
+        Ok(Some(Self {
+            index,
+            later_changes_from: hold.map_or(index, |hold| hold.index + 1),
+            has_diverged: ours.last().is_some_and(|&(_, _, first, _)| first > index),
+        }))
     }
 
     /// Whether only the recovered branch has changed a row, given its revision on each.
@@ -232,7 +248,7 @@ impl Comparison<'_> {
                 continue;
             };
             match subject {
-                Carried::NamedKeys => carry_named_keys(self.draft, &self.later, self.report)?,
+                Carried::NamedKeys => self.named_keys()?,
                 Carried::WebsiteHosts => self.website_hosts()?,
                 Carried::ReplicationRoles => self.replication_roles()?,
                 Carried::Users => {
@@ -254,6 +270,16 @@ impl Comparison<'_> {
     fn revoke(&mut self, revocation: Revocation) -> Result<(), RebuildError> {
         self.draft
             .apply(RecoveryStep::Revoke(Box::new(revocation)), "a revocation")
+    }
+
+    fn named_keys(&mut self) -> Result<(), RebuildError> {
+        if self.fork.has_diverged {
+            let mut keys = raft_machine::named_keys::all(&self.later)?;
+            keys.retain(|(_, key)| key.index >= self.fork.index);
+            let warnings = named_keys::carry_concurrent(self.draft, keys)?;
+            self.report.warnings.extend(warnings);
+        }
+        carry_named_keys(self.draft, &self.later, self.report)
     }
 
     fn logouts(&mut self) -> Result<(), RebuildError> {

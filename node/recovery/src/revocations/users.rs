@@ -5,7 +5,9 @@ use node_identity::narrowing::narrow;
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
-use raft_types::records::UserRecord;
+use raft_types::MillisUtc;
+use raft_types::current::{Feature, Table};
+use raft_types::records::{NameKind, UserRecord};
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
@@ -16,8 +18,9 @@ impl Comparison<'_> {
             let later = queries::user(&self.later, &name)?.filter(|later| later.created == user.created);
             let narrowed = match later {
                 Some(later) if self.fork.is_only_ours(user.revision, later.revision) => continue,
-                Some(later) => narrow(user.clone(), &later, self.fork.time),
-                None if user.created > self.fork.time => continue,
+                // Keys have no revisions, so every key that the later state lacks counts as deleted.
+                Some(later) => narrow(user.clone(), &later, MillisUtc(u64::MAX)),
+                None if self.is_new_user(name.as_str(), user.revision)? => continue,
                 // The row stays, because the user may own restored buckets.
                 None => UserRecord {
                     disabled: true,
@@ -51,6 +54,21 @@ impl Comparison<'_> {
             self.revoke(Revocation::User(name, narrowed))?;
         }
         Ok(())
+    }
+
+    /// Whether the later state lacks a user because it has never known it. A `revision` after the fork does not prove
+    /// that, because one branch may have changed a user that the other has deleted. But a deletion changes the table's
+    /// revision, and leaves a former name where the feature level has them.
+    pub(super) fn is_new_user(&self, name: &str, revision: u64) -> Result<bool, Fault> {
+        if revision < self.fork.index {
+            return Ok(false);
+        }
+        if queries::revision(&self.later, Table::Principals)? < self.fork.later_changes_from {
+            return Ok(true);
+        }
+        Ok(queries::has_feature(&self.draft.view(), Feature::Tenants)?
+            && queries::has_feature(&self.later, Feature::Tenants)?
+            && queries::former_name(&self.later, NameKind::User, name)?.is_none())
     }
 }
 

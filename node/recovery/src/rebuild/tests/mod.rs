@@ -8,6 +8,7 @@ mod keyrings;
 mod named_keys;
 mod removal;
 mod replication;
+mod revocations;
 pub(crate) mod shards;
 mod versions;
 mod with_backup;

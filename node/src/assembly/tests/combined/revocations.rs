@@ -125,6 +125,36 @@ fn undoing_a_restore_keeps_the_revocations_of_both_histories() {
 }
 
 #[test]
+fn a_deletion_wins_over_a_change_in_the_other_history() {
+    let mut world = World::new(2);
+    let [deleted, kept] = ["deleted", "changed"].map(|name| new_user(&mut world, name));
+    let leaked = new_key(&mut world, "changed");
+    let before = world.moment();
+    world.end_action();
+    new_key(&mut world, "deleted");
+    let added = new_key(&mut world, "changed");
+    world.node = None;
+    world.offline(&format!("restore {}", until(&before))).unwrap();
+    world.start();
+    world.admin("users delete deleted --yes");
+    world.admin(&format!("access-keys delete {} --yes", leaked.0));
+    world.node = None;
+
+    let report = world
+        .offline(&format!("restore {}", world.path("data/replaced-1").display()))
+        .unwrap();
+    world.start();
+    assert!(
+        report.contains(&format!("stays revoked access key {}", added.0)),
+        "{report}"
+    );
+    assert_eq!(
+        [deleted, leaked, added, kept].map(|key| works(&world, &key)),
+        [false, false, false, true]
+    );
+}
+
+#[test]
 fn a_deleted_bucket_policy_stays_deleted() {
     let mut world = World::new(2);
     let bucket = world.any_bucket().unwrap();
