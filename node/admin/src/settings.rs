@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
+use node_cluster::attachment::standalone_disk::check_disk;
 use node_cluster::settings::agreement::SettingsError;
 use node_cluster::settings::standalone::check_root;
 use node_cluster::settings::validator::InvalidSettings;
@@ -55,6 +56,7 @@ impl AdminService {
             )));
         }
         check_root(&self.config.lock().cluster, &new).map_err(|why| Error::Refused(why.to_owned()))?;
+        check_disk(&self.config.lock(), &new).map_err(Error::Refused)?;
         if new.history_window < old.history_window {
             Permission::SHORTEN_WINDOW.require_in(admin, &self.metadata.local())?;
         }

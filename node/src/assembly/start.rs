@@ -8,6 +8,7 @@ use node_admin::{AdminServers, Administrator};
 use node_backend::BodyMemory;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::keep_attaching::KeepAttaching;
+use node_cluster::attachment::standalone_disk::agree_on_settings;
 use node_cluster::backup::Backup;
 use node_cluster::joining::restrict_derived_token;
 use node_cluster::replacement::{Follower, Held, marks};
@@ -168,7 +169,13 @@ impl Startup<'_> {
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
         // node to run alone.
         agreement.fits(self.own)?;
-        let agreed = agreement.reach_at_start(self.own).await?;
+        let agreed = Box::pin(agree_on_settings(
+            &agreement,
+            self.local,
+            self.own,
+            &self.backend_access,
+        ))
+        .await?;
         let settings = match &agreed {
             Agreed::Own => self.own,
             Agreed::Others(others) => others,

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use node_cluster::attachment::standalone_disk;
 use node_cluster::backup::fetch::{Fetched, fetch};
 use node_config::{Config, Loader, NodeConfig, PeerConfig, Problems};
 use node_recovery::destination::Destination;
@@ -50,6 +51,7 @@ pub(super) struct RecoverArgs {
 
 pub(super) fn load(config: &Path) -> Result<Config, IncarnationError> {
     let mut config = Loader::new().file(config).load()?.config;
+    standalone_disk::resolve_offline(&mut config);
     // Every known member must be checked before a new incarnation starts, also without a backup that lists them.
     if let Some(cluster) = &mut config.node.cluster {
         for (name, addr) in &config.cluster.file.saved.members {

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use node_cluster::attachment::standalone_disk::{DISK, MARKER, METADATA, OBJECTS};
 use node_config::{Loader, Problem, Secret};
 use node_server::lifecycle::AssembleError as Error;
 use serde_json::json;
@@ -18,11 +19,6 @@ const KEY_PAIRS: [[&str; 2]; 3] = [
 const DOCKER_SECRETS: &str = "/run/secrets";
 const MAX_KEY_FILE_BYTES: u64 = 4096;
 const BUCKET_LISTS: [&str; 2] = ["HOLDFAST_BUCKETS", "MINIO_DEFAULT_BUCKETS"];
-
-/// Tells the directory apart from that of a configured node, whose users and backends this mode would replace.
-const MARKER: &str = "STANDALONE";
-const METADATA: &str = "metadata";
-const OBJECTS: &str = "objects";
 
 pub(super) struct Standalone {
     /// Refers to the key pair as `${VAR}`, so it holds no secret.
@@ -62,7 +58,7 @@ impl Standalone {
         let config = json!({
             "server": {"listen_addr": address},
             "data_dir": format!("{root}/{METADATA}"),
-            "backends": [{"name": "disk", "path": format!("{root}/{OBJECTS}")}],
+            "backends": [{"name": DISK, "path": format!("{root}/{OBJECTS}")}],
             "buckets": buckets,
             "users": [{"name": "root", "access_key_id": key, "secret_access_key": secret, "allowed_buckets": ["*"]}],
             "ui": {"enabled": true, "admin_key": key, "admin_secret": secret},

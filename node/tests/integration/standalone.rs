@@ -103,6 +103,64 @@ fn key_files_rotate_after_an_apply() {
     );
 }
 
+#[test]
+fn a_copied_or_moved_folder_uses_its_own_objects() {
+    let folder = TempDir::new().unwrap();
+    let manager = Manager::in_folder(&folder);
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let start = |name: &str| {
+        let mut command = holdfast(&["serve", &path(name), "--address", &free_address().to_string()]);
+        command.env("NOTIFY_SOCKET", path("notify"));
+        let running = Running::spawn(command.envs([KEY, SECRET, ("HOLDFAST_BUCKETS", "photos")]));
+        manager.until("READY=1");
+        running
+    };
+    let settings = |name: &str, arguments: &[&str]| {
+        let metadata = path(&format!("{name}/metadata"));
+        let mut line = vec!["admin", "--data-dir", metadata.as_str(), "settings"];
+        line.extend_from_slice(arguments);
+        output(&line)
+    };
+    let apply = |name: &str, text: String| {
+        fs::write(path("settings.yaml"), text).unwrap();
+        settings(name, &["apply", &path("settings.yaml")])
+    };
+
+    let mut running = start("original");
+    let (_, shown, _) = settings("original", &["show"]);
+    let entry = shown.lines().find(|line| line.contains("photos")).unwrap();
+    let (code, _, errors) = apply(
+        "original",
+        shown.replace(entry, "  - {name: photos, versioning: enabled}"),
+    );
+    assert_eq!(code, Some(0), "{errors}");
+    running.signal("TERM");
+    running.end();
+
+    for (program, flag, from, to) in [("cp", "-a", "original", "copy"), ("mv", "-f", "copy", "moved")] {
+        let status = Command::new(program)
+            .arg(flag)
+            .args([path(from), path(to)])
+            .status();
+        assert!(status.unwrap().success());
+        let mut running = start(to);
+        let own = format!("{to}/objects");
+        let (_, shown, _) = settings(to, &["show"]);
+        assert!(shown.contains(&own) && shown.contains("versioning"), "{shown}");
+        let (_, _, errors) = apply(to, shown.replace(&own, "original/objects"));
+        assert!(errors.contains("belongs to another"), "{errors}");
+        running.signal("TERM");
+        let (_, printed, errors) = running.end();
+        let log = format!("{printed}{errors}");
+        let stored = format!("{from}/objects");
+        let warning = log.lines().find(|line| line.contains("copied or moved"));
+        assert!(
+            warning.is_some_and(|line| line.contains(&stored) && line.contains(&own)),
+            "{log}"
+        );
+    }
+}
+
 fn refusal(folder: &TempDir, environment: &[(&str, &str)]) -> String {
     let mut command = holdfast(&[
         "serve",
