@@ -3,6 +3,7 @@
 //! HTTP/2 is disabled because all bodies would share one connection and its flow control window.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aws_sdk_s3::config::http::{HttpRequest, HttpResponse};
@@ -24,7 +25,7 @@ use tokio::sync::{Notify, OnceCell};
 use tower::util::MapResponse;
 
 use super::clock;
-use super::early_response::{EARLY_SUCCESS, ReadAfterReset, was_cut_off};
+use super::early_response::{EARLY_SUCCESS, ReadAfterReset, WatchedBody, was_cut_off};
 use super::resolver::Resolver;
 use crate::capabilities::ClockReading;
 use crate::https::{self, Trust};
@@ -108,6 +109,12 @@ impl Connector {
             request.headers_mut().insert(raft_trace::TRACEPARENT, context);
         }
         let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
+        // A smaller body fits into the buffer, so it is taken whether or not the provider reads.
+        let is_large = request
+            .body()
+            .bytes()
+            .is_some_and(|bytes| bytes.len() > MAX_BUFFER);
+        let taken = (upload.is_some() && is_large).then(|| WatchedBody::wrap(request.body_mut()));
         let latest = Arc::clone(&self.clock);
         let asked = raft_time::monotonic();
         let response = self.pool.request(request);
@@ -116,7 +123,8 @@ impl Connector {
             if let Some(reading) = clock::reading(response.headers(), asked, asked.age()) {
                 *latest.lock() = Some(reading);
             }
-            if response.status().is_success() && was_cut_off(&response) {
+            let is_early = taken.is_some_and(|taken| !taken.load(Ordering::Relaxed));
+            if response.status().is_success() && (is_early || was_cut_off(&response)) {
                 return Err(EARLY_SUCCESS.into());
             }
             // A server that has refused a body unread closes the connection, and not each one says so.

@@ -10,7 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use aws_sdk_s3::error::BoxError;
+use aws_smithy_types::body::SdkBody;
+use bytes::Bytes;
 use http::Response;
+use http_body::{Body, Frame, SizeHint};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::time::{Sleep, sleep};
@@ -30,6 +34,57 @@ struct WriteFailed(Arc<AtomicBool>);
 pub(super) fn was_cut_off<B>(response: &Response<B>) -> bool {
     let failed = response.extensions().get::<WriteFailed>();
     failed.is_some_and(|failed| failed.0.load(Ordering::Relaxed))
+}
+
+/// Passes a body that is in memory to the connection, with its last byte in a frame of its own.
+///
+/// hyper takes a frame of any size at once, but takes the next only when its buffer has drained below the limit. A
+/// provider that responds before the last frame is taken cannot have read the body.
+pub(super) struct WatchedBody {
+    whole: SdkBody,
+    last: Option<Bytes>,
+    is_taken: Arc<AtomicBool>,
+}
+
+impl WatchedBody {
+    /// Wraps `body`, which must have a single frame. The returned flag is set when its last byte is taken.
+    pub(super) fn wrap(body: &mut SdkBody) -> Arc<AtomicBool> {
+        let is_taken = Arc::new(AtomicBool::new(false));
+        let watched = Self {
+            whole: std::mem::replace(body, SdkBody::empty()),
+            last: None,
+            is_taken: Arc::clone(&is_taken),
+        };
+        *body = SdkBody::from_body_1_x(watched);
+        is_taken
+    }
+}
+
+impl Body for WatchedBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        if let Some(last) = self.last.take() {
+            self.is_taken.store(true, Ordering::Relaxed);
+            return Poll::Ready(Some(Ok(Frame::data(last))));
+        }
+        let mut next = ready!(Pin::new(&mut self.whole).poll_frame(cx));
+        if let Some(Ok(frame)) = &mut next
+            && let Some(bytes) = frame.data_mut()
+        {
+            self.last = Some(bytes.split_off(bytes.len().saturating_sub(1)));
+        }
+        Poll::Ready(next)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let unread = self.whole.content_length().unwrap_or(0);
+        SizeHint::with_exact(unread + u64::from(self.last.is_some()))
+    }
 }
 
 /// Delays the write error of a reset connection, while reads continue. Without a response, the read fails at once.

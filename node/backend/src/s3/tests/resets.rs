@@ -9,7 +9,7 @@ use crate::disk::DiskIo;
 use crate::download::ReadBody;
 use crate::plain::{NewVersion, Part, VersionedStore};
 
-const SUCCESS: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+const SUCCESS: &str = "HTTP/1.1 200 OK\r\netag: \"opaque\"\r\ncontent-length: 0\r\n\r\n";
 
 fn refusal(status: u16, code: &str, connection: &str) -> String {
     let document = format!("<Error><Code>{code}</Code></Error>");
@@ -98,4 +98,28 @@ async fn only_a_refusal_counts_during_a_streamed_part() {
         let (stored, ()) = tokio::join!(backend.put_version("a", &version, body, None), respond);
         assert_eq!(label(stored), expected, "{response}");
     }
+}
+
+#[tokio::test]
+async fn success_before_a_buffered_body_is_read_fails() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let options = options(&format!("http://{}", listener.local_addr().unwrap()));
+    let backend = S3Backend::open(backend_name(), options, keys(), PATIENCE)
+        .await
+        .unwrap();
+    let respond = async {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        socket.read_u8().await.unwrap();
+        socket.write_all(SUCCESS.as_bytes()).await.unwrap();
+        // It stays open, so that no write fails.
+        socket
+    };
+    // Longer than the buffers of both sockets.
+    let content = Bytes::from(vec![7; 32 << 20]);
+    let mut version = NewVersion::default();
+    version.details.head.size = content.len() as u64;
+    version.details.head.etag = Some("whole".to_owned());
+    let put = backend.put_version("a", &version, ReadBody::from_bytes(content), None);
+    let (stored, _socket) = tokio::join!(put, respond);
+    assert_eq!(label(stored), "unavailable");
 }
