@@ -259,7 +259,10 @@ impl<'a> Probe<'a> {
             mode: PutMode::Replace,
             ..PutOptions::default()
         };
-        let stored = unthrottled(self.backend.put_proved(key, content, proof, options).await)?;
+        let put = self
+            .backend
+            .put_proved(key, content, proof, options, PutMode::Create);
+        let stored = unthrottled(Box::pin(put).await)?;
         Ok(stored.is_ok_and(|stored| stored.evidence != Evidence::None))
     }
 

@@ -24,6 +24,9 @@ use crate::key::{BackendKey, KeyKind};
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
 
 pub(super) const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
+/// The error for a success response that is no evidence of a write.
+pub(super) const UNCONFIRMED: &str =
+    "the provider reported success without an ETag; check `endpoint` and any proxy in front of it";
 
 /// How a put is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +78,7 @@ impl S3Backend {
         };
         let proof = self.proof(&findings, &content, options.checksum);
         let stored = self
-            .put_proved(key, content, proof, PutOptions { mode, ..options })
+            .put_proved(key, content, proof, PutOptions { mode, ..options }, options.mode)
             .await;
         self.reprobe_if_refused(stored.as_ref().err());
         stored
@@ -113,12 +116,14 @@ impl S3Backend {
             .key(key.as_str())
     }
 
+    /// `intent` is the mode that the caller wants, even if the provider cannot enforce it.
     pub(super) async fn put_proved(
         &self,
         key: &BackendKey,
         content: Content,
         proof: Proof,
         options: PutOptions,
+        intent: PutMode,
     ) -> Result<Stored> {
         let failed = |kind| self.error(kind, Operation::Put);
         let mut hasher = Hasher::new(options.checksum, (proof == Proof::ETag).then(Md5::default));
@@ -147,11 +152,36 @@ impl S3Backend {
                 (size, sent, receipt)
             }
         };
+        let evidence = evidence(&receipt, sent).map_err(failed)?;
+        if evidence == Evidence::None && header(&receipt, ETAG).is_none_or(str::is_empty) {
+            // The read's own error would misdescribe the put, for example as never sent.
+            let found = Box::pin(self.is_stored(key, size, sent.crc, intent)).await;
+            if !found.unwrap_or(false) {
+                return Err(self.garbled(Operation::Put, UNCONFIRMED));
+            }
+        }
         Ok(Stored {
             size,
-            evidence: evidence(&receipt, sent).map_err(failed)?,
+            evidence,
             version: self.version(header(&receipt, VERSION_ID)),
         })
+    }
+
+    /// The size confirms a new key. A replaced one is read back, because its old content may have the same size.
+    async fn is_stored(&self, key: &BackendKey, size: u64, crc: Crc64, intent: PutMode) -> Result<bool> {
+        if intent == PutMode::Create {
+            return Ok(self.read_head(key).await?.size == size);
+        }
+        let mut body = self
+            .tab
+            .get(key, None, Box::pin(self.read(key, None)))
+            .await?
+            .body;
+        let mut hasher = Hasher::new(Some(crc), None);
+        while let Some(piece) = body.next().await {
+            hasher.update(&piece?);
+        }
+        Ok(hasher.finish().is_ok())
     }
 
     pub(super) async fn put_whole(

@@ -62,7 +62,12 @@ impl VersionedStore for S3Backend {
         Box::pin(async move {
             let key = self.safe(Operation::Delete, key)?;
             let request = self.client.delete_object().bucket(&self.options.bucket).key(key);
-            Ok(self.charged(Operation::Delete, request.send()).await?.version_id)
+            let id = self.charged(Operation::Delete, request.send()).await?.version_id;
+            // A store with real folders keeps one that is not empty.
+            if id.is_none() && !key.ends_with('/') {
+                Box::pin(self.confirm_absent(key)).await?;
+            }
+            Ok(id)
         })
     }
 
@@ -82,6 +87,18 @@ impl VersionedStore for S3Backend {
 }
 
 impl S3Backend {
+    /// A delete that names no marker counts only if the key has no current object.
+    async fn confirm_absent(&self, key: &str) -> Result<()> {
+        match self.fetch_headers(key, &[]).await {
+            Ok(_) => Err(self.garbled(
+                Operation::Delete,
+                "the provider reported success, but still returns the object",
+            )),
+            Err(error) if error.is_not_found() => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn write_attribute(&self, key: &str, version: &str, attribute: Attribute) -> Result<()> {
         let key = self.safe(Operation::Put, key)?;
         macro_rules! send {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use aws_sdk_s3::config::http::HttpRequest;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use aws_sdk_s3::operation::complete_multipart_upload::CompleteMultipartUploadOutput;
+use aws_sdk_s3::operation::upload_part::UploadPartOutput;
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -17,6 +19,7 @@ use raft_types::replication::REPLICA_HEADER;
 use raft_types::{reserved, rfc2047};
 use tokio::time::{sleep, timeout};
 
+use super::headers::{stored_length, unquoted};
 use super::request::ESCAPED_IN_QUERY;
 use crate::backoff;
 use crate::body::{Body, BodyWriter};
@@ -25,6 +28,7 @@ use crate::error::{Class, Operation, Result};
 use crate::plain::{Head, NewVersion, Part, Reread, Retention};
 use crate::s3::S3Backend;
 use crate::s3::early_response::EARLY_SUCCESS;
+use crate::s3::store::UNCONFIRMED;
 use crate::s3::upload::{Hasher, Upload};
 
 /// The part size of aws-cli, so that its objects keep their ETags. One part is buffered at a time.
@@ -134,9 +138,9 @@ impl S3Backend {
                 let request = request.content_length(part.size.cast_signed());
                 with_metadata!(request.content_md5(md5).body(body), version).send()
             };
-            return Ok(Box::pin(self.send_part(&mut unsent, part, send))
-                .await?
-                .version_id);
+            let stored = Box::pin(self.send_part(&mut unsent, part, send)).await?;
+            self.require_etag(stored.e_tag())?;
+            return Ok(stored.version_id);
         }
         let request = with_metadata!(
             self.client.create_multipart_upload().bucket(bucket).key(key),
@@ -173,6 +177,7 @@ impl S3Backend {
     ) -> Result<Option<String>> {
         let bucket = &self.options.bucket;
         let headers = || set_headers(version.request_headers.clone());
+        let with_etag = |stored: UploadPartOutput| self.require_etag(stored.e_tag()).map(|()| stored);
         let mut sent = Vec::new();
         let mut offset = 0;
         for (number, part) in (1..).zip(parts_of(version)) {
@@ -184,7 +189,10 @@ impl S3Backend {
             };
             let mut failures = 0;
             let stored = loop {
-                let error = match Box::pin(self.send_part(&mut unsent, part, send)).await {
+                let error = match Box::pin(self.send_part(&mut unsent, part, send))
+                    .await
+                    .and_then(with_etag)
+                {
                     Err(error) if error.class() == Class::Retry && failures < backoff::RETRIES => error,
                     result => break result?,
                 };
@@ -219,7 +227,37 @@ impl S3Backend {
             .multipart_upload(sent)
             .customize()
             .mutate_request(headers());
-        Ok(self.charged(Operation::Put, request.send()).await?.version_id)
+        let completed = self.charged(Operation::Put, request.send()).await?;
+        Box::pin(self.confirm_completion(key, offset, &completed)).await?;
+        Ok(completed.version_id)
+    }
+
+    /// Any proxy can send a 200, but an ETag comes from the store. It need not be an MD5.
+    fn require_etag(&self, etag: Option<&str>) -> Result<()> {
+        if etag.and_then(unquoted).is_none() {
+            return Err(self.garbled(Operation::Put, UNCONFIRMED));
+        }
+        Ok(())
+    }
+
+    /// A HEAD can stand in for the ETag of a result that names a key. After a bare 200 it cannot, because it may find an
+    /// older object of the same size.
+    async fn confirm_completion(
+        &self,
+        key: &str,
+        size: u64,
+        completed: &CompleteMultipartUploadOutput,
+    ) -> Result<()> {
+        let confirmed = self.require_etag(completed.e_tag());
+        if confirmed.is_err() && completed.key().is_some() {
+            let head = self
+                .fetch_headers(key, &[("versionId", completed.version_id())])
+                .await;
+            if head.is_ok_and(|head| stored_length(&head) == Some(size)) {
+                return Ok(());
+            }
+        }
+        confirmed
     }
 
     /// Passes the next part to `send` with its `Content-MD5`, with which the provider verifies it.

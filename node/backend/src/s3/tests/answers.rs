@@ -144,3 +144,23 @@ async fn a_put_is_unsent_only_where_no_connection_was_made() {
         assert!(away.put("a", body()).await.unwrap_err().is_unsent());
     }
 }
+
+#[tokio::test]
+async fn a_put_without_an_etag_counts_only_if_it_is_stored() {
+    let rig = Rig::with(|options| options.checksums = Checksums::Disabled).await;
+    rig.probe().await;
+    rig.header("etag", None);
+    let replace = PutOptions {
+        mode: crate::port::PutMode::Replace,
+        ..PutOptions::default()
+    };
+    let same_size = Body::from_bytes(Bytes::from(vec![7; BODY.len()]));
+    rig.backend.put(&key("old"), same_size, replace).await.unwrap();
+
+    rig.on("PutObject", Treatment::Answer(200, String::new()));
+    for body in [whole, streamed] {
+        assert_eq!(label(rig.put("new", body()).await), "unavailable");
+        let replaced = rig.backend.put(&key("old"), body(), replace).await;
+        assert_eq!(label(replaced), "unavailable");
+    }
+}

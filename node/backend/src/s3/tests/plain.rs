@@ -201,6 +201,7 @@ async fn refusals_keep_their_cause() {
 async fn put_keeps_expires_and_encodes_metadata() {
     let rig = Rig::new().await;
     rig.on("PutObject", Treatment::Answer(200, String::new()));
+    rig.header("etag", Some("\"opaque\""));
     let head = plain::Head {
         headers: [("expires".into(), "0".into())].into(),
         metadata: [("a".into(), "é".into())].into(),
@@ -402,6 +403,7 @@ async fn only_the_failed_part_is_sent_again() {
 async fn only_a_peer_gets_dot_segments() {
     let rig = Rig::new().await;
     rig.when(|_| true, Treatment::Answer(200, String::new()));
+    rig.header("etag", Some("\"opaque\""));
     let store = rig.plain().versioned().unwrap();
     let mut version = plain::NewVersion::default();
     for is_peer in [false, true] {
@@ -419,9 +421,58 @@ async fn only_a_peer_gets_dot_segments() {
 async fn a_leading_slash_is_not_exported() {
     let rig = Rig::new().await;
     rig.when(|_| true, Treatment::Answer(200, String::new()));
+    rig.header("etag", Some("\"opaque\""));
     let head = plain::Head::default();
     for (key, is_sent) in [("/k", false), ("k", true)] {
         let body = ReadBody::from_bytes(Bytes::new());
         assert_eq!(rig.plain().put(key, &head, body).await.is_ok(), is_sent);
     }
+}
+
+/// Writes `k` with a single PUT, or as an upload of one part.
+async fn write_version(rig: &Rig, etag: &str) -> &'static str {
+    let mut version = plain::NewVersion::default();
+    version.details.head.etag = Some(etag.to_owned());
+    version.parts.push(plain::Part {
+        size: BODY.len() as u64,
+        md5: None,
+    });
+    let store = rig.plain().versioned().unwrap();
+    let body = ReadBody::from_bytes(BODY.into());
+    label(store.put_version("k", &version, body, None).await)
+}
+
+fn is_completion(request: &RequestHead) -> bool {
+    request.method == "POST" && query_of(request).contains("uploadId")
+}
+
+#[tokio::test]
+async fn a_bare_200_confirms_no_write() {
+    let rig = Rig::new().await;
+    // An older object of the same size is no evidence either.
+    rig.put_original().await;
+    let bare = Treatment::Answer(200, String::new());
+    rig.when(is_completion, bare.clone());
+    assert_eq!(write_version(&rig, "parts-1").await, "unavailable");
+    assert!(rig.seen().iter().any(is_completion));
+
+    rig.on("PutObject", bare.clone());
+    assert_eq!(write_version(&rig, "whole").await, "unavailable");
+    assert_eq!(write_version(&rig, "parts-1").await, "unavailable");
+    assert!(!rig.seen().iter().any(is_completion));
+
+    rig.on("DeleteObject", bare);
+    let store = rig.plain().versioned().unwrap();
+    assert_eq!(label(store.put_marker("k").await), "unavailable");
+    assert_eq!(store.put_marker("missing").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_head_confirms_a_completion_with_an_empty_etag() {
+    let rig = Rig::new().await;
+    let result = document("CompleteMultipartUploadResult", "<Key>k</Key><ETag></ETag>");
+    rig.when(is_completion, result);
+    assert_eq!(write_version(&rig, "parts-1").await, "unavailable");
+    rig.put_original().await;
+    assert_eq!(write_version(&rig, "parts-1").await, "ok");
 }
