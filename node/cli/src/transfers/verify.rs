@@ -22,6 +22,9 @@ const NOT_MIGRATED: &str = "no migration covers the whole bucket; run `holdfast 
 const HIDDEN_KEYS: &str = "MinIO does not list `a/b` while it has an object `a`; search its drives as in \
     \"Find hidden keys\" in docs/guides/switching.md, and pass the result with --hidden-keys";
 
+const ONLY_LISTED: &str =
+    "compared the objects that the source lists; a key that it does not list was not checked";
+
 /// The sum of all pages of one transfer.
 #[derive(Default, Serialize)]
 struct Verification {
@@ -93,6 +96,9 @@ impl Verification {
                 "{} objects match only by size and time; pass --bytes",
                 self.unproven
             ));
+        }
+        if self.can_drop_source && self.hidden_keys.is_none() {
+            lines.push(ONLY_LISTED.to_owned());
         }
         let verdict = if self.can_drop_source {
             "can be dropped"
@@ -250,6 +256,7 @@ mod tests {
             sum.add_page(serde_json::from_value(first_page).unwrap());
             sum.add_page(TransferComparison::default());
             assert_eq!(sum.can_drop_source, can_drop, "{}", sum.text());
+            assert_eq!(sum.text().contains(ONLY_LISTED), can_drop);
         }
     }
 }

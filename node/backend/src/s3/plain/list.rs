@@ -5,10 +5,9 @@ use serde::Deserialize;
 use super::listing::{Item, Listing};
 use super::tree_order::past_namesake;
 use super::{given, unsafe_key};
-use crate::error::{Error, Operation, Result};
+use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::plain::{ListQuery, NOT_UTF8, Page, ScanPage, ScanQuery, Skipped, own_data, own_folder, past};
 use crate::s3::S3Backend;
-use crate::s3::direct::header;
 use crate::s3::failure::Refusal;
 
 /// Where a scan resumes. It is stored as JSON.
@@ -95,14 +94,34 @@ impl S3Backend {
         Ok(listing)
     }
 
+    /// Whether the store is MinIO or a fork of it. This only reads, so `false` does not prove that every key is listed.
     pub(super) async fn is_minio(&self, prefix: &str) -> Result<bool> {
         let parameters = [
             ("list-type", Some("2")),
+            ("encoding-type", Some("url")),
             ("max-keys", Some("1")),
             ("prefix", given(prefix)),
+            ("fetch-owner", Some("true")),
         ];
-        let response = self.fetch_document(&parameters).await?;
-        Ok(header(response.headers(), "server").is_some_and(|server| server.starts_with("MinIO")))
+        let listing = match self.fetch_listing(&parameters).await {
+            // A store may refuse to list owners.
+            Err(error) if is_denied(&error) => {
+                self.fetch_listing(&parameters[..parameters.len() - 1]).await?
+            }
+            listing => listing?,
+        };
+        if listing.is_from_minio() || !listing.items.is_empty() {
+            return Ok(listing.is_from_minio());
+        }
+        // An empty listing shows no owner. The key that hides the others may be deleted, or be above the prefix.
+        for scope in given(prefix).into_iter().chain([""]) {
+            match self.fetch_versions(&ScanQuery::new(scope, "", 2), "").await {
+                Ok(Some(versions)) if versions.is_from_minio() => return Ok(true),
+                Err(error) if !is_denied(&error) => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(false)
     }
 
     pub(super) fn stuck(&self) -> Error {
@@ -178,6 +197,11 @@ pub(super) fn admit(item: &Item, prefix: &str, skipped: &mut Vec<Skipped>) -> bo
     };
     skipped.extend(reason.map(|reason| Skipped::new(item.key.as_str(), reason)));
     reason.is_none()
+}
+
+/// Whether the provider itself has refused a request, and would refuse it again.
+fn is_denied(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Denied) && Refusal::of(error).is_some()
 }
 
 fn last_name(listing: &Listing) -> Option<String> {

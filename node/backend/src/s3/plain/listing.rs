@@ -1,6 +1,7 @@
 //! Parses a page of ListObjectsV2 or ListObjectVersions, keeping the provider's order.
 
 use aws_smithy_xml::decode::{Document, ScopedDecoder, try_data};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use percent_encoding::percent_decode_str;
 
 use super::headers::{millis, unquoted};
@@ -9,6 +10,11 @@ use crate::error::{Operation, Result};
 use crate::plain::{Entry, Version};
 use crate::s3::S3Backend;
 use crate::s3::direct::header;
+
+/// The owner id that MinIO lists for every object.
+const MINIO_OWNER: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
+/// Follows the last key in MinIO's continuation tokens, which are in Base64.
+const MINIO_TOKEN_TAG: &str = "[minio_cache:";
 
 #[derive(Default)]
 pub(super) struct Listing {
@@ -25,6 +31,14 @@ pub(super) struct Listing {
 }
 
 impl Listing {
+    /// Forks and proxies change the `Server` header, so the document counts too.
+    pub(super) fn is_from_minio(&self) -> bool {
+        let token = BASE64_STANDARD.decode(&self.token).unwrap_or_default();
+        self.server.starts_with("MinIO")
+            || self.items.iter().any(|item| item.has_minio_owner)
+            || String::from_utf8_lossy(&token).contains(MINIO_TOKEN_TAG)
+    }
+
     pub(super) fn is_from_seaweedfs(&self) -> bool {
         self.server.starts_with("SeaweedFS")
     }
@@ -38,6 +52,7 @@ pub(super) struct Item {
     pub(super) is_lossy: bool,
     pub(super) is_latest: bool,
     pub(super) version: Version,
+    has_minio_owner: bool,
 }
 
 impl Item {
@@ -119,6 +134,7 @@ fn parse_item(element: &mut ScopedDecoder<'_, '_>) -> Option<Item> {
             "Key" | "Prefix" => item.key = text(&mut field)?,
             "IsLatest" => item.is_latest = flag(&mut field)?,
             "VersionId" => item.version.id = text(&mut field).filter(|id| !id.is_empty()),
+            "Owner" => item.has_minio_owner = owner_id(&mut field).as_deref() == Some(MINIO_OWNER),
             "Size" => item.version.size = text(&mut field)?.parse().unwrap_or(0),
             "ETag" => item.version.tag = unquoted(&text(&mut field)?),
             "LastModified" => item.version.modified_ms = millis(&text(&mut field)?).unwrap_or(0),
@@ -126,6 +142,15 @@ fn parse_item(element: &mut ScopedDecoder<'_, '_>) -> Option<Item> {
         }
     }
     (!item.key.is_empty()).then_some(item)
+}
+
+fn owner_id(owner: &mut ScopedDecoder<'_, '_>) -> Option<String> {
+    loop {
+        let mut field = owner.next_tag()?;
+        if field.start_el().matches("ID") {
+            return text(&mut field);
+        }
+    }
 }
 
 fn text(element: &mut ScopedDecoder<'_, '_>) -> Option<String> {

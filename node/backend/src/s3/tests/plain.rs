@@ -476,3 +476,34 @@ async fn a_head_confirms_a_completion_with_an_empty_etag() {
     rig.put_original().await;
     assert_eq!(write_version(&rig, "parts-1").await, "ok");
 }
+
+#[tokio::test]
+async fn minio_is_recognized_under_another_name() {
+    const MINIO: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
+    let owned = |kind: &str, id: &str| {
+        format!("<{kind}><Owner><ID>{id}</ID><DisplayName>x</DisplayName></Owner><Key>a</Key></{kind}>")
+    };
+    let token = MORE.replace("t1", "c1ttaW5pb19jYWNoZTp2MixyZXR1cm46XQ==");
+    let rig = Rig::new().await;
+    rig.header("server", Some("nginx"));
+    let deleted = document("ListVersionsResult", &owned("DeleteMarker", MINIO));
+    rig.on("ListObjectVersions", deleted);
+    for (page, is_minio) in [
+        (objects_page(&[], &owned("Contents", MINIO)), true),
+        (objects_page(&[], &owned("Contents", "other")), false),
+        (objects_page(&["s"], &token), true),
+        (objects_page(&["s"], MORE), false),
+        (objects_page(&[], ""), true),
+    ] {
+        rig.on_query("fetch-owner=true", page.clone());
+        let found = rig.plain().hides_nested_keys("").await.unwrap();
+        assert_eq!(found, is_minio, "{page:?}");
+    }
+
+    rig.on_query("fetch-owner", Treatment::error(501, "NotImplemented"));
+    rig.on("ListObjectVersions", Treatment::error(403, "AccessDenied"));
+    assert!(!rig.plain().hides_nested_keys("").await.unwrap());
+    rig.header("server", Some("MinIO"));
+    assert!(rig.plain().hides_nested_keys("").await.unwrap());
+    assert!(rig.seen().iter().all(|request| request.method == "GET"));
+}
