@@ -45,3 +45,5 @@ pub(crate) use membership::{Founder, Membership};
 pub(crate) const STAGING: &str = "new-life";
 /// The scratch directory of a rebuild, inside the data directory.
 pub(crate) const SCRATCH: &str = "rebuild";
+/// The directory in which a restore or a rebuild prepares the replacement of existing metadata.
+pub(crate) const REPLACEMENT: &str = "replacement";

@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use super::RollForward;
 use super::stage::{self, Stage};
-use crate::directory::{DirectoryLock, files, identity};
+use crate::directory::{DirectoryLock, REPLACEMENT, files, identity};
 use crate::error::Error;
 use crate::store::Store;
 use crate::{log, snapshot, state};
 
 /// A directory that has only some of these is refused at startup.
 const PARTS: [&str; 4] = [log::FOLDER, state::FOLDER, snapshot::FOLDER, identity::FILE];
-const NEW: &str = "replacement";
 /// The old metadata while it is being moved, so that a second try completes the same folder.
 const MOVING: &str = "replaced-partly";
 
@@ -37,7 +36,7 @@ impl Replacement {
 
     /// The data directory in which the caller prepares the new metadata.
     pub fn folder(&self) -> PathBuf {
-        self.path.join(NEW)
+        self.path.join(REPLACEMENT)
     }
 
     /// Moves the old metadata to `replaced-N`, which it returns, and the new metadata into its place.

@@ -1,5 +1,6 @@
 //! Opening a data directory.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,9 @@ use raft_machine::queries;
 use raft_types::{BootNonce, ClusterId, DiskId, NodeId, NodeName};
 
 use super::{health_record, switch};
-use crate::directory::{DirectoryLock, Identity, Membership, Phase, SCRATCH, STAGING, files};
+use crate::directory::{
+    DirectoryLock, Identity, Membership, Phase, REPLACEMENT, SCRATCH, STAGING, files, identity,
+};
 use crate::error::{Damage, Error};
 use crate::fatal::Fatal;
 use crate::log::{self, LogIdentity, LogStore};
@@ -279,10 +282,30 @@ fn new_identity(
             return Err(Error::damaged(path, Damage::IdentityMissing(part)));
         }
     }
+    refuse_foreign_folders(path)?;
     let identity = Identity::new(name.as_str(), random::draw()?);
     identity.write(path)?;
     after(Step::IdentityCreating)?;
     Ok(identity)
+}
+
+/// The temporary folders are deleted by name. A node creates them only after its identity, so one that exists
+/// earlier may hold another program's files.
+fn refuse_foreign_folders(path: &Path) -> Result<(), Error> {
+    for name in [snapshot::INCOMING, STAGING, SCRATCH, REPLACEMENT] {
+        let folder = path.join(name);
+        // An interrupted replacement has moved the old identity aside, and still holds the new one.
+        let is_own = name == REPLACEMENT && folder.join(identity::FILE).exists();
+        if folder.exists() && !is_own {
+            let reason = format!(
+                "it contains `{name}`, which the node would delete as a temporary folder; move that away, or \
+                 choose an empty directory"
+            );
+            let source = io::Error::new(io::ErrorKind::AlreadyExists, reason);
+            return Err(Error::io("create a data directory in", path)(source));
+        }
+    }
+    Ok(())
 }
 
 /// Creates the databases. Existing folders hold no data and are replaced.

@@ -140,6 +140,31 @@ fn a_missing_part_of_a_complete_directory_is_refused_and_never_created_again() {
 }
 
 #[test]
+fn a_first_start_keeps_foreign_folders() {
+    for name in ["incoming", "new-life", "rebuild", "replacement"] {
+        let folder = scratch_folder();
+        let foreign = folder.path().join("data").join(name);
+        fs::create_dir_all(&foreign).unwrap();
+        fs::write(foreign.join("photo"), b"bytes").unwrap();
+        // A supervisor restarts the node after a refusal.
+        for _ in 0..2 {
+            assert!(matches!(error(folder.path()), Error::Io { .. }), "{name}");
+            assert!(foreign.join("photo").exists(), "{name}");
+        }
+        fs::rename(&foreign, foreign.with_file_name("photos")).unwrap();
+        assert_eq!(open(folder.path()).condition(), Condition::Pristine);
+    }
+}
+
+#[test]
+fn an_interrupted_replacement_is_not_foreign() {
+    let folder = scratch_folder();
+    let replacement = folder.path().join("data/replacement");
+    drop(Store::open(options(&replacement)).unwrap());
+    assert_eq!(open(folder.path()).condition(), Condition::Pristine);
+}
+
+#[test]
 fn a_missing_or_damaged_identity_is_refused_while_there_is_data() {
     let folder = scratch_folder();
     drop(member(folder.path()));
