@@ -10,6 +10,7 @@ use crate::s3::Client;
 
 /// The folder of the keyrings.
 const KEYRINGS: &str = "keyring";
+const MARKER: &str = "marker";
 /// The folder of what a probe of a provider writes.
 const PROBES: &str = "probe";
 
@@ -26,7 +27,7 @@ pub struct StoredFile {
 pub fn attempts(root: &Path) -> Vec<StoredFile> {
     let mut found = Vec::new();
     for entry in read(&root.join(".holdfast")) {
-        if entry.is_dir() && ![KEYRINGS, PROBES, "backups"].contains(&name(&entry).as_str()) {
+        if entry.is_dir() && ![KEYRINGS, MARKER, PROBES, "backups"].contains(&name(&entry).as_str()) {
             walk(&entry, &mut found);
         }
     }
@@ -118,7 +119,12 @@ pub async fn attempt_versions(server: &RealServer) -> Result<Vec<(String, u64)>,
     assert_eq!(keys.len(), sizes.len(), "{}", page.text());
     let sizes = sizes.iter().map(|size| size.parse::<u64>().expect("a size"));
     let mut versions: Vec<_> = keys.into_iter().zip(sizes).collect();
-    versions.retain(|(key, _)| !matches!(key.split('/').nth(1), Some("identity" | KEYRINGS | PROBES)));
+    versions.retain(|(key, _)| {
+        !matches!(
+            key.split('/').nth(1),
+            Some("identity" | KEYRINGS | MARKER | PROBES)
+        )
+    });
     Ok(versions)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use api_admin::port::{Error, Problem};
+use api_admin::port::{ClusterStatus, Error, Problem};
 use raft::MetadataHandle;
 
 use crate::service::AdminService;
@@ -15,6 +15,8 @@ pub struct Administrator {
     service: Arc<OnceLock<AdminService>>,
     /// The problems to report until the node has started.
     pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
+    /// The status of a node that does not start because its metadata is older than the backends.
+    pub(crate) halted: Arc<parking_lot::Mutex<Option<ClusterStatus>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
     pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
     pub watchers: Arc<Watchers>,
@@ -49,9 +51,22 @@ impl Administrator {
         *self.startup_problems.lock() = problems.collect();
     }
 
+    /// Sets or clears the status to report in place of the started node's.
+    pub fn set_halted(&self, status: Option<ClusterStatus>) {
+        *self.halted.lock() = status;
+    }
+
     /// The started node, or `Unavailable` while it is starting.
     pub fn service(&self) -> Result<&AdminService, Error> {
         self.service.get().ok_or_else(|| {
+            if let Some(problem) = self
+                .halted
+                .lock()
+                .as_ref()
+                .and_then(|status| status.problems.first())
+            {
+                return Error::Unavailable(problem.what.clone());
+            }
             let problems = self.startup_problems.lock();
             let mut why = "this node is starting".to_owned();
             if problems.is_empty() {

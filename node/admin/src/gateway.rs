@@ -24,6 +24,9 @@ impl AdminGateway for Administrator {
     }
 
     async fn status(&self) -> Result<ClusterStatus, Error> {
+        if let Some(status) = self.halted.lock().clone() {
+            return Ok(status);
+        }
         self.service()?.status().await
     }
 

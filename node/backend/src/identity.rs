@@ -34,6 +34,10 @@ const TITLE: &str = "holdfast backend identity 1";
 /// Maximum size of an identity object in bytes. Larger objects are not read. A valid one has about 200 bytes.
 const MAX_LENGTH: u64 = 4_096;
 
+/// The folder beside the identity that holds the backend's marker.
+#[doc(hidden)]
+pub const MARKER_FOLDER: &str = "marker";
+
 /// The owner of a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Identity {
@@ -201,8 +205,8 @@ pub async fn take_over(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Ide
     crate::meter::with_overdraft(put_and_read_back(backend, prefix, identity, PutMode::Replace)).await
 }
 
-/// Deletes the keyrings, leftover probe objects and finally the identity of a backend that is being removed, so that
-/// its storage can be attached again.
+/// Deletes the keyrings, the marker, leftover probe objects and finally the identity of a backend that is being removed,
+/// so that its storage can be attached again.
 ///
 /// # Errors
 /// [`NotOurs`](ErrorKind::NotOurs) if the identity is missing or different, in which case nothing is changed, or any
@@ -214,7 +218,7 @@ pub async fn vacate(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identi
     }
     let home = prefix.home();
     let identity_key = identity_key(backend, prefix, Operation::Delete)?;
-    let folders = ["keyring", "probe"].map(|folder| format!("{home}{folder}/"));
+    let folders = ["keyring", "probe", MARKER_FOLDER].map(|folder| format!("{home}{folder}/"));
     let is_own = |key: &BackendKey| {
         *key == identity_key || folders.iter().any(|folder| key.as_str().starts_with(folder))
     };

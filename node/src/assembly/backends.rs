@@ -18,7 +18,6 @@ const ACTIVE_LIMIT: Duration = Duration::from_secs(10);
 impl Context<'_> {
     /// Applies the storage policy and quotas, then attaches the configured backends.
     pub(super) async fn attach_backends(&self, access: BackendAccess) -> Result<AttachParts, AssembleError> {
-        self.backends.usage().connect(&self.metadata);
         self.backends.set_min_spread(self.settings.min_spread);
         self.backends
             .set_policy(storage_policy(self.settings, &self.local.name));

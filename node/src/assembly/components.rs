@@ -5,6 +5,7 @@ use std::sync::Arc;
 use node_admin::AdminServers;
 use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::attachment::stores::ConfiguredStores;
+use node_cluster::backup::markers::MarkerKeeper;
 use node_cluster::backup::shipper::Shipper;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::managed::LoadedConfig;
@@ -27,6 +28,7 @@ use crate::peering::Peers;
 /// The components of a running node, except for the Raft node.
 pub(super) struct NodeComponents {
     pub(super) shipper: Option<Arc<Shipper>>,
+    pub(super) markers: Arc<MarkerKeeper>,
     pub(super) console: Console,
     pub(super) tasks: tokio::task::JoinSet<()>,
     pub(super) config: LoadedConfig,
@@ -48,6 +50,7 @@ impl NodeComponents {
     pub(super) fn running(self, node: raft::Node, peers: Option<Peers>, admins: AdminServers) -> RunningNode {
         let Self {
             shipper,
+            markers,
             console,
             tasks,
             config,
@@ -79,6 +82,7 @@ impl NodeComponents {
             peers,
         }));
         RunningNode {
+            markers,
             stores,
             config,
             admin_api,

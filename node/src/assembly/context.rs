@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use node_backend::BodyMemory;
+use node_cluster::backup::markers::MarkerKeeper;
 use node_cluster::settings::agreement::Agreement;
 use node_config::{ClusterSettings, NodeConfig};
 use node_storage::jobs::LocalNodeStatus;
@@ -22,6 +23,7 @@ pub(super) struct Context<'a> {
     pub(super) identity: Identity,
     pub(super) agreement: Arc<Agreement>,
     pub(super) backends: Arc<Backends>,
+    pub(super) markers: Arc<MarkerKeeper>,
     pub(super) local_status: Arc<LocalNodeStatus>,
     pub(super) memory: BodyMemory,
     /// Divides `memory` among requests.

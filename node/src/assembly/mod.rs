@@ -16,6 +16,7 @@ mod pass_through;
 mod raft_node;
 mod read_probe;
 mod register;
+mod rollback_check;
 mod running;
 mod services;
 mod start;

@@ -14,6 +14,7 @@ use node_admin::{AdminServers, HttpApi};
 use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::backup::Backup;
+use node_cluster::backup::markers::MarkerKeeper;
 use node_cluster::backup::shipper::Shipper;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
@@ -41,6 +42,9 @@ const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 /// Timeout for the last metadata backup at shutdown.
 const BACKUP_LIMIT: Duration = Duration::from_secs(8);
 
+/// The part of [`CLOSING_LIMIT`] that the last markers may take.
+const MARKER_LIMIT: Duration = Duration::from_secs(3);
+
 /// Timeout for closing the epoch and session at shutdown while there is a quorum. Covers several commits on a busy
 /// disk, and is a third of the total shutdown time.
 const CLOSING_LIMIT: Duration = Duration::from_secs(10);
@@ -67,6 +71,7 @@ pub struct RunningNode {
     pub(super) keys: Arc<BucketKeys>,
     pub(super) local_status: Arc<LocalNodeStatus>,
     pub(super) backends: Arc<Backends>,
+    pub(super) markers: Arc<MarkerKeeper>,
     pub(super) stores: Arc<ConfiguredStores>,
     pub(super) reads: ReadProbe,
     pub(super) digests: Digests,
@@ -162,6 +167,12 @@ impl RunningNode {
     }
 
     async fn end_session(&self) {
+        if !matches!(
+            timeout(MARKER_LIMIT, self.markers.flush().boxed()).await,
+            Ok(Ok(()))
+        ) {
+            tracing::warn!("the markers on some backends do not cover the last changes");
+        }
         if let Err(error) = self.backends.usage().flush().await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,

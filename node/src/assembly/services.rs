@@ -100,6 +100,7 @@ impl Context<'_> {
             );
             Arc::new(Shipper {
                 backup: backup.clone(),
+                markers: Arc::clone(&self.markers),
                 backends: Arc::clone(&self.backends),
                 identity: self.identity.clone(),
                 status: Arc::clone(&self.local_status),
@@ -128,7 +129,7 @@ impl Context<'_> {
         }))
     }
 
-    /// Starts automatic backups and the upkeep of local files.
+    /// Starts automatic backups, and the upkeep of markers and local files.
     pub(super) fn start_upkeep(
         &self,
         config: &LoadedConfig,
@@ -137,6 +138,7 @@ impl Context<'_> {
     ) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if schedule == Schedule::Timed {
+            tasks.spawn(Arc::clone(&self.markers).run());
             if let Some(shipper) = shipper {
                 tasks.spawn(shipper.run());
             }

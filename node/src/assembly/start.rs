@@ -30,6 +30,7 @@ use super::context::Context;
 use super::fatal_startup;
 use super::raft_node::{enter_cluster, fatal, open_store, unless_failed};
 use super::register::register;
+use super::rollback_check::RollbackCheck;
 use super::running::RunningNode;
 use crate::peering::Peers;
 
@@ -169,6 +170,18 @@ impl Startup<'_> {
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
         // node to run alone.
         agreement.fits(self.own)?;
+        let check = RollbackCheck {
+            config: Config {
+                node: self.local.clone(),
+                cluster: self.own.clone(),
+            },
+            identity: &identity,
+            agreement: &agreement,
+            access: &self.backend_access,
+            backends: &self.backends,
+            administrator: &self.administrator,
+        };
+        let markers = Box::pin(check.pass()).await?;
         let agreed = Box::pin(agree_on_settings(
             &agreement,
             self.local,
@@ -189,6 +202,7 @@ impl Startup<'_> {
             identity,
             agreement,
             backends: Arc::clone(&self.backends),
+            markers,
             local_status: Arc::new(self.local_status()),
             budget: BodyBudget::new(memory.clone()),
             memory,
@@ -272,6 +286,7 @@ impl Startup<'_> {
 
         let components = NodeComponents {
             shipper,
+            markers: context.markers,
             console: Console::new(administrator, s3.clone(), context.local.console.clone()),
             tasks,
             config,

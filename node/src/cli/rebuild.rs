@@ -24,7 +24,8 @@ use crate::assembly::Restore;
 #[derive(Args)]
 pub(super) struct RebuildArgs {
     /// Configuration file of the node, listing all backends. Its data directory must hold no sound metadata,
-    /// except with --until or of a rebuild that is not accepted. That is moved aside.
+    /// except with --until, of a rebuild that is not accepted, or that a start has found to be older than the
+    /// backends. That is moved aside.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Newest backup written by `holdfast admin backups create`. Only replicas that are not in it are read. With
@@ -103,12 +104,12 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     if let Some(earlier) = &earlier {
         destination.check_cluster(earlier.state.identity().0)?;
     }
-    let own = match (destination.old.take(), &earlier) {
+    let mut own = match (destination.old.take(), &earlier) {
         // A rebuild that is not accepted may be repeated with other options.
         (Some(old), Some(earlier)) if is_unaccepted(&old) => runtime.block_on(last_replaced(local, earlier)),
         (old, _) => old.filter(|old| !is_unaccepted(old)),
     };
-    if own.is_some() && earlier.is_none() {
+    if own.as_ref().is_some_and(|own| own.halted_at().is_none()) && earlier.is_none() {
         let error = raft::Error::NotEmpty {
             path: local.data_dir.clone(),
         };
@@ -123,6 +124,10 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         None
     };
 
+    let mut later = LaterStates::default();
+    if named.is_some() {
+        later.own = own.take();
+    }
     let newest = automatic.into_iter().chain(own).max_by_key(Fetched::position);
     if let Some(newest) = &newest {
         print_time(
@@ -140,7 +145,6 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         }
         None => Vec::new(),
     };
-    let mut later = LaterStates::default();
     runtime.block_on(later.add_replaced(&config));
     if let Some(named) = &named {
         runtime.block_on(later.add_backups(&config, named.about.incarnation.counter, &drop));

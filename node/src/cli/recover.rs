@@ -13,6 +13,7 @@ use node_recovery::rebuild::RebuildError;
 use node_recovery::rebuild::draft::Draft;
 use node_recovery::restore::{Loss, Report, list_absent};
 use node_recovery::revocations::{AccessReport, LaterStates, carry_marks};
+use node_storage::replicas::markers::Conflict;
 use raft::{NewLife, Survey};
 use raft_machine::feed;
 use raft_types::{MillisUtc, NodeName};
@@ -41,7 +42,7 @@ pub(super) struct RecoverArgs {
     /// Start the new incarnation. Without this flag the command only shows the node's state and what would be lost.
     #[arg(long)]
     yes: bool,
-    /// Recover although the automatic backups have versions that this node lacks.
+    /// Recover although the backends or the automatic backups have versions that this node lacks.
     #[arg(long, requires = "yes")]
     accept_loss: bool,
     /// Declare a node permanently lost even though its state cannot be checked. Can be repeated.
@@ -138,7 +139,10 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     let mut draft = Draft::new(recovery.stage().map_err(IncarnationError::from)?);
     let mut later = LaterStates::default();
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter, &warn));
-    let position = (survey.incarnation.counter, survey.last_index);
+    let conflict =
+        Conflict::of_incarnation(&draft.view(), survey.incarnation.counter).map_err(RebuildError::from)?;
+    let halted_at = conflict.as_ref().and_then(|conflict| conflict.halted_at);
+    let position = (survey.incarnation.counter, halted_at.unwrap_or(survey.last_index));
     print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
     carry_marks(&config.node, &mut draft, &warn)?;
     let event_clock = feed::latest_clock(&draft.view()).map_err(RebuildError::from)?;
@@ -160,6 +164,14 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
                            run `holdfast restore` instead, or pass --accept-loss";
             return Err(CommandError::Other(refusal.into()));
         }
+    }
+    if let Some(conflict) = conflict.filter(|_| !accepts_loss) {
+        let refusal = format!(
+            "the backends have changes that this node lacks ({}), so nothing was changed; pass --accept-loss to \
+             quarantine them, or see `holdfast admin status` for the alternatives",
+            conflict.evidence.description
+        );
+        return Err(CommandError::Other(refusal.into()));
     }
     Ok(draft)
 }

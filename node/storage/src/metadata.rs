@@ -292,7 +292,7 @@ impl Metadata {
     }
 
     /// The term in which this node leads, as far as it knows.
-    pub(crate) fn leading_term(&self) -> Option<u64> {
+    pub fn leading_term(&self) -> Option<u64> {
         let now = *self.handle.leadership().borrow();
         (now.role == Role::Leader).then_some(now.term)
     }

@@ -76,4 +76,58 @@ impl MetadataHandle {
         }
         Ok(true)
     }
+
+    /// The index of the first applied entry from `first` on that has a wanted proposal. An entry that the log has
+    /// compacted away counts as one. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    #[doc(hidden)]
+    pub fn find_entry(
+        &self,
+        first: u64,
+        is_wanted: impl Fn(&Proposal) -> bool,
+    ) -> Result<Option<u64>, Error> {
+        let applied = self.shared().state.applied_index();
+        let log = &self.shared().log;
+        let mut next = first;
+        while next <= applied {
+            let entries = log.entries_from(next).map_err(Error::io("read", log.path()))?;
+            if entries.first().is_none_or(|entry| entry.log_id.index() != next) {
+                return Ok(Some(next));
+            }
+            for entry in entries.iter().take_while(|entry| entry.log_id.index() <= applied) {
+                if proposals_of(entry).any(|proposal| is_wanted(&proposal)) {
+                    return Ok(Some(next));
+                }
+                next += 1;
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first index at which the segment differs from the applied entries that the log still has. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    #[doc(hidden)]
+    pub fn first_difference(&self, segment: &LogSegment) -> Result<Option<u64>, Error> {
+        let end = segment.end().min(self.shared().state.applied_index() + 1);
+        let log = &self.shared().log;
+        let mut next = segment.first;
+        let mut own = Vec::new();
+        while next < end {
+            let entries = log.entries_from(next).map_err(Error::io("read", log.path()))?;
+            let Some(last) = entries.last() else { break };
+            next = last.log_id.index() + 1;
+            for entry in entries.iter().take_while(|entry| entry.log_id.index() < end) {
+                let index = entry.log_id.index();
+                record::encode(entry, &mut own);
+                if segment.records[(index - segment.first) as usize] != own {
+                    return Ok(Some(index));
+                }
+            }
+        }
+        Ok(None)
+    }
 }

@@ -240,6 +240,18 @@ impl MetadataHandle {
         !self.shared().health.known.lock().record.diverged.is_empty()
     }
 
+    /// The highest log index of the running members that have changes which the cluster has lost.
+    #[must_use]
+    pub fn diverged_index(&self) -> Option<u64> {
+        let known = self.shared().health.known.lock();
+        let running = known
+            .record
+            .diverged
+            .iter()
+            .filter_map(|id| known.peers.fresh(*id));
+        running.map(|peer| peer.report.diverged_index).max()
+    }
+
     /// A node that has, or may have, acknowledged writes that this node's state lacks. While there is one, data that
     /// the state does not reference must be kept.
     #[must_use]

@@ -189,6 +189,7 @@ async fn reason_to_restart(shared: &Shared) -> Option<String> {
     };
     known.record.set_stage(stage);
     known.record.fork = fork;
+    known.record.diverged_index = fork.and(shared.log.last_log_id()).map(|last| last.index());
     Some(reason)
 }
 

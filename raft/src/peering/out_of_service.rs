@@ -74,6 +74,10 @@ impl OutOfService {
                     // After a divergence, an operator decides.
                     committed: record.committed.filter(|_| record.fork.is_none()),
                     problems: vec![problem],
+                    // Releases before 0.6.0 recorded only a recent entry.
+                    diverged_index: record
+                        .diverged_index
+                        .unwrap_or(record.committed.unwrap_or_default().index),
                     ..HealthReport::default()
                 };
             }

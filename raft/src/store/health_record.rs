@@ -50,6 +50,9 @@ pub(crate) struct Record {
     /// Set if the databases could not be opened: the stage in which the next start tries them again.
     #[prost(enumeration = "Stage", optional, tag = "11")]
     pub(crate) retry_stage: Option<i32>,
+    /// Set after a divergence: the last index in the log.
+    #[prost(uint64, optional, tag = "12")]
+    pub(crate) diverged_index: Option<u64>,
 }
 
 impl Record {

@@ -41,6 +41,7 @@ impl Bill<'_> {
         {
             let kind = match request.split_once(' ').unwrap() {
                 ("GetObject", path) if path.ends_with("/.holdfast/identity") => "identity reads",
+                ("GetObject", path) if path.ends_with("/.holdfast/marker/current") => "marker reads",
                 ("ListObjectsV2" | "ListObjectVersions", _) => "listings",
                 (operation, _) => operation,
             };

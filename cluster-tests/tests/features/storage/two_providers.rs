@@ -178,7 +178,12 @@ impl Bucket {
     /// The number and the bytes of all but system objects.
     async fn attempts(&self) -> Result<(usize, u64), String> {
         let mut entries = self.entries().await?;
-        entries.retain(|(key, _)| !matches!(key.split('/').nth(1), Some("identity" | "keyring" | "probe")));
+        entries.retain(|(key, _)| {
+            !matches!(
+                key.split('/').nth(1),
+                Some("identity" | "keyring" | "marker" | "probe")
+            )
+        });
         Ok((entries.len(), entries.iter().map(|(_, size)| size).sum()))
     }
 

@@ -5,6 +5,7 @@ use api_admin::proto::{SiteBucket, SiteStatus};
 use futures_util::FutureExt;
 use node_common::human::counted;
 use node_storage::jobs::JobId;
+use node_storage::replicas::markers::{Conflict, MarkerError};
 use node_storage::replication::{self as sender, last_comparison};
 use raft::View;
 use raft_machine::{Fault, pair, queries, replication};
@@ -91,6 +92,9 @@ pub(super) fn unsent_removals(service: &AdminService, allowed: usize) -> Result<
 /// Why this site sends no versions or removals.
 pub(super) fn hold(service: &AdminService) -> Result<Option<String>, Error> {
     let view = service.metadata.local();
+    if Conflict::read(&view).map_err(fault)?.is_some() {
+        return Ok(Some(MarkerError::Conflict.to_string()));
+    }
     let job = JobId::ReplicateBuckets.name();
     let is_held =
         service.held_jobs(&view)?.contains_key(job) || queries::job(&view, job).map_err(fault)?.paused;

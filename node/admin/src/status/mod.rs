@@ -12,6 +12,7 @@ use health::Findings;
 use node_common::human::span;
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift};
+use node_storage::replicas::markers::ConflictState;
 use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE};
 use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
@@ -84,6 +85,10 @@ impl AdminService {
             .problems
             .extend(crate::losses::too_few_backends(&facts.backends, factor));
         status.problems.extend(crate::jobs::problems(&view)?);
+        if let Some(what) = ConflictState::read(&view).map_err(fault)?.problem() {
+            // First, because the failures of backups and jobs follow from it.
+            status.problems.insert(0, Problem { node: None, what });
+        }
         status.problems.extend(self.hold_problem(&view)?);
         status.problems.extend(crate::rebuild::problem(&view)?);
         let budgets = crate::usage::problems(&view, &self.backends.policy(), self.metadata.agreed_now().0)?;

@@ -109,12 +109,12 @@ async fn an_epoch_is_shown_from_its_opening_to_its_second_sweep() {
     world.epochs.rotate();
     world.jobs.advance().await.unwrap();
     control(&world, "sweep", JobAction::Pause).await.unwrap();
-    world.jobs.sweep().await;
+    world.jobs.sweep_pass().await;
     assert_eq!(shown().await, [0, 1, 1, 0]);
     control(&world, "sweep", JobAction::Resume).await.unwrap();
-    world.jobs.sweep().await;
+    world.jobs.sweep_pass().await;
     assert_eq!(shown().await, [0, 1, 0, 1]);
-    world.jobs.sweep().await;
+    world.jobs.sweep_pass().await;
     assert_eq!(shown().await, [0; 4]);
     world.finish().await;
 }

@@ -21,7 +21,7 @@ pub(crate) fn own_data(key: &str) -> Option<&str> {
         || name.starts_with(".identity.")
         || matches!(
             name,
-            "identity" | "keyring/" | "backups/" | "probe/" | "metadata/" | "tmp/"
+            "identity" | "keyring/" | "marker/" | "backups/" | "probe/" | "metadata/" | "tmp/"
         );
     is_own.then_some(&key[..home.len() + name.len()])
 }

@@ -4,7 +4,9 @@ use std::ops::Range;
 
 use node_backend::Operation;
 use node_backend::meter::cost;
+use node_storage::replicas::{AttachedBackend, Backends};
 use raft_machine::Fault;
+use raft_types::records::Counts;
 
 use super::position::Position;
 use super::shipper::Shipper;
@@ -18,22 +20,32 @@ const LEAST_SHARE: f64 = 0.01;
 impl Shipper {
     /// The mean time between files that the tightest budget allows, in milliseconds.
     pub(super) fn spacing(&self) -> Result<u64, Fault> {
-        let share = self.backends.policy().maintenance.housekeeping_share;
-        let now = self.now_ms();
         let mut longest = 0;
         for target in self.targets()?.iter().take(self.copies()) {
-            let account = self.backends.usage().account(target.backend.name());
-            let settings = account.settings();
-            let month = settings.billing.period(settings.billing.month_at(now));
-            let committed = account.this_month()?.unwrap_or_default().committed;
-            for limit in settings.budgets.iter().map(|budget| budget.limit) {
-                if limit.used(&cost(Operation::Put, 0)) > 0 {
-                    longest = longest.max(spacing(limit.max, limit.used(&committed), share, &month, now));
-                }
-            }
+            longest = longest.max(spacing_on(&self.backends, target, self.now_ms())?);
         }
         Ok(longest)
     }
+}
+
+/// The requests for one copy of a file: the read of the marker, and the write.
+pub(super) fn file_cost() -> Counts {
+    cost(Operation::Get, 0) + cost(Operation::Put, 0)
+}
+
+/// Like [`Shipper::spacing`], for one backend.
+pub(super) fn spacing_on(backends: &Backends, target: &AttachedBackend, now: u64) -> Result<u64, Fault> {
+    let share = backends.policy().maintenance.housekeeping_share;
+    let account = backends.usage().account(target.backend.name());
+    let settings = account.settings();
+    let month = settings.billing.period(settings.billing.month_at(now));
+    let committed = account.this_month()?.unwrap_or_default().committed;
+    let mut longest = 0;
+    for limit in settings.budgets.iter().map(|budget| budget.limit) {
+        let per_request = spacing(limit.max, limit.used(&committed), share, &month, now);
+        longest = longest.max(limit.used(&file_cost()) * per_request);
+    }
+    Ok(longest)
 }
 
 /// Spreads the share over the month, and at most half of what is left over the rest of it.

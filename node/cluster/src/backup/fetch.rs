@@ -7,6 +7,7 @@ use node_config::{Config, NodeConfig};
 use node_crypto::ClusterSecret;
 use node_identity::secret;
 use node_server::lifecycle::{AssembleError as Error, chain};
+use node_storage::replicas::markers::Conflict;
 use raft::{RollForward, Store};
 use raft_machine::queries;
 use raft_types::current::Proposal;
@@ -25,21 +26,32 @@ pub struct Fetched {
     folder: TempDir,
     /// Whether a newer state may exist that could not be read.
     pub may_be_stale: bool,
+    /// Set if the backends have changes that this state lacks. No such state is backed up automatically.
+    pub conflict: Option<Conflict>,
 }
 
 impl Fetched {
     pub fn from_store(store: &Store) -> Result<Self, Error> {
         let folder = temporary_folder()?;
+        let state = store.export(folder.path())?;
+        let conflict = Conflict::read(&state.view())?;
         Ok(Self {
-            state: store.export(folder.path())?,
+            state,
+            conflict,
             folder,
             may_be_stale: false,
         })
     }
 
-    /// Its incarnation and last log index.
+    /// See [`Conflict::halted_at`].
+    pub fn halted_at(&self) -> Option<u64> {
+        self.conflict.as_ref()?.halted_at
+    }
+
+    /// Its incarnation and last log index. The entries of a halted cluster's starts do not make it newer than a backup.
     pub fn position(&self) -> (IncarnationCounter, u64) {
-        (self.state.identity().1.counter, self.state.next() - 1)
+        let index = self.halted_at().unwrap_or(self.state.next() - 1);
+        (self.state.identity().1.counter, index)
     }
 
     /// Turns the state into a temporary backup file.
@@ -116,6 +128,7 @@ pub async fn fetch(
                 state,
                 folder,
                 may_be_stale: false,
+                conflict: None,
             }));
         }
         let unread = unread_backends(config, &stored, &state)?;
@@ -135,6 +148,7 @@ pub async fn fetch(
             state,
             folder,
             may_be_stale,
+            conflict: None,
         }));
     }
     report_unread(&stored.unread, warn);

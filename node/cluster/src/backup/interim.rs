@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use node_backend::meter::cost;
-use node_backend::{Operation, Target};
+use node_backend::Target;
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::replicas::AttachedBackend;
 use raft_machine::{Fault, queries};
@@ -15,6 +14,7 @@ use raft_types::BackendId;
 use raft_types::current::Feature;
 
 use super::archive::{Kind, Name};
+use super::budget::file_cost;
 use super::holder::delete_files;
 use super::position::Position;
 use super::shipper::Shipper;
@@ -80,8 +80,10 @@ impl Shipper {
 
     fn has_request_budget(&self, target: &AttachedBackend) -> bool {
         let settings = self.backends.usage().account(target.backend.name()).settings();
-        let put = cost(Operation::Put, 0);
-        settings.budgets.iter().any(|budget| budget.limit.used(&put) > 0)
+        settings
+            .budgets
+            .iter()
+            .any(|budget| budget.limit.used(&file_cost()) > 0)
     }
 
     /// Deletes this leader's interim files once the log covers them. If the log lacks copies, a survey decides.

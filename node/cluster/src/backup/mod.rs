@@ -9,7 +9,8 @@
 //! wrong secret from a damaged backup. The concatenated plaintext is the state copy produced by `raft`.
 //!
 //! `stream` takes a backup on a running node. `shipper` keeps automatic ones on the backends, in the layout of `archive`,
-//! `scrub` reads them back, and `fetch` turns those into one backup file again.
+//! `scrub` reads them back, and `fetch` turns those into one backup file again. `markers` notices metadata that is older
+//! than the backends.
 
 pub(crate) mod archive;
 mod budget;
@@ -19,6 +20,7 @@ mod holder;
 mod interim;
 pub mod inventory;
 mod ledger;
+pub mod markers;
 mod open;
 pub mod position;
 mod prologue;

@@ -16,6 +16,7 @@ use node_config::{BackupConfig, MetadataConfig};
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::{BackupOutage, Backups, LocalNodeStatus, next_tick};
 use node_storage::replicas::Backends;
+use node_storage::replicas::markers::Conflict;
 use prost::Message;
 use raft::{LogSegment, View};
 use raft_machine::{Fault, queries};
@@ -30,6 +31,7 @@ use super::Backup;
 use super::archive::{FILE_BYTES, Kind, Name};
 use super::interim::Interim;
 use super::ledger::Ledger;
+use super::markers::MarkerKeeper;
 use super::position::{JOB, Position};
 use super::prune::Pruning;
 use super::scrub::Scrub;
@@ -48,6 +50,7 @@ const FLUSH_RETRIES: usize = 8;
 pub struct Shipper {
     pub backup: Backup,
     pub backends: Arc<Backends>,
+    pub markers: Arc<MarkerKeeper>,
     pub identity: Identity,
     pub status: Arc<LocalNodeStatus>,
     pub config: BackupConfig,
@@ -163,7 +166,10 @@ impl Shipper {
     pub async fn step(&self) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
         let mut progress = self.progress.lock().await;
-        if !metadata.leads() || queries::rebuild_pending(&metadata.local())? {
+        if !metadata.leads()
+            || queries::rebuild_pending(&metadata.local())?
+            || Conflict::read(&metadata.local())?.is_some()
+        {
             *progress = Progress::default();
             self.ledger.clear();
             self.status.set_problem("backup files", None);

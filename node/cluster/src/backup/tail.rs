@@ -64,7 +64,7 @@ impl Tail {
 }
 
 /// Whether a restore would miss it. A new incarnation fences all sessions and epochs anyway.
-fn is_change(proposal: &Proposal) -> bool {
+pub(super) fn is_change(proposal: &Proposal) -> bool {
     use Command::{
         AddUsage, CloseEpoch, CloseSession, ExpireCompletions, OpenEpoch, ProveKey, RecordSweep, ReportUsage,
         Reserve, SealEpoch, SealSession, Settle, TrimReservation,

@@ -320,6 +320,7 @@ impl Shipper {
             );
             return Err(message.into());
         }
+        Box::pin(self.markers.take_over(&target)).await?;
         let key = name.key(&archive::folder(&target.prefix, self.identity.cluster)?)?;
         let options = PutOptions {
             mode: PutMode::Replace,

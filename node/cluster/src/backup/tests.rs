@@ -285,8 +285,11 @@ async fn the_log_is_backed_up_while_a_snapshot_is_written() {
     let mut node = file.load().unwrap().config.node;
     node.backup.log_interval = std::time::Duration::ZERO;
     node.backup.interval = std::time::Duration::ZERO;
+    let backup = Backup::new(world.metadata.clone(), Arc::new(secret(1)));
+    let markers = markers::MarkerKeeper::new(backup.clone(), Arc::clone(&world.attached), true);
     let shipper = shipper::Shipper {
-        backup: Backup::new(world.metadata.clone(), Arc::new(secret(1))),
+        backup,
+        markers: Arc::new(markers),
         backends: Arc::clone(&world.attached),
         identity: world.identity.clone(),
         status: Arc::clone(&world.local_status),

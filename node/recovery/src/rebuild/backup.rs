@@ -2,6 +2,7 @@
 
 use node_crypto::footer::Order;
 use node_crypto::keys::KeyringContents;
+use node_storage::replicas::markers::Conflict;
 use node_storage::rows;
 use raft::View;
 use raft_machine::apply::RecoveryStep;
@@ -23,6 +24,8 @@ pub(crate) struct Backup {
     pub(crate) view: View,
     /// Incarnation of the backup; 0 without a backup.
     pub(crate) incarnation: IncarnationCounter,
+    /// Whether the state was started after a rollback. That has fenced epochs in which the lost history went on writing.
+    is_rolled_back: bool,
 }
 
 /// The status of an attempt in the backup.
@@ -49,6 +52,7 @@ impl Backup {
     pub(crate) fn new(view: View) -> Result<Self, Fault> {
         let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
         Ok(Self {
+            is_rolled_back: Conflict::read(&view)?.is_some(),
             view,
             incarnation: incarnation.unwrap_or_default(),
         })
@@ -87,6 +91,9 @@ impl Backup {
             }
         }
         if (address.incarnation, address.epoch) > (self.incarnation, queries::counters(&self.view)?.epoch) {
+            return Ok(AttemptInBackup::Unknown);
+        }
+        if self.is_rolled_back && address.incarnation == self.incarnation {
             return Ok(AttemptInBackup::Unknown);
         }
         let epoch = queries::epoch(&self.view, address.epoch)?;

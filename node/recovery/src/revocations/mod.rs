@@ -138,7 +138,7 @@ impl LaterStates {
         let Some(own) = &self.own else { return Ok(false) };
         let mut others = self.backups.iter().map(Fetched::position).chain([position]);
         let is_newest = own.position().0 == position.0 && others.all(|other| other <= own.position());
-        Ok(is_newest && queries::nodes(&own.state.view())?.len() == 1)
+        Ok(is_newest && own.conflict.is_none() && queries::nodes(&own.state.view())?.len() == 1)
     }
 
     /// Repeats the revocations after `position`, which is the incarnation and index that `draft` began with.

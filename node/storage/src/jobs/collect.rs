@@ -98,14 +98,16 @@ impl Shared {
         })
     }
 
+    pub(super) fn is_short_of_space(&self, backend: BackendId) -> bool {
+        self.backends.capacity.load().is_under_pressure(backend) || self.refusing_backups().contains(&backend)
+    }
+
     pub(super) fn garbage_horizon<'a>(
         &self,
         backend: BackendId,
         sightings: &'a [Sighting],
     ) -> Result<Horizon<'a>, JobError> {
-        if self.backends.capacity.load().is_under_pressure(backend)
-            || self.refusing_backups().contains(&backend)
-        {
+        if self.is_short_of_space(backend) {
             self.horizon_under_pressure(sightings)
         } else {
             self.deletion_horizon(sightings)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node_common::names;
-use raft_machine::queries;
+use raft_machine::{Fault, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendRecord, BlobRecord, JobRecord};
@@ -12,6 +12,7 @@ use raft_types::{BackendId, BlobId};
 
 use super::{JobError, Pass, Shared};
 use crate::replicas::AttachedBackend;
+use crate::replicas::markers::Conflict;
 
 /// A job that operators see and steer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,12 +107,13 @@ impl JobId {
 }
 
 impl Shared {
-    /// Whether this node leads, the job is not paused, and no rebuild waits to be accepted. Asked before every batch.
+    /// Whether this node leads, the job is not paused, no rebuild waits to be accepted, and no conflict stops the job.
+    /// Asked before every batch.
     pub(super) fn may_run(&self, job: JobId) -> bool {
         if !self.metadata.leads() {
             return false;
         }
-        match queries::rebuild_pending(&self.metadata.local()) {
+        match self.is_suspended(job) {
             Ok(false) => {}
             Ok(true) => return false,
             Err(fault) => {
@@ -121,6 +123,12 @@ impl Shared {
         }
         let record = self.job_record(job).inspect_err(|error| error.report(job.name()));
         record.is_ok_and(|record| !record.paused)
+    }
+
+    fn is_suspended(&self, job: JobId) -> Result<bool, Fault> {
+        let view = self.metadata.local();
+        let is_destructive = || self.local_status.job_status.holdable().contains_key(job.name());
+        Ok(queries::rebuild_pending(&view)? || (Conflict::read(&view)?.is_some() && is_destructive()))
     }
 
     pub(super) fn job_record(&self, job: JobId) -> Result<JobRecord, JobError> {

@@ -287,6 +287,7 @@ struct Shared {
     stuck: Arc<Stuck>,
     shortage: Arc<shortage::Shortage>,
     full_scans: Arc<backdated::FullScans>,
+    early_sweeps: Arc<sweep::EarlySweeps>,
     backups: Option<Arc<dyn Backups>>,
     imports: Arc<backup_hold::ImportHistory>,
 }
@@ -310,6 +311,7 @@ impl Shared {
             stuck: Arc::default(),
             shortage: Arc::default(),
             full_scans: Arc::default(),
+            early_sweeps: Arc::default(),
             backups: None,
             imports: Arc::default(),
         };

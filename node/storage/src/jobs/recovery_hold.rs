@@ -8,6 +8,7 @@ use raft_types::records::{BackendRecord, BackendState, TransferRecord};
 use raft_types::{Attempt, BackendId, BlobId, EpochId, IncarnationCounter};
 
 use super::{JobId, Shared};
+use crate::replicas::markers::Conflict;
 
 pub const HELD_AFTER_RECOVERY: &str = "held since a recovery; see `holdfast admin jobs held`";
 
@@ -46,6 +47,16 @@ pub fn holds_sweep(
 }
 
 impl Shared {
+    /// Whether a job must do nothing at all. During a [`Conflict`], new work can destroy the other history's data too.
+    pub(super) fn is_held(&self, job: &str, rule: AfterRecovery) -> Result<bool, Fault> {
+        Ok(match rule {
+            AfterRecovery::Harmless => false,
+            _ if Conflict::read(&self.metadata.local())?.is_some() => true,
+            AfterRecovery::Limited => false,
+            AfterRecovery::Held => self.recovery_hold(job)?.is_some(),
+        })
+    }
+
     pub(super) fn recovery_hold(&self, job: &str) -> Result<Option<RecoveryHold>, Fault> {
         RecoveryHold::on(&self.metadata.local(), job)
     }

@@ -171,8 +171,7 @@ async fn take_turn<J: Job>(job: &mut J, turn: &mut Turn) -> Result<(), JobError>
             turn.shared.may_run(id)
         }
     };
-    let can_be_held = J::AFTER_RECOVERY == AfterRecovery::Held;
-    if !may_run || (can_be_held && turn.shared.recovery_hold(J::SCOPE.name())?.is_some()) {
+    if !may_run || turn.shared.is_held(J::SCOPE.name(), J::AFTER_RECOVERY)? {
         return job.stand_by(turn).await;
     }
     // The per-node jobs only poll and report. The exporter discards steps that had nothing to do.

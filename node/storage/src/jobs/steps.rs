@@ -85,8 +85,21 @@ impl Steps {
         }
     }
 
-    /// Sweeps what is due, on each backend in turn, and forgets what is swept.
+    /// Both passes of the sweep, as far as they are due.
     pub async fn sweep(&self) {
+        self.sweep_pass().await;
+        self.sweep_pass().await;
+    }
+
+    /// The sweep that an operator requests.
+    pub async fn sweep_ended(&self) {
+        for attached in self.shared.backends.all() {
+            self.shared.sweep_ended(&attached, &self.running).await;
+        }
+    }
+
+    /// The passes that are due, on each backend in turn. Forgets the epochs that are swept.
+    pub async fn sweep_pass(&self) {
         let sealed = || SealedEpochs::read(&self.shared.metadata.local()).unwrap();
         for attached in self.shared.backends.all() {
             self.shared.sweep_on(&attached, &sealed(), &self.running).await;

@@ -1,13 +1,19 @@
 //! Sweeps fenced epochs: lists their prefix and deletes unreferenced objects.
+//!
+//! An epoch's first pass only starts the wait for the second. After a rollback that no marker shows, the unreferenced
+//! objects are acknowledged writes, and the wait gives an operator time to recover them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use node_backend::{Entry, EntryKind, KeyPrefix, ListRequest, Listing, Target};
 use node_planner::{SealedEpochs, SecondSweeps, SweepReach, SweepTask};
+use parking_lot::Mutex;
 use raft_machine::queries::{self, AttemptState, EpochState};
 use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{RecordSweep, SweepMark};
 use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::records::SweepPass;
 use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation, MillisUtc};
 use tokio::sync::watch;
 
@@ -32,6 +38,10 @@ pub(super) enum Swept {
     /// The node stops.
     Stopped,
 }
+
+/// The epochs that this node has swept before their time, with the backend.
+#[derive(Debug, Default)]
+pub(super) struct EarlySweeps(Mutex<BTreeSet<(BackendId, EpochId)>>);
 
 pub(super) struct Sweep {
     /// Sweeps of whole backends, which an operator requests. They have tasks of their own because they can take hours.
@@ -132,7 +142,12 @@ impl Shared {
                 }
                 Err(fault) => return pass.fail(&fault.into()),
             }
-            let swept = match self.sweep(attached, task, stopped).await {
+            let swept = if task.pass == SweepPass::First && task.reach == SweepReach::Epoch {
+                Ok(Swept::Clean)
+            } else {
+                self.sweep(attached, task, stopped).await
+            };
+            let swept = match swept {
                 Ok(Swept::Clean | Swept::Wholly) => self.record(attached, task).await,
                 Ok(Swept::Partly(error)) => {
                     pass.fail(&error.into());
@@ -154,10 +169,47 @@ impl Shared {
                 Err(error) => return pass.fail(&error),
             }
         }
+        if let Err(error) = self.sweep_early(attached, sealed, &due, stopped).await {
+            pass.fail(&error);
+        }
+    }
+
+    /// On a backend that is short of space, sweeps each waiting epoch once. Its second pass still follows, for writes that
+    /// arrive late.
+    async fn sweep_early(
+        &self,
+        attached: &AttachedBackend,
+        sealed: &SealedEpochs,
+        due: &[SweepTask],
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<(), JobError> {
+        if !self.is_short_of_space(attached.id) {
+            return Ok(());
+        }
+        let mut waiting: Vec<_> = sealed.outstanding(attached.id).collect();
+        {
+            let outstanding: BTreeSet<_> = waiting.iter().map(|task| task.epoch).collect();
+            let mut swept = self.early_sweeps.0.lock();
+            swept.retain(|(backend, epoch)| *backend != attached.id || outstanding.contains(epoch));
+            waiting.retain(|task| {
+                task.reach == SweepReach::Epoch && !swept.contains(&(attached.id, task.epoch))
+            });
+        }
+        for task in waiting
+            .iter()
+            .filter(|task| !due.contains(task))
+            .take(SWEEPS_PER_LOOK)
+        {
+            if self.may_run(JobId::Sweep) && !self.is_sweep_held(task)? {
+                self.sweep(attached, task, stopped).await?;
+                self.early_sweeps.0.lock().insert((attached.id, task.epoch));
+            }
+        }
+        Ok(())
     }
 
     /// Finds what a backend has kept in epochs that are forgotten. Tried once: each try lists all that lies there.
-    async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
+    pub(super) async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let task = SweepTask::ended_epochs(self.incarnation.counter);
         let warn = |error: &(dyn std::error::Error + 'static)| {
             tracing::warn!(backend = %attached.backend.name(), error, "failed to sweep ended epochs; request the \

@@ -171,11 +171,7 @@ impl Attachment<'_> {
                     && row.state != BackendState::Attaching
                     && self.backends.get(id).is_none() =>
             {
-                let attached = AttachedBackend::new(adapter, prefix, expected);
-                let mut attached = attached.map_err(|source| AttachError::Prefix {
-                    name: name.clone(),
-                    source,
-                })?;
+                let mut attached = self.guarded(name, adapter, prefix, expected)?;
                 attached.is_check_deferred = true;
                 self.backends.insert(attached);
                 tracing::info!(backend = %name, id = %id, "backend attached; its identity is checked when the budget allows");
@@ -277,12 +273,23 @@ impl Attachment<'_> {
                 }
             }
         }
-        let attached = AttachedBackend::new(adapter, prefix, expected);
-        let attached = attached.map_err(|source| AttachError::Prefix {
-            name: name.clone(),
-            source,
-        })?;
+        let attached = self.guarded(name, adapter, prefix, expected)?;
         self.take(name, attached, verdict).await
+    }
+
+    fn guarded(
+        &self,
+        name: &BackendName,
+        adapter: Arc<dyn Backend>,
+        prefix: KeyPrefix,
+        expected: BackendIdentity,
+    ) -> Result<AttachedBackend, AttachError> {
+        AttachedBackend::new(adapter, prefix, expected)
+            .and_then(|attached| attached.with_marker(self.metadata))
+            .map_err(|source| AttachError::Prefix {
+                name: name.clone(),
+                source,
+            })
     }
 
     /// Registers a backend for the operations that its identity permits.
@@ -327,7 +334,8 @@ impl Attachment<'_> {
         Ok(())
     }
 
-    fn expected(&self, backend: BackendId, nonce: BackendNonce) -> BackendIdentity {
+    /// The identity of the backend with this record.
+    pub fn expected(&self, backend: BackendId, nonce: BackendNonce) -> BackendIdentity {
         let Identity {
             cluster, incarnation, ..
         } = self.identity;

@@ -21,11 +21,13 @@ use super::connections::ConnectionShares;
 use super::demand::Demands;
 use super::doubts::Probe;
 use super::hedge::ResponseTimes;
+use super::markers::{Marker, MarkerGuard};
 use super::policy::StoragePolicy;
 use super::provider_health::ProviderHealth;
 use super::quotas::Quotas;
 use super::retry_budget::RetryBudget;
 use super::slowness::DiskCondition;
+use crate::metadata::Metadata;
 use crate::pace::Pace;
 use crate::telemetry::copies;
 use crate::usage::Usage;
@@ -44,6 +46,7 @@ pub struct AttachedBackend {
     /// The circuit breaker, which tracks request outcomes.
     pub(super) circuit: Arc<Circuit>,
     pub(super) guard: Arc<Guard<Breaker<Arc<dyn Backend>>>>,
+    marker: Option<Arc<Marker>>,
     /// When the identity mismatch was first observed.
     not_ours_since: Mutex<Option<Instant>>,
     /// Whether the last identity check failed to reach or read the backend.
@@ -79,6 +82,7 @@ impl AttachedBackend {
             adapter,
             circuit,
             guard,
+            marker: None,
             not_ours_since: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
             unreadable_since: Mutex::default(),
@@ -90,6 +94,31 @@ impl AttachedBackend {
             condition: DiskCondition::default(),
             provider: Mutex::default(),
         })
+    }
+
+    /// Also refuses deletes and overwrites while the backend is ahead of `metadata`.
+    ///
+    /// # Errors
+    /// The prefix is too long to form a key.
+    pub fn with_marker(mut self, metadata: &Metadata) -> Result<Self, KeyError> {
+        let marker = Arc::new(Marker::new(
+            metadata.clone(),
+            Arc::clone(&self.guard),
+            &self.prefix,
+        )?);
+        self.backend = Arc::new(MarkerGuard::new(Arc::clone(&marker), &self.prefix));
+        self.marker = Some(marker);
+        Ok(self)
+    }
+
+    /// `None` for a backend that an offline command reads.
+    pub fn marker(&self) -> Option<&Marker> {
+        self.marker.as_deref()
+    }
+
+    /// The identity that the backend must have.
+    pub fn identity(&self) -> &Identity {
+        self.guard.expected()
     }
 
     /// Rereads the identity. The result determines which operations the guard permits.

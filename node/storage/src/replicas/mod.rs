@@ -29,6 +29,7 @@ mod fanout;
 mod hedge;
 mod key_table;
 mod loan;
+pub mod markers;
 mod offline;
 mod ownership;
 mod pieces;

@@ -83,11 +83,20 @@ impl AttachedBackend {
         }
     }
 
-    /// Deletes the keyring, then the identity.
+    /// Checks the marker for a delete that does not go through [`backend`](Self::backend).
+    pub(crate) async fn confirm_marker(&self) -> Result<()> {
+        match self.marker() {
+            Some(marker) => marker.permit(Operation::Delete).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Deletes the keyring and the marker, then the identity.
     ///
     /// # Errors
     /// The identity does not match, or a request failed.
     pub async fn vacate(&self) -> Result<()> {
+        self.confirm_marker().await?;
         identity::vacate(self.guard.inner(), &self.prefix, self.guard.expected()).await
     }
 }

@@ -8,6 +8,7 @@ use raft_types::limits::CONFIRM_ROWS;
 use raft_types::records::DeathCause;
 
 use super::demand::max_headroom;
+use super::markers::Conflict;
 use super::view::BackendView;
 
 /// The jobs that free space, by the names of their rows.
@@ -61,7 +62,7 @@ impl Space {
 
 /// Whether evicted history would be deleted from the backends.
 pub(super) fn collects(tables: &View) -> Result<bool, Fault> {
-    Ok(!queries::job(tables, COLLECT_JOB)?.paused)
+    Ok(!queries::job(tables, COLLECT_JOB)?.paused && Conflict::read(tables)?.is_none())
 }
 
 /// The quota that crashed or unresponsive nodes have reserved. Reads no row if it cannot matter to a write of `bytes`.

@@ -62,7 +62,7 @@ impl World {
             self.jobs.advance().await.unwrap();
             self.jobs.release().await;
             self.jobs.collect().await;
-            self.jobs.sweep().await;
+            self.jobs.sweep_pass().await;
             let rows = self.rows();
             let is_idle = rows.garbage.is_empty() && rows.release.is_empty() && rows.epochs.is_empty();
             if is_idle {

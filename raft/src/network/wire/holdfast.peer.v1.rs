@@ -588,6 +588,9 @@ pub struct HealthReport {
     /// The leader permits it to discard its metadata.
     #[prost(bool, tag = "16")]
     pub may_heal: bool,
+    /// The last index in the log of a sender that has diverged.
+    #[prost(uint64, tag = "17")]
+    pub diverged_index: u64,
 }
 /// Also stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

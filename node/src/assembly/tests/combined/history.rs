@@ -12,11 +12,13 @@ use super::clocks::CLOCKS;
 use super::coverage::Event;
 use super::named_keys::NAMED;
 use super::past::PAST;
+use super::rollbacks::ROLLBACKS;
 use super::standby::{STANDBY, check_standby};
 use super::timed::{self, TIMED};
 use super::world::World;
 use super::{
-    ACTIONS, CLASS_ACTIONS, CLOCK_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, STANDBY_ACTIONS, runner, sim,
+    ACTIONS, CLASS_ACTIONS, CLOCK_ACTIONS, NAMED_ACTIONS, PAST_ACTIONS, ROLLBACK_ACTIONS, STANDBY_ACTIONS,
+    runner, sim,
 };
 
 const LENGTH: usize = 50;
@@ -71,6 +73,11 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     let past = if seed & PAST > 0 { PAST_ACTIONS } else { &[] };
     let standby = if seed & STANDBY > 0 { STANDBY_ACTIONS } else { &[] };
     let clocks = if seed & CLOCKS > 0 { CLOCK_ACTIONS } else { &[] };
+    let rollbacks = if seed & ROLLBACKS > 0 {
+        ROLLBACK_ACTIONS
+    } else {
+        &[]
+    };
     basic
         .iter()
         .chain(further)
@@ -78,6 +85,7 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
         .chain(named)
         .chain(standby)
         .chain(clocks)
+        .chain(rollbacks)
         .chain(sites)
 }
 
@@ -218,6 +226,7 @@ impl History {
                 consumers.check(world);
                 world.end_action();
             }
+            world.node().expect_no_conflict();
             world.node().trace();
         }
         let mut reachable: BTreeSet<_> = actions_of(self.seed).map(label).collect();

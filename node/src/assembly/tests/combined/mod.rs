@@ -46,6 +46,7 @@ mod past_rules;
 mod recoveries;
 mod redundancy;
 mod revocations;
+mod rollbacks;
 mod rules;
 mod runner;
 mod salvages;
@@ -178,6 +179,16 @@ const STANDBY_ACTIONS: &[Action] = actions! {
 /// Further actions for seeds with the bit [`clocks::CLOCKS`].
 const CLOCK_ACTIONS: &[Action] = actions! {
     3 clocks::wrong_clock,
+};
+
+/// Further actions for seeds with the bit [`rollbacks::ROLLBACKS`].
+const ROLLBACK_ACTIONS: &[Action] = actions! {
+    2 rollbacks::roll_back_and_rebuild,
+    2 rollbacks::roll_back_without_backups,
+    2 rollbacks::roll_back_and_restore,
+    2 rollbacks::roll_back_and_recover,
+    2 rollbacks::start_old_copy,
+    2 rollbacks::start_current_copy,
 };
 
 #[test]

@@ -108,7 +108,7 @@ impl World {
     }
 
     /// Restores, if need be despite a loss. Returns the report that came before any change.
-    fn run_restore(&mut self, arguments: &str) -> String {
+    pub(super) fn run_restore(&mut self, arguments: &str) -> String {
         match self.offline(&format!("restore {arguments}")) {
             Ok(report) => {
                 assert_eq!(listed_losses(&report), []);
@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Expects `state`, less exactly the losses in the report.
-    fn expect_restored(&mut self, mut state: State, report: &str, is_promised: bool) {
+    pub(super) fn expect_restored(&mut self, mut state: State, report: &str, is_promised: bool) {
         for name in listed_losses(report) {
             let was_lost = [&state, &self.model]
                 .iter()
@@ -180,7 +180,7 @@ impl World {
     }
 
     /// Goes on with what a rebuild has found, which may include deleted objects, but no wrong bytes.
-    fn accept_observed(&mut self) {
+    pub(super) fn accept_observed(&mut self) {
         self.model = self.observe();
         for (name, version) in self.model.versions() {
             assert!(
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Footers must bring back each PUT after `time`, with its attributes and in order.
-    fn expect_puts_after(&self, time: u64, seen: &State) {
+    pub(super) fn expect_puts_after(&self, time: u64, seen: &State) {
         let mut previous: Option<(Name, usize)> = None;
         for (name, version) in self.model.versions() {
             let is_source = |(at, put, object): &&(u64, Name, super::model::Object)| {

@@ -19,6 +19,7 @@ use super::cluster::THREE_NODES;
 use super::history::{Failure, History, Report};
 use super::named_keys::NAMED;
 use super::past::PAST;
+use super::rollbacks::ROLLBACKS;
 use super::sim;
 use super::standby::STANDBY;
 use super::timed::{TIMED, has_second_site};
@@ -157,7 +158,7 @@ fn one_history() {
 
 /// The seeds that the settings select from the variants of `base`.
 fn variants(base: u64) -> Vec<u64> {
-    let features = PAST | NAMED | CLOCKS;
+    let features = PAST | NAMED | CLOCKS | ROLLBACKS;
     let stepped = vec![base, base ^ features, base ^ features ^ STANDBY];
     if let Some(nodes) = number("HOLDFAST_NODES") {
         assert!(matches!(nodes, 1 | 3), "NODES must be 1 or 3");

@@ -131,7 +131,7 @@ async fn nothing_is_deleted_on_a_backend_that_is_not_ours() {
         world.jobs.sweep().await;
         assert_eq!(world.attempts_on(0).len(), 1);
         assert_eq!(world.rows().garbage.len(), 1);
-        assert!(world.rows().epochs.values().all(|epoch| epoch.sweeps.is_empty()));
+        assert_eq!(world.rows().epochs.len(), 1, "it still awaits its sweep");
     }
     memory.plant(identity.as_str(), ours);
     world.jobs.collect().await;
@@ -223,15 +223,15 @@ async fn c6_a_clock_that_jumped_forward_once_holds_up_no_deletion() {
 #[tokio::test]
 async fn a_listing_that_lies_deletes_nothing_that_is_referred_to() {
     let world = dead(2).await;
-    world.put("kept", &bytes(9, 50)).await.unwrap();
-    world.epochs.rotate();
-    world.jobs.advance().await.unwrap();
     for fault in [
         Fault::Duplicate,
         Fault::Omit {
             every: NonZeroUsize::new(2).unwrap(),
         },
     ] {
+        world.put("kept", &bytes(9, 50)).await.unwrap();
+        world.epochs.rotate();
+        world.jobs.advance().await.unwrap();
         let script = &world.backends[0].script;
         let rule = script.on(Operation::List, When::Always, fault);
         world.jobs.sweep().await;

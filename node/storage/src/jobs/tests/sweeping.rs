@@ -33,6 +33,11 @@ fn physical(world: &World, epoch: EpochId, blob: u8) -> PhysicalKey {
     }
 }
 
+/// On a single backend, the sweep that lists an epoch also forgets it.
+fn awaits_sweep(world: &World, epoch: EpochId) -> bool {
+    world.rows().epochs.keys().any(|key| key.epoch == epoch)
+}
+
 fn plant(world: &World, key: &str) {
     world.backends[0]
         .memory
@@ -145,14 +150,13 @@ async fn only_a_sealed_epoch_is_swept() {
 }
 
 #[tokio::test]
-async fn an_epoch_is_swept_twice_and_not_before_its_time() {
+async fn an_epoch_is_not_swept_before_its_time() {
     let (mut world, epoch) = sealed().await;
     let late = physical(&world, epoch, 9).to_string();
     world.jobs.set_times(JobTimes {
         second_sweep_after: std::time::Duration::from_secs(60 * 60),
         ..Options::default().times
     });
-    world.jobs.sweep().await;
     plant(&world, &late);
     world.jobs.sweep().await;
     assert!(world.attempts_on(0).contains(&late));
@@ -166,6 +170,23 @@ async fn an_epoch_is_swept_twice_and_not_before_its_time() {
     world.jobs.sweep().await;
     assert!(!world.attempts_on(0).contains(&late));
     assert!(world.rows().epochs.is_empty(), "it is forgotten");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_backend_that_is_short_of_space_is_swept_early_once() {
+    let (mut world, epoch) = sealed().await;
+    world.jobs.set_times(JobTimes::default());
+    let mut capacity = crate::replicas::Capacity::default();
+    capacity.put_under_pressure(world.backends[0].id);
+    world.attached.capacity.store(capacity.into());
+    let leftover = physical(&world, epoch, 9).to_string();
+    for is_kept in [false, true] {
+        plant(&world, &leftover);
+        world.jobs.sweep().await;
+        assert_eq!(world.attempts_on(0).contains(&leftover), is_kept);
+    }
+    world.jobs.set_times(Options::default().times);
     world.finish().await;
 }
 
@@ -197,10 +218,7 @@ async fn a_sweep_that_fails_is_not_recorded_and_goes_as_far_as_it_can() {
         let rule = world.backends[0].script.add(rule);
         world.jobs.sweep().await;
         assert!(world.backends[0].script.fired(rule) > 0);
-        assert!(
-            world.rows().epochs.values().all(|epoch| epoch.sweeps.is_empty()),
-            "{fault:?}"
-        );
+        assert!(awaits_sweep(&world, epoch), "{fault:?}");
         let is_left = world.attempts_on(0).contains(&second);
         assert_eq!(is_left, operation == Operation::List, "{fault:?}");
         world.backends[0].script.end(rule);
@@ -277,7 +295,7 @@ async fn a_sweep_that_the_end_of_the_node_cuts_off_is_not_recorded() {
     world.jobs.stop();
     world.jobs.sweep().await;
     assert!(world.attempts_on(0).contains(&unreferenced));
-    assert!(world.rows().epochs.values().all(|epoch| epoch.sweeps.is_empty()));
+    assert!(awaits_sweep(&world, epoch));
     world.jobs.go_on();
     world.finish().await;
 }

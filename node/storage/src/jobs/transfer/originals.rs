@@ -81,6 +81,7 @@ impl Run {
                 "the originals are needed until the next automatic backup succeeds",
             ));
         }
+        self.confirm_backend().await?;
         let keys = candidates.keys().cloned().collect();
         let candidates = &candidates;
         let deleted = &parking_lot::Mutex::new(Vec::new());
@@ -94,6 +95,16 @@ impl Run {
         let deleted = std::mem::take(&mut *deleted.lock());
         self.forget(deleted, TransferChange::Forget).await?;
         outcome.map(drop)
+    }
+
+    /// Originals are deleted through their store, which has no guards. This makes the guards' checks for one batch.
+    async fn confirm_backend(&self) -> Result<(), RewriteError> {
+        let backend = self.row.spec.backend.and_then(|id| self.shared.backends.get(id));
+        let Some(backend) = backend.filter(|backend| backend.takes_writes()) else {
+            return Err(RewriteError::Wait("the leader cannot use the backend"));
+        };
+        backend.confirm_store(&*self.source.store().await?).await?;
+        Ok(backend.confirm_marker().await?)
     }
 
     async fn sharers(&self) -> Result<Vec<Sharer>, RewriteError> {
@@ -227,14 +238,6 @@ impl Run {
         let Some(found) = &candidate.found else {
             return Ok(true);
         };
-        let backend = self
-            .row
-            .spec
-            .backend
-            .and_then(|backend| self.shared.backends.get(backend));
-        if !backend.is_some_and(|backend| backend.takes_writes()) {
-            return Err(RewriteError::Wait("the leader cannot use the backend"));
-        }
         if let Some(copy) = &candidate.copy
             && !self.equals(copy, found).await?
         {

@@ -176,7 +176,7 @@ async fn h1_what_a_sealed_session_held_returns_with_the_second_sweep() {
     world.jobs.renew_session().await.unwrap();
     for _ in 0..2 {
         assert_room_is(&world, QUOTA - used - held).await;
-        world.jobs.sweep().await;
+        world.jobs.sweep_pass().await;
     }
     assert_room_is(&world, QUOTA - used).await;
     world.finish().await;

@@ -189,7 +189,7 @@ impl Cell {
         self.mend().await;
         self.world.jobs.collect().await;
         self.seal_epoch().await;
-        self.world.jobs.sweep().await;
+        self.world.jobs.sweep_pass().await;
         // What is late lands here: after its delete and the first sweep.
         self.world.settle().await;
         assert!(

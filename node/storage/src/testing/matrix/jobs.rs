@@ -110,7 +110,8 @@ async fn sweep() {
         }
         cell.seal_epoch().await;
         cell.strike(|_| 0);
-        // A sweep that fails does not count, however often. One that is deceived does, and leaves its work to the second.
+        // A sweep that fails does not count, however often. One that is deceived does, and leaves its work to a
+        // requested sweep.
         let is_deceived = matches!(cell.row.fault, Fault::Lie | Fault::Omit { .. });
         for _ in 0..if is_deceived { 1 } else { TURNS } {
             cell.world.jobs.sweep().await;
@@ -126,6 +127,9 @@ async fn sweep() {
                 cell.world.attempts_on(index).len(),
                 if is_hindered { 2 } else { 1 }
             );
+        }
+        if is_deceived {
+            cell.world.jobs.sweep_ended().await;
         }
     })
     .await;

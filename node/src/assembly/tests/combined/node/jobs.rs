@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use node_cluster::backup::position::Position;
 use node_storage::jobs::SteppedJob;
+use node_storage::replicas::markers::Conflict;
 
 use super::super::sim;
 use super::{Member, Node, is_timed};
@@ -102,6 +103,22 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn flush_markers(&self) {
+        for member in self.members() {
+            member
+                .runtime
+                .block_on(Box::pin(member.running.markers.flush()))
+                .unwrap();
+        }
+    }
+
+    /// Kills, restarts and recoveries must never look like a rollback or a copy.
+    pub(crate) fn expect_no_conflict(&self) {
+        for member in self.members() {
+            assert_eq!(Conflict::read(&member.running.metadata.local()).unwrap(), None);
+        }
     }
 
     pub(crate) fn set_backup_position(&self, position: &Position) {

@@ -1,10 +1,10 @@
 //! Faults of nodes and backends. They last until an action ends them.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use super::super::cluster::NAMES;
+use super::super::rollbacks::copy_folder;
 use super::super::sim::{self, Wire};
 use super::super::world::World;
 use super::churn::{during_requests, put_and_read};
@@ -362,23 +362,4 @@ fn check_vote(world: &mut World, node: usize) -> Option<()> {
         );
     }
     None
-}
-
-fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    fs::set_permissions(to, from.metadata().unwrap().permissions()).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let metadata = entry.metadata().unwrap();
-        let copy = to.join(entry.file_name());
-        if metadata.is_dir() {
-            copy_folder(&entry.path(), &copy);
-        } else if metadata.is_file() {
-            fs::copy(entry.path(), &copy).unwrap();
-            fs::File::open(copy)
-                .unwrap()
-                .set_modified(metadata.modified().unwrap())
-                .unwrap();
-        }
-    }
 }

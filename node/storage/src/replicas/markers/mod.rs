@@ -1,0 +1,247 @@
+//! Backend markers, which show that the metadata is older than a backend (ADR 75).
+//!
+//! The leader commits a marker's next value to the metadata, and only then writes it to the backend. No crash can
+//! therefore leave a marker ahead of its row. If one is, another history has written it: the one before a rollback, or
+//! that of a copy of the cluster. That is stored as a [`Conflict`].
+
+mod guard;
+mod object;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use node_backend::breaker::Breaker;
+use node_backend::capabilities::VersionSupport;
+use node_backend::identity::{MARKER_FOLDER, Verdict};
+use node_backend::{
+    Backend, BackendKey, Body, Class, GetOptions, Guard, KeyError, KeyPrefix, ListRequest, Listing,
+    Operation, PutMode, PutOptions, Target, TargetKind,
+};
+use raft_machine::{Fault, ReadTables};
+use raft_types::BackendId;
+use raft_types::current::Outcome;
+
+pub(super) use self::guard::MarkerGuard;
+use self::object::{MAX_LENGTH, Stamp};
+pub use self::rows::{Conflict, ConflictState, DiscardedHistory, Evidence};
+use crate::metadata::Metadata;
+
+type IdentityGuard = Arc<Guard<Breaker<Arc<dyn Backend>>>>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum MarkerError {
+    #[error("the backends have changes that this metadata lacks; see `holdfast admin status`")]
+    Conflict,
+    #[error("cannot read the backend's marker")]
+    Read(#[source] node_backend::Error),
+    #[error("cannot write the backend's marker")]
+    Write(#[source] node_backend::Error),
+    #[error(transparent)]
+    Fault(#[from] Fault),
+    #[error(transparent)]
+    Barrier(#[from] raft::BarrierError),
+    #[error(transparent)]
+    Execute(#[from] raft::ExecuteError),
+    #[error("unexpected outcome of ControlJob: {0:?}")]
+    Unexpected(Box<Outcome>),
+    #[error("cannot get random bytes from the operating system: {0}")]
+    Random(getrandom::Error),
+}
+
+/// The marker of one backend.
+#[derive(Debug)]
+pub struct Marker {
+    metadata: Metadata,
+    backend: IdentityGuard,
+    folder: KeyPrefix,
+    key: BackendKey,
+}
+
+/// A reading that found no conflict, and so permits an [advance](Marker::advance).
+#[derive(Clone, Copy, Debug)]
+pub struct Checked(Option<Stamp>);
+
+impl Marker {
+    pub(super) fn new(
+        metadata: Metadata,
+        backend: IdentityGuard,
+        prefix: &KeyPrefix,
+    ) -> Result<Self, KeyError> {
+        let key = BackendKey::system(prefix, &format!("{MARKER_FOLDER}/current"))?;
+        Ok(Self {
+            metadata,
+            backend,
+            folder: KeyPrefix::parse(key.folder())?,
+            key,
+        })
+    }
+
+    fn id(&self) -> BackendId {
+        self.backend.expected().backend
+    }
+
+    /// Reads the marker, and describes it if it is foreign. Changes nothing.
+    pub async fn inspect(&self) -> Result<Option<Evidence>, MarkerError> {
+        self.judge(self.read().await?).await
+    }
+
+    /// Fails if the cluster has a conflict, or if the marker shows one, which is then stored.
+    pub async fn check(&self) -> Result<Checked, MarkerError> {
+        if Conflict::read(&self.metadata.local())?.is_some() {
+            return Err(MarkerError::Conflict);
+        }
+        let found = self.read().await?;
+        if let Some(evidence) = self.judge(found).await? {
+            Conflict::record(&self.metadata, &evidence, None).await?;
+            return Err(MarkerError::Conflict);
+        }
+        Ok(Checked(found))
+    }
+
+    /// Commits and writes the next value.
+    pub async fn advance(&self, Checked(found): Checked) -> Result<(), MarkerError> {
+        let committed = Stamp::committed(&self.metadata.local(), self.id())?;
+        let has_traces = self.discarded_history(&self.metadata.local())?.is_some();
+        if found != Some(committed) && committed.counter > 0 && !has_traces {
+            // A row that advanced with every failed write would overtake another history's marker, and hide it.
+            self.write(committed, found).await?;
+        }
+        // Exceeding a discarded history's counter makes its marker an old one, even if the write fails.
+        let above = found.filter(|found| !found.is_blocking()).unwrap_or_default();
+        let next = Stamp::commit_next(&self.metadata, self.id(), above.counter).await?;
+        self.write(next, found).await
+    }
+
+    /// Makes the marker foreign to the other side of a conflict too, so that it stops deleting.
+    pub async fn block(&self, conflict: &Conflict) -> Result<(), MarkerError> {
+        let found = self.read().await?;
+        // The write erases this evidence.
+        if let Some(evidence) = self.judge(found).await?
+            && evidence.index > conflict.evidence.index
+        {
+            Conflict::record(&self.metadata, &evidence, None).await?;
+        }
+        if found.is_some_and(Stamp::is_blocking) {
+            return Ok(());
+        }
+        self.write(Stamp::blocking(conflict.id), found).await
+    }
+
+    /// The discarded history whose marker and backup files may still be on this backend.
+    pub fn discarded_history(&self, tables: &impl ReadTables) -> Result<Option<DiscardedHistory>, Fault> {
+        let Some(discarded) = ConflictState::read(tables)?.discarded else {
+            return Ok(None);
+        };
+        let committed = Stamp::committed(tables, self.id())?;
+        Ok((committed.index <= discarded.discarded_at).then_some(discarded))
+    }
+
+    /// `None` if the marker is missing or damaged, or belongs to another identity.
+    async fn read(&self) -> Result<Option<Stamp>, MarkerError> {
+        let read = async {
+            let download = self.backend.inner().get(&self.key, GetOptions::default()).await?;
+            if download.head.size > MAX_LENGTH {
+                return Ok(None);
+            }
+            let bytes = download.body.collect().await?;
+            Ok::<_, node_backend::Error>(Stamp::parse(&bytes, self.backend.expected()))
+        };
+        match read.await {
+            Err(error) if error.class() == Class::Suspect => Ok(None),
+            result => result.map_err(MarkerError::Read),
+        }
+    }
+
+    async fn judge(&self, found: Option<Stamp>) -> Result<Option<Evidence>, MarkerError> {
+        let Some(found) = found else { return Ok(None) };
+        // Rows only advance, so a lagging node can rule a conflict out. Confirming one needs a read barrier.
+        if self.compare(found, &self.metadata.local())?.is_none() {
+            return Ok(None);
+        }
+        Ok(self.compare(found, &self.metadata.handle().read().await?)?)
+    }
+
+    fn compare(&self, found: Stamp, tables: &impl ReadTables) -> Result<Option<Evidence>, Fault> {
+        let committed = Stamp::committed(tables, self.id())?;
+        if !found.is_foreign_to(committed) {
+            return Ok(None);
+        }
+        let state = ConflictState::read(tables)?;
+        let own_conflicts = [
+            state.conflict.map(|conflict| conflict.id),
+            state.discarded.and_then(|discarded| discarded.conflict_id),
+        ];
+        let is_own_block = found.is_blocking() && own_conflicts.contains(&Some(found.random));
+        let is_discarded = self
+            .discarded_history(tables)?
+            .is_some_and(|discarded| found.index <= discarded.last_index);
+        if is_own_block || is_discarded {
+            return Ok(None);
+        }
+        let name = self.backend.name();
+        let description = if found.is_blocking() {
+            format!("another instance of this cluster has blocked the marker on backend {name}")
+        } else if found.counter == committed.counter {
+            format!(
+                "marker {} on backend {name} differs from the one in the metadata",
+                found.counter
+            )
+        } else {
+            format!(
+                "the marker on backend {name} is at {}, but the metadata is at {}",
+                found.counter, committed.counter
+            )
+        };
+        Ok(Some(Evidence {
+            description,
+            index: found.index,
+        }))
+    }
+
+    async fn write(&self, stamp: Stamp, replaced: Option<Stamp>) -> Result<(), MarkerError> {
+        if replaced.is_none() {
+            // A later incarnation may have taken the backend, or its disk may be unmounted.
+            let verdict = self.backend.check().await.map_err(MarkerError::Read)?;
+            if verdict != Verdict::Ours {
+                return Err(MarkerError::Read(
+                    verdict.refusal(Operation::Get, self.backend.name()),
+                ));
+            }
+        }
+        // Listed before the write, so that none of them is newer than it.
+        let mut leftovers = self.leftovers().await;
+        let options = PutOptions {
+            mode: PutMode::Replace,
+            checksum: None,
+        };
+        let body = Body::from_bytes(stamp.to_text(self.backend.expected()).into());
+        let stored = self
+            .backend
+            .put(&self.key, body, options)
+            .await
+            .map_err(MarkerError::Write)?;
+        leftovers.retain(|target| match &target.kind {
+            TargetKind::Current => false,
+            TargetKind::Version(version) => stored.version.as_ref().is_some_and(|new| new != version),
+            TargetKind::Incomplete(_) => true,
+        });
+        if !leftovers.is_empty() {
+            // The next write lists what this fails to delete.
+            let _ = self.backend.inner().delete(&leftovers).await;
+        }
+        Ok(())
+    }
+
+    /// The marker's versions in a versioned bucket, or the temporary files that crashes have left in a directory.
+    async fn leftovers(&self) -> Vec<Target> {
+        let listing = match self.backend.capabilities().versions {
+            VersionSupport::Versioned => Listing::Versions,
+            _ => Listing::Incomplete,
+        };
+        let request = ListRequest::first(listing, self.folder.clone());
+        let entries = self.backend.list(&request).await.unwrap_or_default().entries;
+        entries.iter().filter_map(|entry| entry.target().ok()).collect()
+    }
+}

@@ -1,0 +1,251 @@
+//! The rows in `jobs` that hold each backend's committed marker, and the cluster's conflict. A row counts only in the
+//! incarnation that wrote it.
+
+use bytes::Bytes;
+use prost::Message;
+use raft_machine::{Fault, ReadTables, StorageFault, queries};
+use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{BackendId, IncarnationCounter};
+
+use super::MarkerError;
+use super::object::Stamp;
+use crate::metadata::Metadata;
+
+const CONFLICT_ROW: &str = "marker-conflict";
+
+#[derive(Message)]
+struct Row {
+    #[prost(uint32, tag = "1")]
+    incarnation: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+}
+
+fn current_incarnation(tables: &impl ReadTables) -> Result<IncarnationCounter, Fault> {
+    let identity = queries::identity(tables)?;
+    Ok(identity
+        .map(|identity| identity.incarnation.counter)
+        .unwrap_or_default())
+}
+
+fn read<T: Message + Default>(
+    tables: &impl ReadTables,
+    name: &str,
+    incarnation: IncarnationCounter,
+) -> Result<T, Fault> {
+    let corrupt = |_| StorageFault::new("read a marker row", "it is corrupt");
+    let row = Row::decode(queries::job(tables, name)?.cursor).map_err(corrupt)?;
+    if row.incarnation != incarnation.0 {
+        return Ok(T::default());
+    }
+    Ok(T::decode(row.value).map_err(corrupt)?)
+}
+
+/// Changes a row by compare-and-set, and returns its new value. Sends no command if `change` leaves it as it is.
+async fn update<T>(metadata: &Metadata, name: &str, change: impl Fn(&mut T)) -> Result<T, MarkerError>
+where
+    T: Message + Default + Clone + PartialEq,
+{
+    let mut view = metadata.local();
+    loop {
+        let incarnation = current_incarnation(&view)?;
+        let old: T = read(&view, name, incarnation)?;
+        let mut new = old.clone();
+        change(&mut new);
+        if new == old {
+            return Ok(new);
+        }
+        let row = Row {
+            incarnation: incarnation.0,
+            value: new.encode_to_vec().into(),
+        };
+        let command = Command::ControlJob(ControlJob {
+            job: name.to_owned(),
+            change: JobChange::MoveCursor(MoveCursor {
+                from: queries::job(&view, name)?.cursor,
+                to: row.encode_to_vec().into(),
+            }),
+        });
+        match metadata.execute(command).await? {
+            Outcome::Done => return Ok(new),
+            Outcome::Rejected(Rejection::Changed) => view = metadata.handle().read().await?,
+            outcome => return Err(MarkerError::Unexpected(Box::new(outcome))),
+        }
+    }
+}
+
+impl Stamp {
+    fn row_name(backend: BackendId) -> String {
+        format!("marker-{backend}")
+    }
+
+    /// Zero if there is no row, so that metadata from before the first marker is recognized as old.
+    pub(super) fn committed(tables: &impl ReadTables, backend: BackendId) -> Result<Self, Fault> {
+        read(tables, &Self::row_name(backend), current_incarnation(tables)?)
+    }
+
+    /// Commits a value whose counter exceeds both the row's and `above`.
+    pub(super) async fn commit_next(
+        metadata: &Metadata,
+        backend: BackendId,
+        above: u64,
+    ) -> Result<Self, MarkerError> {
+        let random = getrandom::u64().map_err(MarkerError::Random)?;
+        let next = |stamp: &mut Self| {
+            *stamp = Self {
+                counter: stamp.counter.max(above).saturating_add(1),
+                random,
+                index: metadata.local().applied_index(),
+            };
+        };
+        update(metadata, &Self::row_name(backend), next).await
+    }
+}
+
+/// Proof that a backend was used by a history that this metadata lacks.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Evidence {
+    /// What was found and where, for the operator.
+    #[prost(string, tag = "1")]
+    pub description: String,
+    /// A log index that the other history has reached.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+
+/// While this is stored, the cluster deletes nothing, and writes no backups or keyrings.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Conflict {
+    /// The evidence with the highest index.
+    #[prost(message, required, tag = "1")]
+    pub evidence: Evidence,
+    /// Identifies the blocking markers that this cluster writes.
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+    /// Set while no node has served since the conflict was found: the log index of the last change. The metadata is
+    /// then merely old, and its later entries are only those of node starts.
+    #[prost(uint64, optional, tag = "3")]
+    pub halted_at: Option<u64>,
+}
+
+impl Conflict {
+    pub fn read(tables: &impl ReadTables) -> Result<Option<Self>, Fault> {
+        Ok(ConflictState::read(tables)?.conflict)
+    }
+
+    /// The conflict with which an earlier incarnation has ended.
+    pub fn of_incarnation(
+        tables: &impl ReadTables,
+        incarnation: IncarnationCounter,
+    ) -> Result<Option<Self>, Fault> {
+        Ok(read::<ConflictState>(tables, CONFLICT_ROW, incarnation)?.conflict)
+    }
+
+    /// Stores a conflict, or adds to the one that is stored.
+    pub async fn record(
+        metadata: &Metadata,
+        evidence: &Evidence,
+        halted_at: Option<u64>,
+    ) -> Result<(), MarkerError> {
+        let id = getrandom::u64().map_err(MarkerError::Random)?;
+        tracing::error!(
+            evidence = evidence.description,
+            "a backend has changes that the metadata lacks"
+        );
+        let add = |state: &mut ConflictState| {
+            let conflict = state.conflict.get_or_insert_with(|| Self {
+                evidence: evidence.clone(),
+                id,
+                halted_at,
+            });
+            if conflict.evidence.index < evidence.index {
+                conflict.evidence = evidence.clone();
+            }
+        };
+        ConflictState::update(metadata, add).await
+    }
+}
+
+/// The history of a diverged member that an operator has discarded. Its traces on the backends are no conflict.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct DiscardedHistory {
+    /// Its last log index.
+    #[prost(uint64, tag = "1")]
+    pub last_index: u64,
+    /// The first index that the cluster's own backups did not cover at the time.
+    #[prost(uint64, tag = "2")]
+    pub backup_next: u64,
+    /// The cluster's log index at the time. A backend whose marker was committed later holds no more traces.
+    #[prost(uint64, tag = "3")]
+    pub discarded_at: u64,
+    /// The [`Conflict::id`] of the conflict that it had caused.
+    #[prost(fixed64, optional, tag = "4")]
+    pub conflict_id: Option<u64>,
+}
+
+/// What the cluster knows of other histories on its backends.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ConflictState {
+    #[prost(message, optional, tag = "1")]
+    pub conflict: Option<Conflict>,
+    /// The last log index of a diverged member, until its history is discarded.
+    #[prost(uint64, optional, tag = "2")]
+    pub diverged_index: Option<u64>,
+    #[prost(message, optional, tag = "3")]
+    pub discarded: Option<DiscardedHistory>,
+}
+
+impl ConflictState {
+    pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
+        read(tables, CONFLICT_ROW, current_incarnation(tables)?)
+    }
+
+    pub async fn update(metadata: &Metadata, change: impl Fn(&mut Self)) -> Result<(), MarkerError> {
+        update(metadata, CONFLICT_ROW, change).await.map(drop)
+    }
+
+    /// The conflict, unless a diverged member has all the changes that the backends are known to have.
+    ///
+    /// The index matters: nodes whose snapshots were taken seconds apart diverge too, and healing them must not discard
+    /// the days of writes that none of them has.
+    pub fn unexplained(&self) -> Option<&Conflict> {
+        let conflict = self.conflict.as_ref();
+        conflict.filter(|conflict| Some(conflict.evidence.index) > self.diverged_index)
+    }
+
+    /// Whether a starting node must stay out of service.
+    pub fn is_halted(&self) -> bool {
+        self.unexplained()
+            .is_some_and(|conflict| conflict.halted_at.is_some())
+    }
+
+    /// The conflict and its remedies, for `status`.
+    pub fn problem(&self) -> Option<String> {
+        const STOPPED: &str = "Deletions from the backends, metadata backups, new bucket keys and the jobs that \
+            remove or overwrite data are stopped";
+        const COPY: &str =
+            "If this cluster is a copy, stop it, because every remedy takes the backends from the original";
+        let found = &self.conflict.as_ref()?.evidence.description;
+        Some(if self.is_halted() {
+            format!(
+                "the metadata is older than the backends: {found}. Nothing is served or deleted. {COPY}. Otherwise \
+                 start any node that has newer metadata, or stop all nodes and run one command: `holdfast rebuild` \
+                 recovers the later writes, `holdfast restore` returns to the newest automatic backup, and `holdfast \
+                 recover --yes --accept-loss` keeps this state and quarantines the later writes"
+            )
+        } else if self.unexplained().is_some() {
+            format!(
+                "the backends have changes that this metadata lacks, from a copy of the cluster or from before a \
+                 rollback: {found}. {STOPPED}. {COPY}. Otherwise stop any copy and all nodes, and run `holdfast \
+                 recover --yes --accept-loss`, which keeps this state and quarantines the other writes. After a \
+                 rollback, `holdfast restore` returns to the newest automatic backup instead"
+            )
+        } else {
+            format!(
+                "the backends have changes of a diverged node: {found}. {STOPPED} until that node has rejoined; run \
+                 `holdfast heal` there"
+            )
+        })
+    }
+}
