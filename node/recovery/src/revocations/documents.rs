@@ -1,14 +1,16 @@
 //! Applies each document kind's restore rule.
 
 use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
+use node_identity::narrowing::is_deny;
 use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
 use raft_types::BucketId;
-use raft_types::current::{DocumentKind, Feature};
+use raft_types::current::{DocumentKind, Feature, Table};
 use raft_types::records::{BucketDocument, BucketRecord};
 use raft_types::rules::recovery::DocumentOnRestore;
+use serde_json::json;
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
@@ -23,10 +25,25 @@ pub(crate) fn text(view: &View, bucket: BucketId, kind: DocumentKind) -> Result<
     Ok(found.map(|document| document.text))
 }
 
-fn public_access_block(view: &View, bucket: BucketId) -> Result<PublicAccessBlock, Fault> {
+/// Parses only the document of this kind.
+fn parsed(view: &View, bucket: BucketId, kind: DocumentKind) -> Result<BucketDocuments, Fault> {
     let mut documents = queries::bucket_documents(view, bucket)?;
-    documents.retain(|document| DocumentKind::from(document.kind) == DocumentKind::PublicAccessBlock);
-    Ok(BucketDocuments::parse("", documents).unwrap_or_default().block)
+    documents.retain(|document| DocumentKind::from(document.kind) == kind);
+    Ok(BucketDocuments::parse("", documents).unwrap_or_default())
+}
+
+fn public_access_block(view: &View, bucket: BucketId) -> Result<PublicAccessBlock, Fault> {
+    Ok(parsed(view, bucket, DocumentKind::PublicAccessBlock)?.block)
+}
+
+/// The Allows of both policies and the Denies of either.
+fn common_policy(ours: Option<&str>, theirs: Option<&str>) -> Option<String> {
+    let mut kept = ours.map(Policy::json_statements).unwrap_or_default();
+    let mut theirs = theirs.map(Policy::json_statements).unwrap_or_default();
+    kept.retain(|statement| is_deny(statement) || theirs.contains(statement));
+    theirs.retain(|statement| is_deny(statement) && !kept.contains(statement));
+    kept.extend(theirs);
+    (!kept.is_empty()).then(|| json!({"Version": "2012-10-17", "Statement": kept}).to_string())
 }
 
 impl Comparison<'_> {
@@ -64,6 +81,37 @@ impl Comparison<'_> {
         Ok(public_access_block(&self.later, bucket)?.includes(earlier))
     }
 
+    /// Combines two differing documents of which either may be the newer one.
+    fn stricter(&self, bucket: BucketId, kind: DocumentKind) -> Result<Option<String>, Fault> {
+        let view = self.draft.view();
+        let ours = text(&view, bucket, kind)?;
+        let theirs = text(&self.later, bucket, kind)?;
+        Ok(match kind {
+            DocumentKind::Policy => common_policy(ours.as_deref(), theirs.as_deref()),
+            DocumentKind::Acl => None,
+            DocumentKind::PublicAccessBlock => {
+                let mut block = public_access_block(&view, bucket)?;
+                let later = public_access_block(&self.later, bucket)?;
+                block.block_public_acls |= later.block_public_acls;
+                block.ignore_public_acls |= later.ignore_public_acls;
+                block.block_public_policy |= later.block_public_policy;
+                block.restrict_public_buckets |= later.restrict_public_buckets;
+                let mut document = block.document();
+                if ours
+                    .iter()
+                    .chain(&theirs)
+                    .any(|text| text.ends_with(PublicAccessBlock::BY_ADMIN))
+                {
+                    document.push_str(PublicAccessBlock::BY_ADMIN);
+                }
+                Some(document)
+            }
+            DocumentKind::Ownership if !parsed(&view, bucket, kind)?.uses_acls() => ours,
+            DocumentKind::Encryption if parsed(&view, bucket, kind)?.blocks_customer_keys() => ours,
+            _ => theirs.or(ours),
+        })
+    }
+
     fn keep_later(
         &mut self,
         bucket: BucketId,
@@ -71,18 +119,33 @@ impl Comparison<'_> {
         later: &BucketRecord,
         kind: DocumentKind,
     ) -> Result<(), RebuildError> {
-        // The revision is 0 while a bucket has no documents.
-        let is_newer = match (record.documents_revision, later.documents_revision) {
-            (0, theirs) => theirs >= self.fork.index,
-            (ours, theirs) => !self.fork.is_only_ours(ours, theirs),
-        };
         let view = self.draft.view();
-        if !is_newer || text(&self.later, bucket, kind)? == text(&view, bucket, kind)? {
+        let own_text = text(&view, bucket, kind)?;
+        let later_text = text(&self.later, bucket, kind)?;
+        if own_text == later_text {
+            return Ok(());
+        }
+        // The revision is 0 while a bucket has no documents, so 0 may stand for a deletion.
+        let is_ours_shared = (1..self.fork.index).contains(&record.documents_revision);
+        let is_newer = if later.documents_revision >= self.fork.index {
+            is_ours_shared || !self.fork.has_diverged
+        } else {
+            // A recovery may have gone back to before our documents.
+            is_ours_shared && !self.fork.was_recovered
+        };
+        let kept = if is_newer {
+            later_text
+        } else if self.may_have_changed(Table::Buckets, later.documents_revision)? {
+            self.stricter(bucket, kind)?
+        } else {
+            return Ok(());
+        };
+        if kept == own_text {
             return Ok(());
         }
         let name = &record.name;
         let what = format!("{} of bucket {name}", kind.description());
-        self.report.revoked.insert(match text(&view, bucket, kind)? {
+        self.report.revoked.insert(match own_text {
             Some(_) => format!("the earlier {what}"),
             None => format!("any access that the later {what} denies"),
         });
@@ -117,8 +180,11 @@ impl Comparison<'_> {
         let is_of_kind = |document: &BucketDocument| DocumentKind::from(document.kind) == kind;
         let mut documents = queries::bucket_documents(&view, bucket)?;
         documents.retain(|document| !is_of_kind(document));
-        let newer = queries::bucket_documents(&self.later, bucket)?;
-        documents.extend(newer.into_iter().filter(is_of_kind));
+        documents.extend(
+            kind.released()
+                .zip(kept)
+                .map(|(kind, text)| BucketDocument { kind, text }),
+        );
         self.revoke(Revocation::Documents(bucket, record.clone(), documents))
     }
 
@@ -160,7 +226,8 @@ impl Comparison<'_> {
             return Ok(());
         };
         let is_unchanged = later.is_some() && text(&self.later, bucket, kind)? == Some(ours.text);
-        if is_unchanged || ours.since.index >= self.fork.index {
+        let theirs = queries::document(&self.later, bucket, kind)?.map_or(0, |row| row.since.index);
+        if is_unchanged || self.is_only_ours(Table::Documents, ours.since.index, theirs)? {
             return Ok(());
         }
         let what = format!("the earlier {} of bucket {}", kind.description(), record.name);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use node_identity::narrowing::{RESTORED_DENIES, merge};
 use raft_machine::apply::Revocation;
 use raft_machine::{queries, teams};
-use raft_types::current::Feature;
+use raft_types::current::{Feature, Table};
 use raft_types::teams::{EntityKey, EntityKind};
 
 use super::Comparison;
@@ -22,8 +22,6 @@ impl Comparison<'_> {
         }
         // Roles are those of the later state, so they need its groups.
         let later_groups = theirs.keys().filter(|key| key.kind == EntityKind::Group);
-        // A deleted group or policy leaves no trace but the revision of the table.
-        let may_have_deleted = teams::revision(&self.later)? >= self.fork.later_changes_from;
         // Holders sort before what they link to.
         let mut linked = BTreeSet::<EntityKey>::new();
         for key in BTreeSet::from_iter(ours.keys().chain(later_groups)) {
@@ -31,11 +29,13 @@ impl Comparison<'_> {
             let later = theirs.get(key);
             let is_only_ours = match (own, later) {
                 (None, _) => false,
-                (Some(own), Some(later)) => self.fork.is_only_ours(own.revision, later.revision),
+                (Some(own), Some(later)) => {
+                    self.is_only_ours(Table::Entities, own.revision, later.revision)?
+                }
                 (Some(own), None) if key.kind == EntityKind::User => {
                     self.is_new_user(&key.name, own.revision)?
                 }
-                (Some(own), None) => own.revision >= self.fork.index && !may_have_deleted,
+                (Some(own), None) => self.is_only_ours(Table::Entities, own.revision, 0)?,
             };
             let is_kept = later.is_some() || key.kind == EntityKind::User || linked.contains(key);
             let merged = if is_only_ours {

@@ -53,21 +53,34 @@ pub struct AccessReport {
     pub warnings: BTreeSet<String>,
 }
 
+/// What is known of the state that a recovery began with.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin {
+    /// Its last log index.
+    pub(crate) index: u64,
+    /// The first incarnation, from its own on, whose last state may be lost.
+    pub(crate) first_lost: IncarnationCounter,
+}
+
 /// The end of the history that two states share.
 #[derive(Clone, Copy)]
 struct Fork {
     /// The first log index that they do not share.
     index: u64,
     /// The first index at which the later branch can have a change of its own. If a recovery began that branch, its
-    /// entries only repeat the revocations of other states.
+    /// entries only repeat the revocations of other states, and do not count while those states are at hand.
     later_changes_from: u64,
+    /// Whether the later branch has been through a recovery since the fork.
+    was_recovered: bool,
+    /// Whether it may have carried revocations over from a state that is lost. Such rows keep their old revisions.
+    has_lost_source: bool,
     /// Whether the recovered state has entries that the later one lacks, besides those of this recovery.
     has_diverged: bool,
 }
 
 impl Fork {
     /// `None` if they share none, as after a rebuild without a backup.
-    fn between(draft: &View, later: &View) -> Result<Option<Self>, Fault> {
+    fn between(draft: &View, later: &View, origin: Origin) -> Result<Option<Self>, Fault> {
         let ours = queries::incarnations(draft)?;
         let theirs = queries::incarnations(later)?;
         let start = |(counter, row): &(_, raft_types::records::IncarnationRecord)| {
@@ -82,19 +95,21 @@ impl Fork {
         let Some(index) = branches.map(|&(_, _, index, _)| index).min() else {
             return Ok(None);
         };
+        // A rebuild applies entries of its own before it begins an incarnation.
+        let index = index.min(origin.index + 1);
+        let has_lost_source = theirs
+            .last()
+            .is_some_and(|&(counter, ..)| counter > origin.first_lost);
         // The hold knows where the last recovery ended. Without it, every entry may be a change.
         let is_last_recovery = theirs.last().is_some_and(|&(_, _, first, _)| first == index);
-        let hold = RecoveryHold::read(later)?.filter(|_| is_last_recovery);
+        let hold = RecoveryHold::read(later)?.filter(|_| is_last_recovery && !has_lost_source);
         Ok(Some(Self {
             index,
             later_changes_from: hold.map_or(index, |hold| hold.index + 1),
-            has_diverged: ours.last().is_some_and(|&(_, _, first, _)| first > index),
+            was_recovered: !theirs.is_subset(&ours),
+            has_lost_source,
+            has_diverged: origin.index >= index,
         }))
-    }
-
-    /// Whether only the recovered branch has changed a row, given its revision on each.
-    fn is_only_ours(self, ours: u64, theirs: u64) -> bool {
-        ours >= self.index && theirs < self.index
     }
 }
 
@@ -141,6 +156,26 @@ impl LaterStates {
         Ok(is_newest && own.conflict.is_none() && queries::nodes(&own.state.view())?.len() == 1)
     }
 
+    /// Finds the first incarnation for which an earlier recovery may have read a newer state than those at hand. A
+    /// recovery reads the metadata that it replaces and the automatic backups, and either can be ahead of the other.
+    fn origin(&self, position: (IncarnationCounter, u64)) -> Origin {
+        let survives = |counter: IncarnationCounter| {
+            let is_of_it = |state: &Fetched| state.position().0 == counter;
+            let has_metadata = self
+                .replaced
+                .iter()
+                .any(|state| is_of_it(state) && state.position() >= position);
+            has_metadata && (self.backups.is_empty() || self.backups.iter().any(is_of_it))
+        };
+        let (mut first_lost, index) = position;
+        while survives(first_lost)
+            && let Some(next) = first_lost.next()
+        {
+            first_lost = next;
+        }
+        Origin { index, first_lost }
+    }
+
     /// Repeats the revocations after `position`, which is the incarnation and index that `draft` began with.
     pub fn carry_revocations(
         &self,
@@ -158,7 +193,8 @@ impl LaterStates {
         states.retain(|state| state.position() > position);
         states.sort_by_key(|state| state.position());
         let views = states.iter().map(|state| state.state.view());
-        compare(config, draft, views, secret, self.is_complete(position)?)
+        let origin = self.origin(position);
+        compare(config, draft, origin, views, secret, self.is_complete(position)?)
     }
 }
 
@@ -171,6 +207,7 @@ fn restore_rules() -> BTreeSet<OnRestore> {
 pub(crate) fn compare(
     config: &Config,
     draft: &mut Draft,
+    origin: Origin,
     states: impl IntoIterator<Item = View>,
     secret: Option<&ClusterSecret>,
     mut is_complete: bool,
@@ -179,7 +216,7 @@ pub(crate) fn compare(
     let mut newest = None;
     let mut unrelated = None;
     for later in states {
-        let Some(fork) = Fork::between(&draft.view(), &later)? else {
+        let Some(fork) = Fork::between(&draft.view(), &later, origin)? else {
             // Named keys pass through the keyring, so even unrelated states can share them.
             carry_named_keys(draft, &later, &mut report)?;
             unrelated = Some(later);
@@ -265,6 +302,19 @@ impl Comparison<'_> {
             }
         }
         Ok(is_complete)
+    }
+
+    /// Whether the later branch may have changed a row of `table`, given its `revision` there, or 0 if it is absent.
+    /// A deletion or a carried revocation shows only in the revision of the table.
+    fn may_have_changed(&self, table: Table, revision: u64) -> Result<bool, Fault> {
+        let may_be_hidden = revision == 0 || self.fork.has_lost_source;
+        Ok(revision >= self.fork.index
+            || (may_be_hidden && queries::revision(&self.later, table)? >= self.fork.later_changes_from))
+    }
+
+    /// Whether only the recovered branch has changed a row of `table`, given its revision on each.
+    fn is_only_ours(&self, table: Table, ours: u64, theirs: u64) -> Result<bool, Fault> {
+        Ok(ours >= self.fork.index && !self.may_have_changed(table, theirs)?)
     }
 
     fn revoke(&mut self, revocation: Revocation) -> Result<(), RebuildError> {

@@ -8,7 +8,7 @@ use node_server::lifecycle::chain;
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
-use raft_types::current::Feature;
+use raft_types::current::{Feature, Table};
 use raft_types::keys::FormerNameKey;
 use raft_types::records::{DocumentKind, NameKind, SettingsRecord};
 use serde_json::{Value as Json, json};
@@ -26,7 +26,9 @@ impl Comparison<'_> {
             return Ok(false);
         };
         let (mut row, own) = match queries::settings(&self.draft.view())? {
-            Some(row) if self.fork.is_only_ours(row.revision, later_row.revision) => return Ok(true),
+            Some(row) if self.is_only_ours(Table::Settings, row.revision, later_row.revision)? => {
+                return Ok(true);
+            }
             Some(row) => match agreement::open(&row, secret) {
                 Ok(own) => (row, own),
                 Err(_) => return Ok(false),

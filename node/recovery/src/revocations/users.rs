@@ -7,7 +7,7 @@ use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
 use raft_types::MillisUtc;
 use raft_types::current::{Feature, Table};
-use raft_types::records::{NameKind, UserRecord};
+use raft_types::records::{AccessKeyRecord, NameKind, UserRecord};
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
@@ -17,9 +17,19 @@ impl Comparison<'_> {
         for (name, user) in queries::users(&self.draft.view())? {
             let later = queries::user(&self.later, &name)?.filter(|later| later.created == user.created);
             let narrowed = match later {
-                Some(later) if self.fork.is_only_ours(user.revision, later.revision) => continue,
-                // Keys have no revisions, so every key that the later state lacks counts as deleted.
-                Some(later) => narrow(user.clone(), &later, MillisUtc(u64::MAX)),
+                Some(later) if self.is_only_ours(Table::Principals, user.revision, later.revision)? => {
+                    continue;
+                }
+                Some(mut later) => {
+                    if self.fork.has_diverged && user.revision >= self.fork.index {
+                        // `narrow` takes a key's limits and sessions from `later`, but ours may be the newer ones.
+                        later
+                            .keys
+                            .retain(|key| user.keys.iter().any(|own| has_same_limits(own, key)));
+                    }
+                    // Keys have no revisions, so every key that the later state lacks counts as deleted.
+                    narrow(user.clone(), &later, MillisUtc(u64::MAX))
+                }
                 None if self.is_new_user(name.as_str(), user.revision)? => continue,
                 // The row stays, because the user may own restored buckets.
                 None => UserRecord {
@@ -70,6 +80,13 @@ impl Comparison<'_> {
             && queries::has_feature(&self.later, Feature::Tenants)?
             && queries::former_name(&self.later, NameKind::User, name)?.is_none())
     }
+}
+
+fn has_same_limits(ours: &AccessKeyRecord, theirs: &AccessKeyRecord) -> bool {
+    ours.id == theirs.id
+        && ours.secret == theirs.secret
+        && ours.actions == theirs.actions
+        && ours.scopes == theirs.scopes
 }
 
 pub(super) fn valid(view: &View) -> Result<Vec<String>, Fault> {

@@ -36,7 +36,7 @@ use tempfile::TempDir;
 
 use super::draft::Draft;
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};
-use crate::revocations::{AccessReport, compare};
+use crate::revocations::{AccessReport, Origin, compare};
 
 /// A cluster that is about to be lost, and what the operator has.
 struct Site {
@@ -121,7 +121,11 @@ impl Site {
             address: String::new(),
             above: self.old.identity.incarnation.counter,
         };
-        let (_, copy) = self.backup.as_ref().unwrap();
+        let (about, copy) = self.backup.as_ref().unwrap();
+        let origin = Origin {
+            index: about.index,
+            first_lost: about.incarnation.counter,
+        };
         let (staging, _) = open_store(&self.folder)
             .stage_restore(&mut copy.as_slice(), &beginning)
             .unwrap();
@@ -132,7 +136,7 @@ impl Site {
             .load()
             .unwrap()
             .config;
-        let report = compare(&config, &mut draft, [later], None, false).unwrap();
+        let report = compare(&config, &mut draft, origin, [later], None, false).unwrap();
         assert_eq!(violations(&draft.view()).unwrap(), []);
         (draft, report)
     }

@@ -2,11 +2,12 @@
 
 use node_storage::testing::{Options, World};
 use raft_machine::apply::RecoveryStep;
-use raft_machine::{named_keys, queries};
+use raft_machine::{named_keys, queries, teams};
 use raft_types::commands::PutUser;
 use raft_types::current::{Command, Outcome};
 use raft_types::named_key::{KeyName, NamedKeyState};
 use raft_types::records::{AccessKeyRecord, UserRecord};
+use raft_types::teams::{EntityKind, EntityRecord, PutEntity};
 use raft_types::{MillisUtc, PrincipalName};
 
 use super::Site;
@@ -80,4 +81,42 @@ async fn named_key_stays_disabled_on_a_branch_with_a_fast_clock() {
     let key = named_keys::get(&draft.view(), &name).unwrap().unwrap();
     assert_eq!(key.state, NamedKeyState::Disabled);
     site.old.shutdown().await;
+}
+
+async fn put_entity(world: &World, kind: EntityKind, entity: Option<EntityRecord>) {
+    let put = PutEntity {
+        kind,
+        name: "staff".to_owned(),
+        table_revision: teams::revision(&world.metadata.local()).unwrap(),
+        entity,
+    };
+    let outcome = world.metadata.execute(Command::PutEntity(Box::new(put))).await;
+    assert_eq!(outcome, Ok(Outcome::Done));
+}
+
+#[tokio::test]
+async fn groups_and_policies_from_a_fast_clock_stay_deleted() {
+    for kind in [EntityKind::Group, EntityKind::Policy] {
+        let mut site = Site::new(Options::default()).await;
+        let entity = EntityRecord {
+            created: FAST_CLOCK,
+            ..EntityRecord::default()
+        };
+        put_entity(&site.old, kind, Some(entity.clone())).await;
+        site.back_up().await;
+        let first = site.backup.take();
+        put_entity(&site.old, kind, Some(entity)).await;
+        site.back_up().await;
+        let second = std::mem::replace(&mut site.backup, first);
+        put_entity(&site.old, kind, None).await;
+        let (restored, report) = site.restore();
+        assert!(teams::all(&restored.view()).unwrap().is_empty(), "{report:?}");
+
+        let mut other = Site::new(Options::default()).await;
+        other.backup = second;
+        let (draft, report) = other.restore_over(restored.view());
+        assert!(teams::all(&draft.view()).unwrap().is_empty(), "{report:?}");
+        site.old.shutdown().await;
+        other.old.shutdown().await;
+    }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::audit::files_under;
 use super::operators::back_up_to_file;
 use super::recoveries::until;
 use super::world::World;
@@ -205,4 +206,105 @@ fn object_acls_stay_private_and_deleted_buckets_are_listed() {
         String::from_utf8_lossy(&world.get(&format!("/{bucket}/{key}?acl")).ok().body).contains("AllUsers")
     };
     assert_eq!(["closed", "open"].map(is_public), [false, true]);
+}
+
+fn put_policy(world: &World, effect: &str, user: &str) {
+    let bucket = world.bucket_names[0].clone();
+    let statement = json!({"Effect": effect, "Principal": {"AWS": user}, "Action": "s3:ListBucket", "Resource": format!("arn:aws:s3:::{bucket}")});
+    let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+    world
+        .send(&format!("PUT /{bucket}?policy"), &[], policy.as_bytes())
+        .ok();
+}
+
+fn restore_from(world: &mut World, source: &str) -> String {
+    world.node = None;
+    let report = world
+        .offline(&format!("restore {}", world.path(source).display()))
+        .unwrap();
+    world.start();
+    report
+}
+
+/// Deletes the automatic backups of the first incarnation.
+fn lose_first_backups(world: &World) {
+    for file in ["disk1", "disk2"]
+        .iter()
+        .flat_map(|disk| files_under(&world.path(disk)))
+    {
+        if file
+            .file_name()
+            .unwrap()
+            .to_string_lossy()
+            .starts_with("0000000001-")
+        {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
+}
+
+#[test]
+fn carried_revocations_outlast_their_source() {
+    let mut world = World::new(2);
+    let [disabled, kept] = ["disabled", "kept"].map(|name| new_user(&mut world, name));
+    back_up_to_file(&mut world);
+    std::fs::rename(world.path("backup"), world.path("first")).unwrap();
+    new_key(&mut world, "disabled");
+    back_up_to_file(&mut world);
+    world.admin("users disable disabled");
+    restore_from(&mut world, "first");
+    std::fs::remove_dir_all(world.path("data/replaced-1")).unwrap();
+    lose_first_backups(&world);
+
+    let report = restore_from(&mut world, "backup");
+    assert_eq!(
+        [disabled, kept].map(|key| works(&world, &key)),
+        [false, true],
+        "{report}"
+    );
+}
+
+#[test]
+fn deleted_documents_win_over_changes_in_the_other_history() {
+    let mut world = World::new(2);
+    let bucket = world.bucket_names[0].clone();
+    let put_website = |world: &World, index: &str| {
+        let text = format!(
+            "<WebsiteConfiguration><IndexDocument><Suffix>{index}</Suffix></IndexDocument></WebsiteConfiguration>"
+        );
+        world
+            .send(&format!("PUT /{bucket}?website="), &[], text.as_bytes())
+            .ok();
+    };
+    world.admin("users create guest");
+    let guest = new_key(&mut world, "guest");
+    back_up_to_file(&mut world);
+    put_policy(&world, "Allow", "guest");
+    put_website(&world, "first.html");
+    restore_from(&mut world, "backup");
+    assert!(works(&world, &guest));
+    put_website(&world, "second.html");
+    for document in ["policy", "website="] {
+        world.send(&format!("DELETE /{bucket}?{document}"), &[], b"").ok();
+    }
+
+    let report = restore_from(&mut world, "data/replaced-1");
+    assert!(!works(&world, &guest), "{report}");
+    assert_eq!(world.get(&format!("/{bucket}?website=")).status, 404);
+}
+
+#[test]
+fn a_rebuild_keeps_a_policy_stored_right_after_the_backup() {
+    let mut world = World::new(0);
+    let key = new_user(&mut world, "app");
+    back_up_to_file(&mut world);
+    put_policy(&world, "Deny", "app");
+    world.lose_metadata();
+    let command = format!(
+        "rebuild --unencrypted adopt --backup {}",
+        world.path("backup").display()
+    );
+    let report = world.offline(&command).unwrap();
+    world.start();
+    assert!(!works(&world, &key), "{report}");
 }
