@@ -1,7 +1,7 @@
 //! Lists the backup files from time to time. Moves them off draining backends, deletes the expired ones, and finds out
 //! how far back the rest reaches. If the newest backup is incomplete, the next step writes a snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -177,6 +177,12 @@ impl Shipper {
                     // The next survey determines how much this shortens the restorable span.
                     Err(CopyFault::Damaged(_)) => {
                         progress.has_scrubbed = false;
+                        // An unreachable backend may have this piece intact.
+                        for rest in last.pieces() {
+                            if rest > name && !staying.contains_key(&rest) {
+                                self.move_unverified(rest, &leaving(&rest)).await?;
+                            }
+                        }
                         break;
                     }
                     Err(fault) => return Err(fault.into()),
@@ -184,7 +190,37 @@ impl Shipper {
             }
             progress.rescued.insert(last);
         }
+        // A snapshot that lists as incomplete may continue on an unreachable backend, which the drain must not wait for.
+        let complete: BTreeSet<_> = archive::snapshots(needed).flat_map(Name::pieces).collect();
+        for name in needed.keys() {
+            if name.kind.is_segment() || complete.contains(name) || staying.contains_key(name) {
+                continue;
+            }
+            if began.age() > MOVE_SLICE {
+                return Ok(false);
+            }
+            self.move_unverified(*name, &leaving(name)).await?;
+        }
         Ok(true)
+    }
+
+    /// Moves a piece of a snapshot as it is, because verifying it takes all the pieces before it.
+    async fn move_unverified(&self, name: Name, copies: &[FileCopy]) -> Result<(), Error> {
+        for copy in copies {
+            if copy.size == 0 {
+                continue;
+            }
+            let bytes = match archive::read(&*copy.backend, &copy.folder, &name, copy.size).await {
+                Ok(bytes) => bytes,
+                Err(error) => match error.downcast_ref().map(node_backend::Error::class) {
+                    Some(node_backend::Class::Suspect) => continue,
+                    _ => return Err(error),
+                },
+            };
+            self.put_copies(self.targets()?, name, bytes).await.stored?;
+            break;
+        }
+        Ok(())
     }
 
     /// The copies of these files that stay where they are, those that are free to read first.

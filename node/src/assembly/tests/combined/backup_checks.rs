@@ -163,6 +163,18 @@ fn a_drain_keeps_the_only_intact_copy() {
 }
 
 #[test]
+fn a_drain_moves_the_pieces_of_an_incomplete_snapshot() {
+    let mut world = with_log();
+    let last = files(&world, "disk2", "last").pop().unwrap();
+    let piece = last.with_extension("").with_extension("1.part");
+    fs::copy(&last, &piece).unwrap();
+    world.admin("backends drain disk2 --remove --detach");
+    world.settle();
+    assert!(!piece.exists());
+    assert_eq!(files(&world, "disk1", "part").len(), 1);
+}
+
+#[test]
 fn a_restore_to_a_time_after_the_backups_lists_what_they_lack() {
     let mut world = with_log();
     put(&mut world);
