@@ -143,7 +143,11 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
         Conflict::of_incarnation(&draft.view(), survey.incarnation.counter).map_err(RebuildError::from)?;
     let halted_at = conflict.as_ref().and_then(|conflict| conflict.halted_at);
     let position = (survey.incarnation.counter, halted_at.unwrap_or(survey.last_index));
-    print_access(&later.carry_revocations(config, &mut draft, position, secret.as_ref())?);
+    // If this node went on serving in a conflict, the backups may be a copy's, which must not decide its access.
+    let none = LaterStates::default();
+    let is_split = conflict.is_some() && halted_at.is_none();
+    let trusted = if is_split { &none } else { &later };
+    print_access(&trusted.carry_revocations(config, &mut draft, position, secret.as_ref())?);
     carry_marks(&config.node, &mut draft, &warn)?;
     let event_clock = feed::latest_clock(&draft.view()).map_err(RebuildError::from)?;
     if event_clock.is_some() {

@@ -6,6 +6,7 @@
 //! changed a row. The times in a row come from clocks that may be wrong, so they never order two branches.
 
 mod buckets;
+mod common_settings;
 pub(crate) mod documents;
 mod entities;
 mod facts;
@@ -21,6 +22,7 @@ use node_cluster::backup::fetch::{Fetched, fetch};
 use node_cluster::replacement::exposed_in;
 use node_config::Config;
 use node_crypto::ClusterSecret;
+use node_storage::replicas::markers::Conflict;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{Fault, RecoveryHold, queries};
@@ -62,6 +64,18 @@ pub(crate) struct Origin {
     pub(crate) first_lost: IncarnationCounter,
 }
 
+/// A state to compare with.
+pub(crate) struct OtherState {
+    pub(crate) view: View,
+    /// Whether it and the recovered state may have parted within an incarnation, through a rollback or a copy.
+    pub(crate) is_split: bool,
+}
+
+/// Whether a state went on serving beside another branch of its incarnation.
+fn has_split(conflict: Option<&Conflict>) -> bool {
+    conflict.is_some_and(|conflict| conflict.halted_at.is_none())
+}
+
 /// The end of the history that two states share.
 #[derive(Clone, Copy)]
 struct Fork {
@@ -79,6 +93,15 @@ struct Fork {
 }
 
 impl Fork {
+    /// Nothing records where an incarnation has split, so every row counts as changed on both branches.
+    const UNKNOWN: Self = Self {
+        index: 1,
+        later_changes_from: 1,
+        was_recovered: true,
+        has_lost_source: true,
+        has_diverged: true,
+    };
+
     /// `None` if they share none, as after a rebuild without a backup.
     fn between(draft: &View, later: &View, origin: Origin) -> Result<Option<Self>, Fault> {
         let ours = queries::incarnations(draft)?;
@@ -190,9 +213,18 @@ impl LaterStates {
             .chain(&self.replaced)
             .chain(&self.own)
             .collect();
-        states.retain(|state| state.position() > position);
-        states.sort_by_key(|state| state.position());
-        let views = states.iter().map(|state| state.state.view());
+        let is_draft_split = has_split(Conflict::of_incarnation(&draft.view(), position.0)?.as_ref());
+        let is_split = |state: &Fetched| is_draft_split || has_split(state.conflict.as_ref());
+        // Indexes do not order the branches of one incarnation. A split state comes after the others of its
+        // incarnation, whose settings and documents would otherwise replace what it has narrowed.
+        states.retain(|state| {
+            state.position() > position || (state.position().0 == position.0 && is_split(state))
+        });
+        states.sort_by_key(|state| (state.position().0, is_split(state), state.position().1));
+        let views = states.iter().map(|state| OtherState {
+            view: state.state.view(),
+            is_split: is_split(state),
+        });
         let origin = self.origin(position);
         compare(config, draft, origin, views, secret, self.is_complete(position)?)
     }
@@ -208,14 +240,18 @@ pub(crate) fn compare(
     config: &Config,
     draft: &mut Draft,
     origin: Origin,
-    states: impl IntoIterator<Item = View>,
+    states: impl IntoIterator<Item = OtherState>,
     secret: Option<&ClusterSecret>,
     mut is_complete: bool,
 ) -> Result<AccessReport, RebuildError> {
     let mut report = AccessReport::default();
     let mut newest = None;
     let mut unrelated = None;
-    for later in states {
+    for OtherState {
+        view: later,
+        is_split,
+    } in states
+    {
         let Some(fork) = Fork::between(&draft.view(), &later, origin)? else {
             // Named keys pass through the keyring, so even unrelated states can share them.
             carry_named_keys(draft, &later, &mut report)?;
@@ -225,7 +261,7 @@ pub(crate) fn compare(
         let mut comparison = Comparison {
             draft,
             later,
-            fork,
+            fork: if is_split { Fork::UNKNOWN } else { fork },
             secret,
             config,
             report: &mut report,

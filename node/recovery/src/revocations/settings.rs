@@ -1,7 +1,7 @@
 //! The keys, issuers, roles and targets in the settings are those of the later state. Keeping only what both states have would
-//! leave no key at all after a rotation.
+//! leave no key at all after a rotation, so that is done only if both have changed the settings.
 
-use node_cluster::settings::agreement;
+use node_cluster::settings::{agreement, role_stamps};
 use node_config::{ClusterSettings, Problems};
 use node_crypto::{ClusterSecret, Purpose};
 use node_server::lifecycle::chain;
@@ -10,10 +10,10 @@ use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
 use raft_types::current::{Feature, Table};
 use raft_types::keys::FormerNameKey;
-use raft_types::records::{DocumentKind, NameKind, SettingsRecord};
+use raft_types::records::{DocumentKind, FormerNameRecord, NameKind, SettingsRecord};
 use serde_json::{Value as Json, json};
 
-use super::Comparison;
+use super::{Comparison, common_settings};
 use crate::rebuild::RebuildError;
 
 impl Comparison<'_> {
@@ -22,7 +22,7 @@ impl Comparison<'_> {
         let (Some(later_row), Some(secret)) = (queries::settings(&self.later)?, self.secret) else {
             return Ok(false);
         };
-        let Ok(later) = agreement::open(&later_row, secret) else {
+        let Ok(mut later) = agreement::open(&later_row, secret) else {
             return Ok(false);
         };
         let (mut row, own) = match queries::settings(&self.draft.view())? {
@@ -46,10 +46,22 @@ impl Comparison<'_> {
             }
             None => return Ok(false),
         };
-        let merged =
-            with_access_of(&own, &later).map_err(|problems| RebuildError::Settings(problems.to_string()))?;
+        let invalid = |problems: Problems| RebuildError::Settings(problems.to_string());
+        let is_concurrent = self.fork.has_diverged && row.revision >= self.fork.index;
+        let mut stamps = later_row.roles;
+        if is_concurrent {
+            let common = common_settings::access(&own, &later).map_err(invalid)?;
+            self.report_dropped([&own, &later], &common);
+            stamps = common_settings::stamps(&row.roles, &stamps);
+            // A dropped role's stamp would revive its sessions when the role is added again.
+            let digest = |role| role_stamps::digest(&common.oidc, role, secret);
+            let enabled: Vec<_> = common.oidc.roles.iter().filter_map(digest).collect();
+            stamps.retain(|stamp| enabled.contains(&stamp.role));
+            later = common;
+        }
+        let merged = with_access_of(&own, &later).map_err(invalid)?;
         let fingerprint = agreement::fingerprint(&merged, secret);
-        if fingerprint == row.fingerprint && row.roles == later_row.roles {
+        if fingerprint == row.fingerprint && row.roles == stamps {
             return Ok(true);
         }
 
@@ -59,10 +71,12 @@ impl Comparison<'_> {
                 .into_iter()
                 .filter(|what| !remaining.contains(what)),
         );
-        self.report.warnings.insert(
+        let warning = if is_concurrent {
+            "the settings keep only the access, declared policies and sessions that both histories allow"
+        } else {
             "the keys, issuers, roles, targets and revoked sessions in the settings stay as they were last known"
-                .to_owned(),
-        );
+        };
+        self.report.warnings.insert(warning.to_owned());
         for feature in merged.required_features() {
             if feature.since() >= Feature::ManagedSettings.since() {
                 self.draft.enable(feature)?;
@@ -74,7 +88,11 @@ impl Comparison<'_> {
                     kind: NameKind::User,
                     name: user.name.to_string(),
                 };
-                if let Some(record) = queries::former_name(&self.later, key.kind, &key.name)? {
+                if is_concurrent && merged.users.iter().all(|kept| kept.name != user.name) {
+                    // Lets the user return with the same access key, although it owns buckets.
+                    let record = FormerNameRecord::held_by(&user.credential.access_key_id);
+                    self.revoke(Revocation::FormerName(key, record))?;
+                } else if let Some(record) = queries::former_name(&self.later, key.kind, &key.name)? {
                     self.revoke(Revocation::FormerName(key, record))?;
                 }
             }
@@ -84,15 +102,54 @@ impl Comparison<'_> {
             .map_err(|error| RebuildError::Settings(chain(&error)))?
             .into();
         row.fingerprint = fingerprint;
-        row.roles = later_row.roles;
+        row.roles = stamps;
+        let document = merged.to_json().map_err(invalid)?;
         for declared in &mut row.declarations {
             let later = queries::declaration(&self.later, declared.bucket)?.kinds;
+            let is_dropped = is_concurrent
+                && queries::bucket(&self.draft.view(), declared.bucket)?.is_some_and(|record| {
+                    common_settings::bucket(&document, record.name.as_str())["policy"].is_null()
+                });
             declared
                 .kinds
-                .retain(|kind| *kind != DocumentKind::Policy || later.contains(kind));
+                .retain(|kind| *kind != DocumentKind::Policy || (later.contains(kind) && !is_dropped));
         }
         self.revoke(Revocation::Settings(row))?;
         Ok(true)
+    }
+
+    fn report_dropped(&mut self, branches: [&ClusterSettings; 2], common: &ClusterSettings) {
+        let entries = |settings: &ClusterSettings| {
+            let mut entries = credentials(settings);
+            entries.extend(
+                settings
+                    .oidc
+                    .issuers
+                    .iter()
+                    .map(|issuer| format!("issuer {}", issuer.name)),
+            );
+            entries.extend(
+                settings
+                    .targets
+                    .iter()
+                    .map(|target| format!("target {}", target.name)),
+            );
+            entries
+        };
+        let kept = entries(common);
+        for what in branches
+            .into_iter()
+            .flat_map(entries)
+            .filter(|what| !kept.contains(what))
+        {
+            self.report.revoked.insert(what);
+            self.report.warnings.insert(
+                "both histories may have changed the settings, so the listed keys, issuers, roles and targets in \
+                 which they differ are dropped; put back those that you need with `holdfast admin cluster settings \
+                 apply`, through the admin socket or with an admin certificate"
+                    .to_owned(),
+            );
+        }
     }
 }
 

@@ -36,7 +36,7 @@ use tempfile::TempDir;
 
 use super::draft::Draft;
 use super::{Choices, Rebuild, RebuildError, Rebuilt, Remains, Source};
-use crate::revocations::{AccessReport, Origin, compare};
+use crate::revocations::{AccessReport, Origin, OtherState, compare};
 
 /// A cluster that is about to be lost, and what the operator has.
 struct Site {
@@ -136,6 +136,10 @@ impl Site {
             .load()
             .unwrap()
             .config;
+        let later = OtherState {
+            view: later,
+            is_split: false,
+        };
         let report = compare(&config, &mut draft, origin, [later], None, false).unwrap();
         assert_eq!(violations(&draft.view()).unwrap(), []);
         (draft, report)

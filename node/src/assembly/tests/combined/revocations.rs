@@ -3,8 +3,10 @@
 use serde_json::json;
 
 use super::audit::files_under;
+use super::node::Node;
 use super::operators::back_up_to_file;
 use super::recoveries::until;
+use super::rollbacks::copy_folder;
 use super::world::World;
 
 type Key = (String, String);
@@ -307,4 +309,74 @@ fn a_rebuild_keeps_a_policy_stored_right_after_the_backup() {
     let report = world.offline(&command).unwrap();
     world.start();
     assert!(!works(&world, &key), "{report}");
+}
+
+#[test]
+fn settings_changed_in_both_histories_keep_only_common_keys() {
+    let mut world = World::new(2);
+    let keys = ["first", "second"].map(|id| (id.to_owned(), format!("secret-of-{id}")));
+    let [first, second] = keys.each_ref().map(
+        |(id, secret)| json!({"access_key_id": id, "secret_access_key": secret, "allowed_buckets": ["*"]}),
+    );
+    let owner = world.config["users"][0].clone();
+    let set_users = |world: &mut World, users| {
+        world.config["users"] = users;
+        world.reload();
+    };
+    back_up_to_file(&mut world);
+    set_users(&mut world, json!([owner, first]));
+    restore_from(&mut world, "backup");
+    set_users(&mut world, json!([second]));
+
+    let report = restore_from(&mut world, "data/replaced-1");
+    for key in &keys {
+        assert!(!works(&world, key), "{report}");
+        assert!(
+            report.contains(&format!("stays revoked access key {}", key.0)),
+            "{report}"
+        );
+    }
+    set_users(&mut world, json!([owner, first, second]));
+    assert!(keys.iter().all(|key| works(&world, key)));
+}
+
+#[test]
+fn indexes_do_not_order_an_original_and_its_copy() {
+    for (command, expected) in [
+        ("restore", [false, false, true]),
+        ("recover --yes", [false, true, true]),
+    ] {
+        let mut world = World::new(2);
+        let keys = ["ours", "theirs", "kept"].map(|name| new_user(&mut world, name));
+        world.settle();
+        let data = world.path("copy");
+        copy_folder(&world.path("data"), &data);
+        let mut config = world.config.clone();
+        config["data_dir"] = json!(data);
+        let file = world.path("copy.yaml");
+        std::fs::write(&file, config.to_string()).unwrap();
+        let copy = Node::start(&[file], &world.clock);
+        let on_copy = |words: &str| {
+            crate::cli::captured::run(&format!("holdfast admin --data-dir {} {words}", data.display()))
+                .unwrap();
+        };
+        on_copy("users disable theirs");
+        // Takes the copy's log beyond the original's.
+        for number in 0..30 {
+            on_copy(&format!("users create filler{number}"));
+        }
+        copy.back_up();
+        drop(copy);
+        world.admin("users disable ours");
+        // The original notices the copy as it stops.
+        world.node = None;
+
+        let report = world.offline(&format!("{command} --accept-loss")).unwrap();
+        world.start();
+        assert!(
+            report.contains(&format!("valid         access key {}", keys[2].0)),
+            "{report}"
+        );
+        assert_eq!(keys.map(|key| works(&world, &key)), expected, "{report}");
+    }
 }
