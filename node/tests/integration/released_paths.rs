@@ -1,4 +1,4 @@
-//! Imports every public path of releases 0.3.0 and 0.4.0, so that removing one fails to compile.
+//! Imports every public path of releases 0.3.0 to 0.5.0, so that removing one fails to compile.
 
 #![expect(unused_imports, reason = "the test is that these compile")]
 #![allow(deprecated, reason = "superseded items keep their paths")]
@@ -22,6 +22,8 @@ use api::admin::proto::classes_client::ClassesClient as _;
 use api::admin::proto::classes_server::{Classes as _, ClassesServer as _, SERVICE_NAME as _};
 use api::admin::proto::cluster_client::ClusterClient as _;
 use api::admin::proto::cluster_server::{Cluster as _, ClusterServer as _, SERVICE_NAME as _};
+use api::admin::proto::diagnosis_client::DiagnosisClient as _;
+use api::admin::proto::diagnosis_server::{Diagnosis as _, DiagnosisServer as _, SERVICE_NAME as _};
 use api::admin::proto::directory_client::DirectoryClient as _;
 use api::admin::proto::directory_server::{Directory as _, DirectoryServer as _, SERVICE_NAME as _};
 use api::admin::proto::disks_client::DisksClient as _;
@@ -30,16 +32,30 @@ use api::admin::proto::explain_client::ExplainClient as _;
 use api::admin::proto::explain_server::{Explain as _, ExplainServer as _, SERVICE_NAME as _};
 use api::admin::proto::history_client::HistoryClient as _;
 use api::admin::proto::history_server::{History as _, HistoryServer as _, SERVICE_NAME as _};
+use api::admin::proto::inventory_client::InventoryClient as _;
+use api::admin::proto::inventory_server::{Inventory as _, InventoryServer as _, SERVICE_NAME as _};
 use api::admin::proto::keys_client::KeysClient as _;
 use api::admin::proto::keys_server::{Keys as _, KeysServer as _, SERVICE_NAME as _};
 use api::admin::proto::logging_client::LoggingClient as _;
 use api::admin::proto::logging_server::{Logging as _, LoggingServer as _, SERVICE_NAME as _};
+use api::admin::proto::named_keys_client::NamedKeysClient as _;
+use api::admin::proto::named_keys_server::{NamedKeys as _, NamedKeysServer as _, SERVICE_NAME as _};
 use api::admin::proto::placement_client::PlacementClient as _;
 use api::admin::proto::placement_server::{Placement as _, PlacementServer as _, SERVICE_NAME as _};
+use api::admin::proto::replacements_client::ReplacementsClient as _;
+use api::admin::proto::replacements_server::{Replacements as _, ReplacementsServer as _, SERVICE_NAME as _};
+use api::admin::proto::replication_client::ReplicationClient as _;
+use api::admin::proto::replication_server::{Replication as _, ReplicationServer as _, SERVICE_NAME as _};
 use api::admin::proto::safety_client::SafetyClient as _;
 use api::admin::proto::safety_server::{SERVICE_NAME as _, Safety as _, SafetyServer as _};
 use api::admin::proto::sign_on_client::SignOnClient as _;
 use api::admin::proto::sign_on_server::{SERVICE_NAME as _, SignOn as _, SignOnServer as _};
+use api::admin::proto::sites_client::SitesClient as _;
+use api::admin::proto::sites_server::{SERVICE_NAME as _, Sites as _, SitesServer as _};
+use api::admin::proto::targets_client::TargetsClient as _;
+use api::admin::proto::targets_server::{SERVICE_NAME as _, Targets as _, TargetsServer as _};
+use api::admin::proto::teams_client::TeamsClient as _;
+use api::admin::proto::teams_server::{SERVICE_NAME as _, Teams as _, TeamsServer as _};
 use api::admin::proto::tenants_client::TenantsClient as _;
 use api::admin::proto::tenants_server::{SERVICE_NAME as _, Tenants as _, TenantsServer as _};
 use api::admin::proto::transfer_runs_client::TransferRunsClient as _;
@@ -52,56 +68,72 @@ use api::admin::proto::usage_client::UsageClient as _;
 use api::admin::proto::usage_server::{SERVICE_NAME as _, Usage as _, UsageServer as _};
 use api::admin::proto::users_client::UsersClient as _;
 use api::admin::proto::users_server::{SERVICE_NAME as _, Users as _, UsersServer as _};
+use api::admin::proto::websites_client::WebsitesClient as _;
+use api::admin::proto::websites_server::{SERVICE_NAME as _, Websites as _, WebsitesServer as _};
 use api::admin::proto::{
     AccessDecision as _, AccessExplanation as _, Activity as _, ActivityInterval as _, AddDiskRequest as _,
-    AddTargetRequest as _, AddedDisk as _, AdminCertificate as _, BackendPreview as _, BackendUsage as _,
-    BlockedBucket as _, Bucket as _, BucketHistory as _, BucketKey as _, BucketNames as _, BucketOwner as _,
-    BucketSnapshot as _, BucketWebsite as _, BudgetUsage as _, CheckVaultRequest as _,
-    CheckVaultResponse as _, ClassChange as _, ClassList as _, ClassSummary as _, ClassUsage as _,
-    ClientUsage as _, Conversion as _, CopiedBucket as _, CopyBucketRequest as _, CopySnapshotRequest as _,
-    CordonRequest as _, CordonResponse as _, CreateAccessKeyRequest as _, CreateNamedKeyRequest as _,
-    CreateSnapshotRequest as _, DeleteAccessKeyRequest as _, DeleteSnapshotRequest as _,
-    DeleteUserRequest as _, DestroyNamedKeyRequest as _, DiskUsage as _, EstimateRunRequest as _,
+    AddTargetRequest as _, AddedDisk as _, AdminCertificate as _, BackendPreview as _, BackendSpace as _,
+    BackendUsage as _, BlockedBucket as _, Bucket as _, BucketHistory as _, BucketKey as _, BucketNames as _,
+    BucketOwner as _, BucketSnapshot as _, BucketWebsite as _, BudgetForecast as _, BudgetUsage as _,
+    CheckVaultRequest as _, CheckVaultResponse as _, ClassChange as _, ClassList as _, ClassSummary as _,
+    ClassUsage as _, ClientUsage as _, ConfirmTimeRequest as _, Conversion as _, CopiedBucket as _,
+    CopyBucketRequest as _, CopySnapshotRequest as _, CordonRequest as _, CordonResponse as _,
+    CreateAccessKeyRequest as _, CreateNamedKeyRequest as _, CreateSnapshotRequest as _,
+    DeleteAccessKeyRequest as _, DeleteSnapshotRequest as _, DeleteUserRequest as _,
+    DestroyNamedKeyRequest as _, DiskUsage as _, DroppedMasterKey as _, Entity as _, EntityChange as _,
+    EntityGrant as _, EntityList as _, EntityName as _, EntityText as _, EstimateRunRequest as _,
     EstimateTransferRequest as _, ExpiredItem as _, ExplainAccessRequest as _, GetActivityRequest as _,
     GetBackendUsageRequest as _, GetBackendUsageResponse as _, GetConversionRequest as _,
-    GetHealthRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _, GetRecoveryKitRequest as _,
-    GetSignOnRequest as _, GrantNamedKeyRequest as _, Health as _, HeldJob as _, HeldJobs as _,
-    HeldWork as _, HistoryPage as _, HistoryTime as _, ImportUserRequest as _, ImportedKey as _,
-    ImportedUser as _, Invitation as _, InviteMachineRequest as _, JobNames as _, KeyDestruction as _,
-    KeyList as _, KeyNote as _, LifecyclePreview as _, ListBucketsRequest as _, ListBucketsResponse as _,
-    ListClassesRequest as _, ListClientUsageRequest as _, ListClientUsageResponse as _,
-    ListHeldJobsRequest as _, ListHistoryRequest as _, ListKeysRequest as _, ListLogLinesRequest as _,
-    ListNamedKeysRequest as _, ListPeopleRequest as _, ListRemoteBucketsRequest as _,
-    ListReplicationRequest as _, ListRunsRequest as _, ListShardsRequest as _, ListSkippedRequest as _,
-    ListTargetsRequest as _, ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _,
-    LogLineList as _, MasterKey as _, MovePreview as _, NamedKey as _, NamedKeyList as _,
-    NamedKeyReport as _, NamedKeyRequest as _, NamedKeyUsage as _, NewAccessKey as _, NodeLink as _,
-    People as _, Person as _, PreviewLifecycleRequest as _, PreviewTransitionsRequest as _,
-    PublishWebsiteRequest as _, PurgeKeyRequest as _, PurgeReport as _, Rebalance as _, RebalanceFlow as _,
-    RecoveryKit as _, RecoveryKitReceipt as _, RedundancyChange as _, RedundancyEffect as _,
-    ReleasedName as _, RemoteBuckets as _, RemoveDiskRequest as _, ReplicaVerification as _,
-    ReplicatedBucket as _, ReplicationComparison as _, ReplicationDetail as _, ReplicationGaps as _,
-    ReplicationList as _, ReplicationRequest as _, ReplicationSetup as _, ReplicationSetupResult as _,
-    RestorableSpan as _, RestoreObjectsRequest as _, RestorePlan as _, RestoreProgress as _,
-    RestoreRequest as _, RetireMachineRequest as _, Retirement as _, RotateAccessKeyRequest as _,
-    RotateBucketKeyRequest as _, RunEstimate as _, RunList as _, RunRequest as _, ScheduleChange as _,
-    SetHistoryWindowRequest as _, SetSnapshotScheduleRequest as _, ShardList as _, SignOnChange as _,
-    SignOnCondition as _, SignOnIssuer as _, SignOnName as _, SignOnRole as _, SignOnSettings as _,
-    SkippedList as _, SkippedObject as _, SnapshotSchedule as _, StoredShard as _, TargetGrant as _,
-    TargetList as _, TargetName as _, TargetSummary as _, TargetTest as _, Traffic as _, Transfer as _,
+    GetHealthRequest as _, GetKeyReplacementRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _,
+    GetRecoveryKitRequest as _, GetSignOnRequest as _, GetSupportReportRequest as _,
+    GrantNamedKeyRequest as _, Health as _, HeldJob as _, HeldJobs as _, HeldWork as _, HistoryPage as _,
+    HistoryTime as _, ImportUserRequest as _, ImportedGroup as _, ImportedKey as _, ImportedUser as _,
+    Invitation as _, InviteMachineRequest as _, JobNames as _, KeyDestruction as _, KeyList as _,
+    KeyNote as _, KeyReplacement as _, LifecyclePreview as _, ListBucketsRequest as _,
+    ListBucketsResponse as _, ListClassesRequest as _, ListClientUsageRequest as _,
+    ListClientUsageResponse as _, ListEntitiesRequest as _, ListHeldJobsRequest as _,
+    ListHistoryRequest as _, ListKeysRequest as _, ListLogLinesRequest as _, ListNamedKeysRequest as _,
+    ListPeopleRequest as _, ListRemoteBucketsRequest as _, ListReplicationRequest as _, ListRunsRequest as _,
+    ListSecretsRequest as _, ListShardsRequest as _, ListSkippedRequest as _, ListTargetsRequest as _,
+    ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _, LogLineList as _,
+    MasterKey as _, MovePreview as _, NamedKey as _, NamedKeyList as _, NamedKeyReport as _,
+    NamedKeyRequest as _, NamedKeyUsage as _, NewAccessKey as _, NodeLink as _, NodeRequests as _,
+    NodeSupportReport as _, People as _, Person as _, PreviewLifecycleRequest as _,
+    PreviewTransitionsRequest as _, PublishWebsiteRequest as _, PurgeKeyRequest as _, PurgeReport as _,
+    QuotaGrowth as _, Rebalance as _, RebalanceFlow as _, RecoveryKit as _, RecoveryKitReceipt as _,
+    RedundancyChange as _, RedundancyEffect as _, RegisterAccessKeyRequest as _, ReleasedName as _,
+    RemoteBuckets as _, RemoveDiskRequest as _, ReplaceKeysRequest as _, ReplacementMember as _,
+    ReplicaVerification as _, ReplicatedBucket as _, ReplicationComparison as _, ReplicationDetail as _,
+    ReplicationGaps as _, ReplicationList as _, ReplicationRequest as _, ReplicationSetup as _,
+    ReplicationSetupResult as _, RequestTotal as _, RequestWatch as _, RestorableSpan as _,
+    RestoreObjectsRequest as _, RestorePlan as _, RestoreProgress as _, RestoreRequest as _,
+    RetireMachineRequest as _, Retirement as _, RevokedAdmin as _, RotateAccessKeyRequest as _,
+    RotateBucketKeyRequest as _, RulesAtDeletion as _, RunEstimate as _, RunList as _, RunRequest as _,
+    ScheduleChange as _, SecretEntry as _, SecretList as _, SetHistoryWindowRequest as _,
+    SetSnapshotScheduleRequest as _, ShardList as _, SignOnChange as _, SignOnCondition as _,
+    SignOnIssuer as _, SignOnName as _, SignOnRole as _, SignOnSettings as _, SiteBucket as _,
+    SiteInvitation as _, SiteOptions as _, SitePairing as _, SiteStatus as _, SkipEventRequest as _,
+    SkippedEvent as _, SkippedList as _, SkippedObject as _, SnapshotSchedule as _, StoredShard as _,
+    SupportReport as _, TargetGrant as _, TargetList as _, TargetName as _, TargetSummary as _,
+    TargetTest as _, TimeConfirmation as _, TracedRequest as _, Traffic as _, Transfer as _,
     TransferComparison as _, TransferEstimate as _, TransferList as _, TransferName as _,
     TransferOptions as _, TransferRequest as _, TransferStatus as _, UnreplicatedVersion as _,
     UpdateAccessKeyRequest as _, UsagePoint as _, User as _, UserAccessKey as _, UserChange as _,
     UserList as _, VerifyObjectRequest as _, VerifyObjectResponse as _, VerifyTransferRequest as _,
-    VersionLock as _, VersionLocks as _, WebsiteHost as _, WindowChange as _, accounts_client as _,
-    accounts_server as _, buckets_client as _, buckets_server as _, classes_client as _, classes_server as _,
-    cluster_client as _, cluster_server as _, directory_client as _, directory_server as _,
+    VersionLock as _, VersionLocks as _, WatchedRequests as _, WebsiteHost as _, WindowChange as _,
+    accounts_client as _, accounts_server as _, buckets_client as _, buckets_server as _,
+    classes_client as _, classes_server as _, cluster_client as _, cluster_server as _,
+    diagnosis_client as _, diagnosis_server as _, directory_client as _, directory_server as _,
     disks_client as _, disks_server as _, explain_client as _, explain_server as _, history_client as _,
-    history_server as _, keys_client as _, keys_server as _, logging_client as _, logging_server as _,
-    placement_client as _, placement_server as _, safety_client as _, safety_server as _,
-    sign_on_client as _, sign_on_server as _, tenants_client as _, tenants_server as _,
+    history_server as _, inventory_client as _, inventory_server as _, keys_client as _, keys_server as _,
+    logging_client as _, logging_server as _, named_keys_client as _, named_keys_server as _,
+    placement_client as _, placement_server as _, replacements_client as _, replacements_server as _,
+    replication_client as _, replication_server as _, safety_client as _, safety_server as _,
+    sign_on_client as _, sign_on_server as _, sites_client as _, sites_server as _, targets_client as _,
+    targets_server as _, teams_client as _, teams_server as _, tenants_client as _, tenants_server as _,
     transfer_runs_client as _, transfer_runs_server as _, transfers_client as _, transfers_server as _,
-    usage_client as _, usage_server as _, users_client as _, users_server as _,
+    usage_client as _, usage_server as _, users_client as _, users_server as _, websites_client as _,
+    websites_server as _,
 };
 use api::admin::{
     AdminClient as _, AdminStream as _, BackupPieces as _, CallError as _, PROTO_FILES as _,
@@ -190,6 +222,8 @@ use api_admin::proto::classes_client::ClassesClient as _;
 use api_admin::proto::classes_server::{Classes as _, ClassesServer as _, SERVICE_NAME as _};
 use api_admin::proto::cluster_client::ClusterClient as _;
 use api_admin::proto::cluster_server::{Cluster as _, ClusterServer as _, SERVICE_NAME as _};
+use api_admin::proto::diagnosis_client::DiagnosisClient as _;
+use api_admin::proto::diagnosis_server::{Diagnosis as _, DiagnosisServer as _, SERVICE_NAME as _};
 use api_admin::proto::directory_client::DirectoryClient as _;
 use api_admin::proto::directory_server::{Directory as _, DirectoryServer as _, SERVICE_NAME as _};
 use api_admin::proto::disks_client::DisksClient as _;
@@ -198,16 +232,30 @@ use api_admin::proto::explain_client::ExplainClient as _;
 use api_admin::proto::explain_server::{Explain as _, ExplainServer as _, SERVICE_NAME as _};
 use api_admin::proto::history_client::HistoryClient as _;
 use api_admin::proto::history_server::{History as _, HistoryServer as _, SERVICE_NAME as _};
+use api_admin::proto::inventory_client::InventoryClient as _;
+use api_admin::proto::inventory_server::{Inventory as _, InventoryServer as _, SERVICE_NAME as _};
 use api_admin::proto::keys_client::KeysClient as _;
 use api_admin::proto::keys_server::{Keys as _, KeysServer as _, SERVICE_NAME as _};
 use api_admin::proto::logging_client::LoggingClient as _;
 use api_admin::proto::logging_server::{Logging as _, LoggingServer as _, SERVICE_NAME as _};
+use api_admin::proto::named_keys_client::NamedKeysClient as _;
+use api_admin::proto::named_keys_server::{NamedKeys as _, NamedKeysServer as _, SERVICE_NAME as _};
 use api_admin::proto::placement_client::PlacementClient as _;
 use api_admin::proto::placement_server::{Placement as _, PlacementServer as _, SERVICE_NAME as _};
+use api_admin::proto::replacements_client::ReplacementsClient as _;
+use api_admin::proto::replacements_server::{Replacements as _, ReplacementsServer as _, SERVICE_NAME as _};
+use api_admin::proto::replication_client::ReplicationClient as _;
+use api_admin::proto::replication_server::{Replication as _, ReplicationServer as _, SERVICE_NAME as _};
 use api_admin::proto::safety_client::SafetyClient as _;
 use api_admin::proto::safety_server::{SERVICE_NAME as _, Safety as _, SafetyServer as _};
 use api_admin::proto::sign_on_client::SignOnClient as _;
 use api_admin::proto::sign_on_server::{SERVICE_NAME as _, SignOn as _, SignOnServer as _};
+use api_admin::proto::sites_client::SitesClient as _;
+use api_admin::proto::sites_server::{SERVICE_NAME as _, Sites as _, SitesServer as _};
+use api_admin::proto::targets_client::TargetsClient as _;
+use api_admin::proto::targets_server::{SERVICE_NAME as _, Targets as _, TargetsServer as _};
+use api_admin::proto::teams_client::TeamsClient as _;
+use api_admin::proto::teams_server::{SERVICE_NAME as _, Teams as _, TeamsServer as _};
 use api_admin::proto::tenants_client::TenantsClient as _;
 use api_admin::proto::tenants_server::{SERVICE_NAME as _, Tenants as _, TenantsServer as _};
 use api_admin::proto::transfer_runs_client::TransferRunsClient as _;
@@ -218,56 +266,72 @@ use api_admin::proto::usage_client::UsageClient as _;
 use api_admin::proto::usage_server::{SERVICE_NAME as _, Usage as _, UsageServer as _};
 use api_admin::proto::users_client::UsersClient as _;
 use api_admin::proto::users_server::{SERVICE_NAME as _, Users as _, UsersServer as _};
+use api_admin::proto::websites_client::WebsitesClient as _;
+use api_admin::proto::websites_server::{SERVICE_NAME as _, Websites as _, WebsitesServer as _};
 use api_admin::proto::{
     AccessDecision as _, AccessExplanation as _, Activity as _, ActivityInterval as _, AddDiskRequest as _,
-    AddTargetRequest as _, AddedDisk as _, AdminCertificate as _, BackendPreview as _, BackendUsage as _,
-    BlockedBucket as _, Bucket as _, BucketHistory as _, BucketKey as _, BucketNames as _, BucketOwner as _,
-    BucketSnapshot as _, BucketWebsite as _, BudgetUsage as _, CheckVaultRequest as _,
-    CheckVaultResponse as _, ClassChange as _, ClassList as _, ClassSummary as _, ClassUsage as _,
-    ClientUsage as _, Conversion as _, CopiedBucket as _, CopyBucketRequest as _, CopySnapshotRequest as _,
-    CordonRequest as _, CordonResponse as _, CreateAccessKeyRequest as _, CreateNamedKeyRequest as _,
-    CreateSnapshotRequest as _, DeleteAccessKeyRequest as _, DeleteSnapshotRequest as _,
-    DeleteUserRequest as _, DestroyNamedKeyRequest as _, DiskUsage as _, EstimateRunRequest as _,
+    AddTargetRequest as _, AddedDisk as _, AdminCertificate as _, BackendPreview as _, BackendSpace as _,
+    BackendUsage as _, BlockedBucket as _, Bucket as _, BucketHistory as _, BucketKey as _, BucketNames as _,
+    BucketOwner as _, BucketSnapshot as _, BucketWebsite as _, BudgetForecast as _, BudgetUsage as _,
+    CheckVaultRequest as _, CheckVaultResponse as _, ClassChange as _, ClassList as _, ClassSummary as _,
+    ClassUsage as _, ClientUsage as _, ConfirmTimeRequest as _, Conversion as _, CopiedBucket as _,
+    CopyBucketRequest as _, CopySnapshotRequest as _, CordonRequest as _, CordonResponse as _,
+    CreateAccessKeyRequest as _, CreateNamedKeyRequest as _, CreateSnapshotRequest as _,
+    DeleteAccessKeyRequest as _, DeleteSnapshotRequest as _, DeleteUserRequest as _,
+    DestroyNamedKeyRequest as _, DiskUsage as _, DroppedMasterKey as _, Entity as _, EntityChange as _,
+    EntityGrant as _, EntityList as _, EntityName as _, EntityText as _, EstimateRunRequest as _,
     EstimateTransferRequest as _, ExpiredItem as _, ExplainAccessRequest as _, GetActivityRequest as _,
     GetBackendUsageRequest as _, GetBackendUsageResponse as _, GetConversionRequest as _,
-    GetHealthRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _, GetRecoveryKitRequest as _,
-    GetSignOnRequest as _, GrantNamedKeyRequest as _, Health as _, HeldJob as _, HeldJobs as _,
-    HeldWork as _, HistoryPage as _, HistoryTime as _, ImportUserRequest as _, ImportedKey as _,
-    ImportedUser as _, Invitation as _, InviteMachineRequest as _, JobNames as _, KeyDestruction as _,
-    KeyList as _, KeyNote as _, LifecyclePreview as _, ListBucketsRequest as _, ListBucketsResponse as _,
-    ListClassesRequest as _, ListClientUsageRequest as _, ListClientUsageResponse as _,
-    ListHeldJobsRequest as _, ListHistoryRequest as _, ListKeysRequest as _, ListLogLinesRequest as _,
-    ListNamedKeysRequest as _, ListPeopleRequest as _, ListRemoteBucketsRequest as _,
-    ListReplicationRequest as _, ListRunsRequest as _, ListShardsRequest as _, ListSkippedRequest as _,
-    ListTargetsRequest as _, ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _,
-    LogLineList as _, MasterKey as _, MovePreview as _, NamedKey as _, NamedKeyList as _,
-    NamedKeyReport as _, NamedKeyRequest as _, NamedKeyUsage as _, NewAccessKey as _, NodeLink as _,
-    People as _, Person as _, PreviewLifecycleRequest as _, PreviewTransitionsRequest as _,
-    PublishWebsiteRequest as _, PurgeKeyRequest as _, PurgeReport as _, Rebalance as _, RebalanceFlow as _,
-    RecoveryKit as _, RecoveryKitReceipt as _, RedundancyChange as _, RedundancyEffect as _,
-    ReleasedName as _, RemoteBuckets as _, RemoveDiskRequest as _, ReplicaVerification as _,
-    ReplicatedBucket as _, ReplicationComparison as _, ReplicationDetail as _, ReplicationGaps as _,
-    ReplicationList as _, ReplicationRequest as _, ReplicationSetup as _, ReplicationSetupResult as _,
-    RestorableSpan as _, RestoreObjectsRequest as _, RestorePlan as _, RestoreProgress as _,
-    RestoreRequest as _, RetireMachineRequest as _, Retirement as _, RotateAccessKeyRequest as _,
-    RotateBucketKeyRequest as _, RunEstimate as _, RunList as _, RunRequest as _, ScheduleChange as _,
-    SetHistoryWindowRequest as _, SetSnapshotScheduleRequest as _, ShardList as _, SignOnChange as _,
-    SignOnCondition as _, SignOnIssuer as _, SignOnName as _, SignOnRole as _, SignOnSettings as _,
-    SkippedList as _, SkippedObject as _, SnapshotSchedule as _, StoredShard as _, TargetGrant as _,
-    TargetList as _, TargetName as _, TargetSummary as _, TargetTest as _, Traffic as _, Transfer as _,
+    GetHealthRequest as _, GetKeyReplacementRequest as _, GetLogLevelRequest as _, GetRebalanceRequest as _,
+    GetRecoveryKitRequest as _, GetSignOnRequest as _, GetSupportReportRequest as _,
+    GrantNamedKeyRequest as _, Health as _, HeldJob as _, HeldJobs as _, HeldWork as _, HistoryPage as _,
+    HistoryTime as _, ImportUserRequest as _, ImportedGroup as _, ImportedKey as _, ImportedUser as _,
+    Invitation as _, InviteMachineRequest as _, JobNames as _, KeyDestruction as _, KeyList as _,
+    KeyNote as _, KeyReplacement as _, LifecyclePreview as _, ListBucketsRequest as _,
+    ListBucketsResponse as _, ListClassesRequest as _, ListClientUsageRequest as _,
+    ListClientUsageResponse as _, ListEntitiesRequest as _, ListHeldJobsRequest as _,
+    ListHistoryRequest as _, ListKeysRequest as _, ListLogLinesRequest as _, ListNamedKeysRequest as _,
+    ListPeopleRequest as _, ListRemoteBucketsRequest as _, ListReplicationRequest as _, ListRunsRequest as _,
+    ListSecretsRequest as _, ListShardsRequest as _, ListSkippedRequest as _, ListTargetsRequest as _,
+    ListTransfersRequest as _, ListUsersRequest as _, LogLevel as _, LogLine as _, LogLineList as _,
+    MasterKey as _, MovePreview as _, NamedKey as _, NamedKeyList as _, NamedKeyReport as _,
+    NamedKeyRequest as _, NamedKeyUsage as _, NewAccessKey as _, NodeLink as _, NodeRequests as _,
+    NodeSupportReport as _, People as _, Person as _, PreviewLifecycleRequest as _,
+    PreviewTransitionsRequest as _, PublishWebsiteRequest as _, PurgeKeyRequest as _, PurgeReport as _,
+    QuotaGrowth as _, Rebalance as _, RebalanceFlow as _, RecoveryKit as _, RecoveryKitReceipt as _,
+    RedundancyChange as _, RedundancyEffect as _, RegisterAccessKeyRequest as _, ReleasedName as _,
+    RemoteBuckets as _, RemoveDiskRequest as _, ReplaceKeysRequest as _, ReplacementMember as _,
+    ReplicaVerification as _, ReplicatedBucket as _, ReplicationComparison as _, ReplicationDetail as _,
+    ReplicationGaps as _, ReplicationList as _, ReplicationRequest as _, ReplicationSetup as _,
+    ReplicationSetupResult as _, RequestTotal as _, RequestWatch as _, RestorableSpan as _,
+    RestoreObjectsRequest as _, RestorePlan as _, RestoreProgress as _, RestoreRequest as _,
+    RetireMachineRequest as _, Retirement as _, RevokedAdmin as _, RotateAccessKeyRequest as _,
+    RotateBucketKeyRequest as _, RulesAtDeletion as _, RunEstimate as _, RunList as _, RunRequest as _,
+    ScheduleChange as _, SecretEntry as _, SecretList as _, SetHistoryWindowRequest as _,
+    SetSnapshotScheduleRequest as _, ShardList as _, SignOnChange as _, SignOnCondition as _,
+    SignOnIssuer as _, SignOnName as _, SignOnRole as _, SignOnSettings as _, SiteBucket as _,
+    SiteInvitation as _, SiteOptions as _, SitePairing as _, SiteStatus as _, SkipEventRequest as _,
+    SkippedEvent as _, SkippedList as _, SkippedObject as _, SnapshotSchedule as _, StoredShard as _,
+    SupportReport as _, TargetGrant as _, TargetList as _, TargetName as _, TargetSummary as _,
+    TargetTest as _, TimeConfirmation as _, TracedRequest as _, Traffic as _, Transfer as _,
     TransferComparison as _, TransferEstimate as _, TransferList as _, TransferName as _,
     TransferOptions as _, TransferRequest as _, TransferStatus as _, UnreplicatedVersion as _,
     UpdateAccessKeyRequest as _, UsagePoint as _, User as _, UserAccessKey as _, UserChange as _,
     UserList as _, VerifyObjectRequest as _, VerifyObjectResponse as _, VerifyTransferRequest as _,
-    VersionLock as _, VersionLocks as _, WebsiteHost as _, WindowChange as _, accounts_client as _,
-    accounts_server as _, buckets_client as _, buckets_server as _, classes_client as _, classes_server as _,
-    cluster_client as _, cluster_server as _, directory_client as _, directory_server as _,
+    VersionLock as _, VersionLocks as _, WatchedRequests as _, WebsiteHost as _, WindowChange as _,
+    accounts_client as _, accounts_server as _, buckets_client as _, buckets_server as _,
+    classes_client as _, classes_server as _, cluster_client as _, cluster_server as _,
+    diagnosis_client as _, diagnosis_server as _, directory_client as _, directory_server as _,
     disks_client as _, disks_server as _, explain_client as _, explain_server as _, history_client as _,
-    history_server as _, keys_client as _, keys_server as _, logging_client as _, logging_server as _,
-    placement_client as _, placement_server as _, safety_client as _, safety_server as _,
-    sign_on_client as _, sign_on_server as _, tenants_client as _, tenants_server as _,
+    history_server as _, inventory_client as _, inventory_server as _, keys_client as _, keys_server as _,
+    logging_client as _, logging_server as _, named_keys_client as _, named_keys_server as _,
+    placement_client as _, placement_server as _, replacements_client as _, replacements_server as _,
+    replication_client as _, replication_server as _, safety_client as _, safety_server as _,
+    sign_on_client as _, sign_on_server as _, sites_client as _, sites_server as _, targets_client as _,
+    targets_server as _, teams_client as _, teams_server as _, tenants_client as _, tenants_server as _,
     transfer_runs_client as _, transfer_runs_server as _, transfers_client as _, transfers_server as _,
-    usage_client as _, usage_server as _, users_client as _, users_server as _,
+    usage_client as _, usage_server as _, users_client as _, users_server as _, websites_client as _,
+    websites_server as _,
 };
 use api_admin::{
     AdminClient as _, AdminStream as _, BackupPieces as _, CallError as _, PROTO_FILES as _,
@@ -353,14 +417,14 @@ use node::config::{
     EncryptionSettings as _, Fingerprint as _, GarbageSettings as _, HttpProtocols as _, IssuerSettings as _,
     JoinConfig as _, ListenAddr as _, ListenHost as _, Loaded as _, Loader as _, LogFormat as _,
     LogLevel as _, LoggingConfig as _, MaintenanceSettings as _, MasterKeySource as _, MetadataConfig as _,
-    MetricsConfig as _, NodeConfig as _, OPERATOR as _, OidcSettings as _, PassThroughConfig as _,
-    PeerConfig as _, Places as _, Problem as _, Problems as _, REDACTED as _, Remote as _,
-    ReplicationSettings as _, RequestLabels as _, RequestLimits as _, RoleSettings as _, RootAnswer as _,
-    RoutingStrategy as _, Secret as _, ServerConfig as _, SessionSettings as _, SettingChange as _,
-    Sharing as _, Shortage as _, TakesEffect as _, TlsConfig as _, TlsVersion as _, TokenSource as _,
-    TracingConfig as _, UploadSettings as _, UsageFlush as _, UserSettings as _, VaultConfig as _,
-    Warning as _, data_dir as _, format_size as _, is_host_name as _, parse_duration as _, parse_size as _,
-    reference_page as _, tls as _,
+    MetricsConfig as _, NodeConfig as _, NodeSettings as _, OPERATOR as _, OidcSettings as _,
+    PassThroughConfig as _, PeerConfig as _, Places as _, Problem as _, Problems as _, REDACTED as _,
+    Remote as _, ReplicationSettings as _, RequestLabels as _, RequestLimits as _, RoleSettings as _,
+    RootAnswer as _, RoutingStrategy as _, Secret as _, ServerConfig as _, SessionSettings as _,
+    SettingChange as _, Sharing as _, Shortage as _, TakesEffect as _, TlsConfig as _, TlsVersion as _,
+    TokenSource as _, TracingConfig as _, UploadSettings as _, UsageFlush as _, UserSettings as _,
+    VaultConfig as _, Warning as _, data_dir as _, format_size as _, is_host_name as _, parse_duration as _,
+    parse_size as _, reference_page as _, tls as _,
 };
 use node::http::tls::{ReloadableTls as _, server_config as _};
 use node::http::{
@@ -564,14 +628,14 @@ use node_config::{
     EncryptionSettings as _, Fingerprint as _, GarbageSettings as _, HttpProtocols as _, IssuerSettings as _,
     JoinConfig as _, ListenAddr as _, ListenHost as _, Loaded as _, Loader as _, LogFormat as _,
     LogLevel as _, LoggingConfig as _, MaintenanceSettings as _, MasterKeySource as _, MetadataConfig as _,
-    MetricsConfig as _, NodeConfig as _, OPERATOR as _, OidcSettings as _, PassThroughConfig as _,
-    PeerConfig as _, Places as _, Problem as _, Problems as _, REDACTED as _, Remote as _,
-    ReplicationSettings as _, RequestLabels as _, RequestLimits as _, RoleSettings as _, RootAnswer as _,
-    RoutingStrategy as _, Secret as _, ServerConfig as _, SessionSettings as _, SettingChange as _,
-    Sharing as _, Shortage as _, TakesEffect as _, TlsConfig as _, TlsVersion as _, TokenSource as _,
-    TracingConfig as _, UploadSettings as _, UsageFlush as _, UserSettings as _, VaultConfig as _,
-    Warning as _, data_dir as _, format_size as _, is_host_name as _, parse_duration as _, parse_size as _,
-    reference_page as _, tls as _,
+    MetricsConfig as _, NodeConfig as _, NodeSettings as _, OPERATOR as _, OidcSettings as _,
+    PassThroughConfig as _, PeerConfig as _, Places as _, Problem as _, Problems as _, REDACTED as _,
+    Remote as _, ReplicationSettings as _, RequestLabels as _, RequestLimits as _, RoleSettings as _,
+    RootAnswer as _, RoutingStrategy as _, Secret as _, ServerConfig as _, SessionSettings as _,
+    SettingChange as _, Sharing as _, Shortage as _, TakesEffect as _, TlsConfig as _, TlsVersion as _,
+    TokenSource as _, TracingConfig as _, UploadSettings as _, UsageFlush as _, UserSettings as _,
+    VaultConfig as _, Warning as _, data_dir as _, format_size as _, is_host_name as _, parse_duration as _,
+    parse_size as _, reference_page as _, tls as _,
 };
 use node_crypto::aead::{
     Aead as _, AwsLc as _, Error as _, KEY_LEN as _, NONCE_LEN as _, RustCrypto as _, TAG_LEN as _,
