@@ -5,7 +5,7 @@ usage: write_golden_release.py BINARY VERSION
 VERSION.tar.gz holds a killed node's config file, keys, data directory, backends and backups. VERSION.json holds requests
 and what that release responded to them. For a new release, first add a module for its level to golden_release/.
 
-RocksDB writes the host name into its files, so that must be `golden`:
+It needs Debian's libfaketime. RocksDB writes the host name into its files, so that must be `golden`:
 
     unshare --map-root-user --uts sh -c 'hostname golden && python3 write_golden_release.py BINARY VERSION'
 """
@@ -23,13 +23,14 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from golden_release import level5, level6, level7
+from golden_release import level5, level6, level7, level8
 from golden_release.node import HERE, Node
 
 FIXTURES = Path(__file__).resolve().parent.parent / "golden/releases"
 LEVELS = {
     "0.3.0": [level5, level6],
     "0.4.0": [level5, level6, level7],
+    "0.5.0": [level5, level6, level7, level8],
 }
 
 
@@ -48,6 +49,8 @@ def populate(node: Node, levels: list[ModuleType]) -> dict[str, Any]:
         Path(name).write_bytes(os.urandom(32))
     node.run("pki init --dir pki")
     node.run("pki issue node-1 --dir pki")
+    if level8 in levels:
+        level8.link_keys()
 
     old_config = config | {"encryption": {"enabled": True, "master_key_file": f"{HERE}/old.key"}}
     with node.serving(old_config) as process:
@@ -57,6 +60,8 @@ def populate(node: Node, levels: list[ModuleType]) -> dict[str, Any]:
     shutil.copytree("data/state", "early-state")
     with node.serving(old_config):
         level5.write_objects(node)
+    if level8 in levels:
+        level8.rewind_clock(node, old_config)
 
     with node.serving(config):
         for level in levels:

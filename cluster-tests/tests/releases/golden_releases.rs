@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use cluster_tests::admin::admin_at;
 use cluster_tests::node::binary;
 use cluster_tests::port::Port;
 use cluster_tests::s3::etag_of;
@@ -51,6 +52,11 @@ struct Expected {
     /// The name and key of each event that a notification rule has queued for the same address.
     #[serde(default)]
     rule_events: Vec<String>,
+    /// The `Key` of those events whose rule sends MinIO's fields.
+    #[serde(default)]
+    minio_keys: Vec<String>,
+    /// Part of the `--json` output of `site status`.
+    site: Option<Value>,
     #[serde(default)]
     pages: Vec<Page>,
     #[serde(default)]
@@ -128,6 +134,7 @@ macro_rules! releases {
 }
 
 releases! {
+    v0_5_0: "0.5.0",
     v0_4_0: "0.4.0",
     v0_3_0: "0.3.0",
     v0_2_0: "0.2.0",
@@ -174,6 +181,9 @@ async fn check_release(version: &str, source: Source) {
     // The expiry clock in an archive lags by the age of the release.
     admin(node, "cluster confirm-time --yes").await;
     assert_s3_responses(node, expected).await;
+    if let Some(site) = &expected.site {
+        assert_site_status(node, site);
+    }
     assert_pages_served(fixture.website_port.address(), &expected.pages).await;
     assert_events_delivered(node, expected).await;
     assert_objects_recover(node, &expected.recoveries).await;
@@ -284,6 +294,14 @@ async fn assert_admin_output(node: &Node, expected: &Expected) {
     }
 }
 
+/// The other site is gone, so the command prints the pair and exits with 1.
+fn assert_site_status(node: &Node, wanted: &Value) {
+    let status = admin_at(node.data_dir(), &["--json", "site", "status"]);
+    assert_eq!(status.code, 1, "{}", status.words);
+    let found: Value = serde_json::from_str(&status.out).expect("JSON output");
+    assert!(includes(&found, wanted), "{found} does not include {wanted}");
+}
+
 /// Whether the values are equal, apart from fields that only `found` has.
 fn includes(found: &Value, wanted: &Value) -> bool {
     match (found, wanted) {
@@ -384,17 +402,20 @@ async fn assert_events_delivered(node: &Node, expected: &Expected) {
     let text = |value: &Value| value.as_str().expect("a string").to_owned();
     let mut events = Vec::new();
     let mut rule_events = Vec::new();
+    let mut minio_keys = Vec::new();
     for _ in 0..expected.events.len() + expected.rule_events.len() {
         let event = wait::within("a queued event", TIMEOUT, receive_event(&listener)).await;
         if let Some(record) = event.pointer("/Records/0") {
             let key = text(&record["s3"]["object"]["key"]);
             rule_events.push(format!("{} {key}", text(&record["eventName"])));
+            minio_keys.extend(event.get("Key").map(text));
         } else {
             events.push(format!("{} {}", text(&event["type"]), text(&event["subject"])));
         }
     }
     assert_eq!(events, expected.events);
     assert_eq!(rule_events, expected.rule_events);
+    assert_eq!(minio_keys, expected.minio_keys);
     admin(node, "jobs pause notify").await;
 }
 

@@ -1,11 +1,15 @@
 """The features of level 7, of release 0.4.0."""
 
+import os
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlencode
 
-from . import issuer, level5
+from . import issuer, level5, level6
 from .node import HERE, WEBHOOK, Node, Request, wait_until
 
 # The archive keeps this address in its targets. No test listens on it.
@@ -144,18 +148,27 @@ def replicate(bucket: str, primary: Node, standby: Node) -> None:
     wait_until("replication", lambda: primary.send(head).headers.get("x-amz-replication-status") == "COMPLETED")
 
 
-def write_replication(node: Node) -> None:
-    config = {key: level5.CONFIG[key] for key in ("data_dir", "server", "users", "logging")}
+@contextmanager
+def other_site(node: Node, address: str) -> Iterator[Node]:
+    """Runs a second cluster. It encrypts and knows the issuer, which a standby needs from level 8."""
+    config: dict[str, Any] = {key: level5.CONFIG[key] for key in ("data_dir", "server", "users", "logging")}
     config["backends"] = [{"name": "disk", "type": "fs", "path": f"{HERE}/backend"}]
-    config["encryption"] = {"enabled": False}
+    config["encryption"] = {"enabled": True, "master_key_file": f"{HERE}/master.key"}
+    config["oidc"] = level6.CONFIG["oidc"]
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "backend").mkdir()
+        Path(directory, "master.key").write_bytes(os.urandom(32))
         other = Node(node.binary, Path(directory))
-        other.environment["S3_ADDR"] = OTHER_SITE
+        other.environment["S3_ADDR"] = address
         with other.serving(config):
-            replicate("sent", node, other)
-            replicate("received", other, node)
-            node.admin("jobs pause replicate-buckets")
+            yield other
+
+
+def write_replication(node: Node) -> None:
+    with other_site(node, OTHER_SITE) as other:
+        replicate("sent", node, other)
+        replicate("received", other, node)
+        node.admin("jobs pause replicate-buckets")
     node.put("/sent/pending", "not sent yet")
     node.check_get("/sent?replication", "/sent/key", "/sent/pending", "/received/key", "/received/key?tagging")
     node.checks.append(Request("PUT", "/received/refused", status=409))

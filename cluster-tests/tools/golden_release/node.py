@@ -98,12 +98,16 @@ class Node:
                 listener = listeners.enter_context(socket.create_server(("127.0.0.1", 0)))
                 self.environment[name] = f"127.0.0.1:{listener.getsockname()[1]}"
 
-    def run(self, arguments: str) -> str:
+    def run(self, arguments: str, status: int = 0) -> str:
         command = [str(self.binary), *arguments.split()]
-        return subprocess.check_output(command, cwd=self.directory, env=self.environment, text=True, timeout=120)
+        result = subprocess.run(
+            command, cwd=self.directory, env=self.environment, capture_output=True, text=True, timeout=120, check=False
+        )
+        assert result.returncode == status, result
+        return result.stdout
 
-    def admin(self, arguments: str) -> Any:
-        return json.loads(self.run(f"admin --data-dir data --json {arguments}") or "null")
+    def admin(self, arguments: str, status: int = 0) -> Any:
+        return json.loads(self.run(f"admin --data-dir data --json {arguments}", status) or "null")
 
     @contextmanager
     def serving(self, config: dict[str, Any]) -> Iterator[subprocess.Popen[bytes]]:
