@@ -64,7 +64,10 @@ async fn diverge_and_heal(volume: &str) {
     rolled_back.serve();
     absent.serve();
     if volume == "var" {
-        absent.until_admin("users create other").await;
+        // The majority's backups overtake those on the keeper's disk.
+        for number in 0..30 {
+            absent.until_admin(&format!("users create other-{number}")).await;
+        }
     } else {
         absent
             .until_status("the metadata is older than the backends")

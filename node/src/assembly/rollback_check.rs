@@ -46,9 +46,7 @@ impl RollbackCheck<'_> {
         let backup = Backup::new(metadata.clone(), Arc::clone(&self.agreement.secret));
         let keeper = MarkerKeeper::new(backup, Arc::clone(self.backends), self.config.node.backup.enabled);
         keeper.check_at_start(&self.locations(stored)).await?;
-        let report = |problem: &str| self.administrator.set_halted(self.status(metadata, problem).ok());
-        keeper.wait_while_halted(report).await?;
-        self.administrator.set_halted(None);
+        wait_while_halted(&keeper, metadata, self.identity, self.administrator).await?;
         Ok(Arc::new(keeper))
     }
 
@@ -79,28 +77,41 @@ impl RollbackCheck<'_> {
         }
         locations
     }
+}
 
-    fn status(&self, metadata: &Metadata, problem: &str) -> Result<ClusterStatus, Fault> {
-        let leadership = metadata.leadership();
-        let nodes = queries::nodes(&metadata.local())?;
-        let leader = nodes.iter().find(|(id, _)| Some(*id) == leadership.leader);
-        let mut problems = vec![Problem {
-            node: None,
-            what: problem.to_owned(),
-        }];
-        problems.extend(metadata.handle().findings().into_iter().map(|found| Problem {
-            node: Some(found.node),
-            what: found.what,
-        }));
-        Ok(ClusterStatus {
-            cluster: self.identity.cluster.to_string(),
-            incarnation: self.identity.incarnation.counter.0,
-            feature_level: self.identity.feature_level.0,
-            answered_by: self.config.node.name.to_string(),
-            leader: leader.map(|(_, node)| node.name.to_string()),
-            term: leadership.term,
-            problems,
-            ..ClusterStatus::default()
-        })
-    }
+/// Answers `status` with the conflict meanwhile.
+pub(super) async fn wait_while_halted(
+    keeper: &MarkerKeeper,
+    metadata: &Metadata,
+    identity: &Identity,
+    administrator: &Administrator,
+) -> Result<(), Fault> {
+    let report = |problem: &str| administrator.set_halted(status(metadata, identity, problem).ok());
+    keeper.wait_while_halted(report).await?;
+    administrator.set_halted(None);
+    Ok(())
+}
+
+fn status(metadata: &Metadata, identity: &Identity, problem: &str) -> Result<ClusterStatus, Fault> {
+    let leadership = metadata.leadership();
+    let nodes = queries::nodes(&metadata.local())?;
+    let leader = nodes.iter().find(|(id, _)| Some(*id) == leadership.leader);
+    let mut problems = vec![Problem {
+        node: None,
+        what: problem.to_owned(),
+    }];
+    problems.extend(metadata.handle().findings().into_iter().map(|found| Problem {
+        node: Some(found.node),
+        what: found.what,
+    }));
+    Ok(ClusterStatus {
+        cluster: identity.cluster.to_string(),
+        incarnation: identity.incarnation.counter.0,
+        feature_level: identity.feature_level.0,
+        answered_by: metadata.handle().identity().name.to_string(),
+        leader: leader.map(|(_, node)| node.name.to_string()),
+        term: leadership.term,
+        problems,
+        ..ClusterStatus::default()
+    })
 }

@@ -42,7 +42,7 @@ const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
 /// Timeout for the last metadata backup at shutdown.
 const BACKUP_LIMIT: Duration = Duration::from_secs(8);
 
-/// The part of [`CLOSING_LIMIT`] that the last markers may take.
+/// Timeout for a stopping leader's markers.
 const MARKER_LIMIT: Duration = Duration::from_secs(3);
 
 /// Timeout for closing the epoch and session at shutdown while there is a quorum. Covers several commits on a busy
@@ -166,13 +166,17 @@ impl RunningNode {
         drop(peers);
     }
 
-    async fn end_session(&self) {
+    async fn flush_markers(&self) {
         if !matches!(
             timeout(MARKER_LIMIT, self.markers.flush().boxed()).await,
             Ok(Ok(()))
         ) {
             tracing::warn!("the markers on some backends do not cover the last changes");
         }
+    }
+
+    async fn end_session(&self) {
+        self.flush_markers().await;
         if let Err(error) = self.backends.usage().flush().await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
@@ -357,6 +361,10 @@ match agreed {
                 .lock()
                 .as_ref()
                 .is_some_and(|parts| parts.peers.is_some());
+            if has_peers {
+                // If all nodes are stopping, the next leader may have no quorum left for this.
+                self.flush_markers().await;
+            }
             if has_peers && self.metadata.leads() && !self.metadata.hand_over(HAND_OVER_LIMIT).await {
                 tracing::info!("leadership was not transferred: no other node can lead");
             }

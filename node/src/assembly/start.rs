@@ -30,7 +30,7 @@ use super::context::Context;
 use super::fatal_startup;
 use super::raft_node::{enter_cluster, fatal, open_store, unless_failed};
 use super::register::register;
-use super::rollback_check::RollbackCheck;
+use super::rollback_check::{RollbackCheck, wait_while_halted};
 use super::running::RunningNode;
 use crate::peering::Peers;
 
@@ -216,6 +216,14 @@ impl Startup<'_> {
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
         let attach = context.attach_backends(self.backend_access).await?;
+        // Another node may have read a backend that this one could not.
+        wait_while_halted(
+            &context.markers,
+            &context.metadata,
+            &context.identity,
+            &self.administrator,
+        )
+        .await?;
         raft::failpoint::reach(&["cp_k4"]).await;
         let follower = Box::new(Follower {
             metadata: context.metadata.clone(),

@@ -107,7 +107,11 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let mut own = match (destination.old.take(), &earlier) {
         // A rebuild that is not accepted may be repeated with other options.
         (Some(old), Some(earlier)) if is_unaccepted(&old) => runtime.block_on(last_replaced(local, earlier)),
-        (old, _) => old.filter(|old| !is_unaccepted(old)),
+        (Some(old), None) if is_unaccepted(&old) => {
+            let replaced = runtime.block_on(last_replaced(local, &old));
+            replaced.filter(|replaced| replaced.halted_at().is_some())
+        }
+        (old, _) => old,
     };
     if own.as_ref().is_some_and(|own| own.halted_at().is_none()) && earlier.is_none() {
         let error = raft::Error::NotEmpty {
@@ -117,7 +121,9 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
             format!("{error}; move its metadata aside or, to undo deletions, pass --until").into(),
         ));
     }
-    let is_automatic = named.is_none() && !arguments.no_backup && (local.backup.enabled || earlier.is_some());
+    let is_split = own.as_ref().is_some_and(Fetched::is_split);
+    let is_automatic =
+        named.is_none() && !is_split && !arguments.no_backup && (local.backup.enabled || earlier.is_some());
     let automatic = if is_automatic {
         automatic_backup(&config, None)?
     } else {
@@ -197,9 +203,9 @@ fn is_unaccepted(metadata: &Fetched) -> bool {
 }
 
 /// The newest metadata of the same cluster that was in use and has been moved aside.
-async fn last_replaced(local: &NodeConfig, earlier: &Fetched) -> Option<Fetched> {
+async fn last_replaced(local: &NodeConfig, related: &Fetched) -> Option<Fetched> {
     let mut folders = replaced_folders(local).await;
-    folders.retain(|found| found.state.identity().0 == earlier.state.identity().0 && !is_unaccepted(found));
+    folders.retain(|found| found.state.identity().0 == related.state.identity().0 && !is_unaccepted(found));
     folders.into_iter().max_by_key(Fetched::position)
 }
 

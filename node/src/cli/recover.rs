@@ -145,7 +145,7 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     let position = (survey.incarnation.counter, halted_at.unwrap_or(survey.last_index));
     // If this node went on serving in a conflict, the backups may be a copy's, which must not decide its access.
     let none = LaterStates::default();
-    let is_split = conflict.is_some() && halted_at.is_none();
+    let is_split = conflict.as_ref().is_some_and(Conflict::is_split);
     let trusted = if is_split { &none } else { &later };
     print_access(&trusted.carry_revocations(config, &mut draft, position, secret.as_ref())?);
     carry_marks(&config.node, &mut draft, &warn)?;

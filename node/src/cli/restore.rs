@@ -166,8 +166,10 @@ fn compare_with_later(
         until.is_none_or(|until| is_at_end && object.modified.0.cast_signed() <= until.as_millisecond())
     };
     let backups = later.backups.iter().filter(|_| until.is_some());
-    match backups.chain(&later.own).max_by_key(|state| state.position()) {
-        Some(newer) if newer.position() > position => staged.compare(&newer.state.view(), &is_expected, report)?,
+    match backups.chain(&later.own).max_by_key(|state| (state.is_split(), state.position())) {
+        Some(newer) if newer.is_split() || newer.position() > position => {
+            staged.compare(&newer.state.view(), &is_expected, report)?;
+        }
         _ if until.is_some() && later.own.is_none() => warn(
             "the backups end before that time, so any writes in between are left out; `holdfast rebuild` finds them on the backends".to_owned(),
         ),
@@ -213,6 +215,9 @@ fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, Comma
 /// A follower's metadata can be behind the automatic backups of its incarnation.
 async fn read_replaced(config: &Config, folder: &Path) -> Result<Fetched, CommandError> {
     let own = read_folder(&config.node, folder).await?;
+    if own.is_split() {
+        return Ok(own);
+    }
     match fetch(config, MillisUtc(u64::MAX), Some(own.position().0), &warn).await {
         Ok(Some(mut backup))
             if backup.state.identity() == own.state.identity() && backup.position() > own.position() =>

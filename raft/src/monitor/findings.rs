@@ -240,16 +240,17 @@ impl MetadataHandle {
         !self.shared().health.known.lock().record.diverged.is_empty()
     }
 
-    /// The highest log index of the running members that have changes which the cluster has lost.
+    /// The log indexes of the entries that a running member alone has. Of several such members, the furthest counts.
     #[must_use]
-    pub fn diverged_index(&self) -> Option<u64> {
+    pub fn diverged_entries(&self) -> Option<std::ops::RangeInclusive<u64>> {
         let known = self.shared().health.known.lock();
         let running = known
             .record
             .diverged
             .iter()
             .filter_map(|id| known.peers.fresh(*id));
-        running.map(|peer| peer.report.diverged_index).max()
+        let report = &running.max_by_key(|peer| peer.report.diverged_index)?.report;
+        Some(report.fork_index + 1..=report.diverged_index)
     }
 
     /// A node that has, or may have, acknowledged writes that this node's state lacks. While there is one, data that

@@ -74,6 +74,7 @@ impl OutOfService {
                     // After a divergence, an operator decides.
                     committed: record.committed.filter(|_| record.fork.is_none()),
                     problems: vec![problem],
+                    fork_index: record.fork.unwrap_or_default(),
                     // Releases before 0.6.0 recorded only a recent entry.
                     diverged_index: record
                         .diverged_index

@@ -48,6 +48,11 @@ impl Fetched {
         self.conflict.as_ref()?.halted_at
     }
 
+    /// Whether it went on serving in a conflict. The automatic backups may then be another history's, whatever their index.
+    pub fn is_split(&self) -> bool {
+        self.conflict.as_ref().is_some_and(Conflict::is_split)
+    }
+
     /// Its incarnation and last log index. The entries of a halted cluster's starts do not make it newer than a backup.
     pub fn position(&self) -> (IncarnationCounter, u64) {
         let index = self.halted_at().unwrap_or(self.state.next() - 1);

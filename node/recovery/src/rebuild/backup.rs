@@ -24,8 +24,8 @@ pub(crate) struct Backup {
     pub(crate) view: View,
     /// Incarnation of the backup; 0 without a backup.
     pub(crate) incarnation: IncarnationCounter,
-    /// Whether the state was started after a rollback. That has fenced epochs in which the lost history went on writing.
-    is_rolled_back: bool,
+    /// Set if the state was started after a rollback: the index of its last change.
+    halted_at: Option<u64>,
 }
 
 /// The status of an attempt in the backup.
@@ -52,7 +52,7 @@ impl Backup {
     pub(crate) fn new(view: View) -> Result<Self, Fault> {
         let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
         Ok(Self {
-            is_rolled_back: Conflict::read(&view)?.is_some(),
+            halted_at: Conflict::read(&view)?.and_then(|conflict| conflict.halted_at),
             view,
             incarnation: incarnation.unwrap_or_default(),
         })
@@ -68,7 +68,8 @@ impl Backup {
 
     /// The incarnation and log index at which the backup was taken.
     pub(crate) fn position(&self) -> (u64, u64) {
-        (u64::from(self.incarnation.0), self.view.applied_index())
+        let index = self.halted_at.unwrap_or(self.view.applied_index());
+        (u64::from(self.incarnation.0), index)
     }
 
     pub(crate) fn has_bucket(&self, bucket: BucketId) -> Result<bool, Fault> {
@@ -93,15 +94,17 @@ impl Backup {
         if (address.incarnation, address.epoch) > (self.incarnation, queries::counters(&self.view)?.epoch) {
             return Ok(AttemptInBackup::Unknown);
         }
-        if self.is_rolled_back && address.incarnation == self.incarnation {
-            return Ok(AttemptInBackup::Unknown);
-        }
         let epoch = queries::epoch(&self.view, address.epoch)?;
         let Some(epoch) = epoch.filter(|epoch| epoch.incarnation == address.incarnation) else {
             return Ok(AttemptInBackup::Orphan);
         };
+        // The start after a rollback has fenced epochs in which the lost history went on writing. No job has run since, so
+        // they are among those without a sweep.
+        let may_have_been_open =
+            self.halted_at.is_some() && epoch.sweeps.iter().all(|sweep| sweep.backend != address.backend);
         Ok(match queries::epoch_state(&self.view, &epoch)? {
             EpochState::Open | EpochState::Closing => AttemptInBackup::Unknown,
+            EpochState::Sealed(_) if may_have_been_open => AttemptInBackup::Unknown,
             EpochState::Sealed(_) | EpochState::Quarantined => AttemptInBackup::Orphan,
         })
     }

@@ -71,11 +71,6 @@ pub(crate) struct OtherState {
     pub(crate) is_split: bool,
 }
 
-/// Whether a state went on serving beside another branch of its incarnation.
-fn has_split(conflict: Option<&Conflict>) -> bool {
-    conflict.is_some_and(|conflict| conflict.halted_at.is_none())
-}
-
 /// The end of the history that two states share.
 #[derive(Clone, Copy)]
 struct Fork {
@@ -213,8 +208,9 @@ impl LaterStates {
             .chain(&self.replaced)
             .chain(&self.own)
             .collect();
-        let is_draft_split = has_split(Conflict::of_incarnation(&draft.view(), position.0)?.as_ref());
-        let is_split = |state: &Fetched| is_draft_split || has_split(state.conflict.as_ref());
+        let is_draft_split =
+            Conflict::of_incarnation(&draft.view(), position.0)?.is_some_and(|conflict| conflict.is_split());
+        let is_split = |state: &Fetched| is_draft_split || state.is_split();
         // Indexes do not order the branches of one incarnation. A split state comes after the others of its
         // incarnation, whose settings and documents would otherwise replace what it has narrowed.
         states.retain(|state| {

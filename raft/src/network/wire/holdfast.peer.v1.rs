@@ -591,6 +591,9 @@ pub struct HealthReport {
     /// The last index in the log of a sender that has diverged.
     #[prost(uint64, tag = "17")]
     pub diverged_index: u64,
+    /// The last index that such a sender is known to share with the cluster.
+    #[prost(uint64, tag = "18")]
+    pub fork_index: u64,
 }
 /// Also stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

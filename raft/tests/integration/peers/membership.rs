@@ -70,11 +70,11 @@ async fn until_unknown(handle: &MetadataHandle, node: u64) {
 /// One node that has grown to `size`.
 async fn grown(size: usize) -> (Cluster, Session, JoinToken) {
     let mut cluster = Cluster::prepare(size + 1, NodeOptions::default());
-    cluster.start_alone(0, None).await;
+    Box::pin(cluster.start_alone(0, None)).await;
     let session = cluster.session(0).await;
     let token = token(&session, 9).await;
     for number in 1..size {
-        cluster.start_alone(number, Some(&token)).await;
+        Box::pin(cluster.start_alone(number, Some(&token))).await;
     }
     (cluster, session, token)
 }

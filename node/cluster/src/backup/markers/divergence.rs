@@ -15,9 +15,13 @@ impl MarkerKeeper {
         let Some(situation) = self.situation()? else {
             return Ok(());
         };
-        if let Some(index) = metadata.handle().diverged_index() {
-            let note =
-                |state: &mut ConflictState| state.diverged_index = state.diverged_index.max(Some(index));
+        if let Some(entries) = metadata.handle().diverged_entries() {
+            let note = |state: &mut ConflictState| {
+                if state.diverged_index < Some(*entries.end()) {
+                    state.diverged_from = *entries.start();
+                    state.diverged_index = Some(*entries.end());
+                }
+            };
             return ConflictState::update(metadata, note).await;
         }
         // A new leader may not have heard from the diverged member yet.
@@ -39,6 +43,7 @@ impl MarkerKeeper {
                 && is_explained
             {
                 state.discarded = Some(DiscardedHistory {
+                    first_index: state.diverged_from,
                     last_index,
                     backup_next,
                     discarded_at: metadata.local().applied_index(),

@@ -1,13 +1,14 @@
 //! Backup files of another history. They are written more often than markers, and so reveal shorter rollbacks.
 
 use std::io::Read;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node_backend::Listing;
+use node_backend::{Error as BackendError, Listing};
 use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::AttachedBackend;
-use node_storage::replicas::markers::{DiscardedHistory, Evidence};
+use node_storage::replicas::markers::Evidence;
 use prost::Message;
 use raft::LogSegment;
 
@@ -26,7 +27,11 @@ impl MarkerKeeper {
     ) -> Result<Option<Evidence>, Error> {
         let identity = attached.identity();
         let folder = archive::folder(&attached.prefix, identity.cluster)?;
-        let mut files = archive::list(&*attached.backend, &folder, Listing::Objects).await?;
+        // A spent budget for listings or egress must not stop the backups for the rest of the month.
+        let mut files = match archive::list(&*attached.backend, &folder, Listing::Objects).await {
+            Err(error) if has_cause(&error, BackendError::is_over_budget) => return Ok(None),
+            listed => listed?,
+        };
         files.retain(|(name, ..)| name.incarnation == identity.incarnation.counter.0);
         files.sort_by_key(|(name, ..)| name.last_index());
         let Some(index) = files.last().map(|(name, ..)| name.last_index()) else {
@@ -52,14 +57,10 @@ impl MarkerKeeper {
         let Some((name, size, _)) = files.iter().rfind(|(name, ..)| name.kind.is_segment()) else {
             return Ok(None);
         };
-        // A damaged file proves nothing, and a spent egress budget must not stop the backups for the rest of the month.
+        // A damaged file proves nothing.
         let sealed = match archive::read(&*attached.backend, &folder, name, *size).await {
             Ok(sealed) => sealed,
-            Err(error)
-                if error
-                    .downcast_ref()
-                    .is_some_and(node_backend::Error::is_transient) =>
-            {
+            Err(error) if has_cause(&error, BackendError::is_transient) => {
                 return Err(error);
             }
             Err(_) => return Ok(None),
@@ -78,13 +79,12 @@ impl MarkerKeeper {
     }
 
     /// Deletes the files that a restore would otherwise replay on top of this history's.
-    pub(super) async fn delete_files_of(
+    pub(super) async fn delete_discarded_files(
         &self,
-        discarded: &DiscardedHistory,
+        indexes: RangeInclusive<u64>,
         attached: &Arc<AttachedBackend>,
     ) -> Result<(), Error> {
         let identity = attached.identity();
-        let indexes = discarded.backup_next..=discarded.last_index;
         let is_discarded = |name: &Name| {
             name.incarnation == identity.incarnation.counter.0 && indexes.contains(&name.last_index())
         };
@@ -98,4 +98,8 @@ impl MarkerKeeper {
         }
         Ok(())
     }
+}
+
+fn has_cause(error: &Error, is_cause: fn(&BackendError) -> bool) -> bool {
+    error.downcast_ref().is_some_and(is_cause)
 }

@@ -232,8 +232,8 @@ impl MarkerKeeper {
         }
         let mut checked = marker.check().await?;
         if self.has_backups && !progress.is_taken_over {
-            if let Some(discarded) = marker.discarded_history(&metadata.local())? {
-                self.delete_files_of(&discarded, attached).await?;
+            if let Some(indexes) = marker.discarded_backups(&metadata.local())? {
+                self.delete_discarded_files(indexes, attached).await?;
             }
             if let Some(evidence) = self.find_foreign_file(attached).await? {
                 Conflict::record(metadata, &evidence, None).await?;

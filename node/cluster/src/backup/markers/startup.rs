@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use node_backend::BodyMemory;
+use node_backend::identity::{Found, read_identity};
 use node_config::BackendSettings;
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::replicas::markers::{Conflict, ConflictState, Evidence};
-use node_storage::replicas::{AttachedBackend, Attachment};
+use node_storage::replicas::{AttachedBackend, Attachment, was_removed};
 use raft_machine::{Fault, queries};
 use tokio::time::{sleep, timeout};
 
@@ -32,22 +33,23 @@ impl MarkerKeeper {
     /// Halts the cluster if a backend is ahead of the metadata. Only reads from the backends.
     pub async fn check_at_start(&self, locations: &[Location]) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
-        if Conflict::read(&metadata.local())?.is_some() {
+        if Conflict::read(&metadata.local())?.is_some() || queries::backends(&metadata.local())?.is_empty() {
             return Ok(());
         }
-        let inspections = locations.iter().map(|location| async move {
-            let mut found = Vec::new();
-            let outcome = timeout(CHECK_LIMIT, Box::pin(self.inspect(location, &mut found))).await;
-            if let Err(error) = outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                let backend = &location.settings.name;
-                tracing::info!(%backend, error = chain(&*error), "cannot compare the backend with the metadata yet");
-            }
-            found
-        });
-        let found = join_all(inspections).await.into_iter().flatten();
-        if let Some(evidence) = found.max_by_key(|evidence| evidence.index) {
+        let checks = locations.iter().map(|location| self.check_location(location));
+        join_all(checks).await.into_iter().collect()
+    }
+
+    async fn check_location(&self, location: &Location) -> Result<(), Error> {
+        let mut found = Vec::new();
+        let outcome = timeout(CHECK_LIMIT, Box::pin(self.inspect(location, &mut found))).await;
+        if let Err(error) = outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            let backend = &location.settings.name;
+            tracing::info!(%backend, error = chain(&*error), "cannot compare the backend with the metadata yet");
+        }
+        if let Some(evidence) = found.iter().max_by_key(|evidence| evidence.index) {
             let last_change = self.last_change().await?;
-            Conflict::record(metadata, &evidence, Some(last_change)).await?;
+            Conflict::record(&self.backup.metadata, evidence, Some(last_change)).await?;
         }
         Ok(())
     }
@@ -57,24 +59,34 @@ impl MarkerKeeper {
         let Location { settings, access } = location;
         let metadata = &self.backup.metadata;
         let row = queries::backend_by_name(&metadata.local(), &settings.name)?;
-        let Some((id, row)) = row.filter(|(_, row)| !row.is_abandoned()) else {
+        if was_removed(metadata, &settings.name)? || row.as_ref().is_some_and(|(_, row)| row.is_abandoned()) {
+            return Ok(());
+        }
+        let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
+        let meter = self.backends.usage().account(&settings.name);
+        let memory = BodyMemory::unbounded();
+        let adapter = open(settings, CHECK_LIMIT, &memory, access, Some(meter)).await?;
+        let Some((id, row)) = row else {
+            // A record is committed before its identity is written, and outlasts the backend's removal.
+            if let Found::Identity(owner) = read_identity(&*adapter, &settings.prefix()).await?
+                && (owner.cluster, owner.incarnation) == (identity.cluster, identity.incarnation)
+                && queries::backend(&metadata.handle().read().await?, owner.backend)?.is_none()
+            {
+                found.push(Evidence {
+                    description: format!(
+                        "this cluster has attached backend {}, which the metadata lacks",
+                        settings.name
+                    ),
+                    index: 0,
+                });
+            }
             return Ok(());
         };
-        let identity = queries::identity(&metadata.local())?.ok_or("the metadata has no cluster identity")?;
         let attachment = Attachment {
             metadata,
             identity: &identity,
             backends: &self.backends,
         };
-        let meter = self.backends.usage().account(&settings.name);
-        let adapter = open(
-            settings,
-            CHECK_LIMIT,
-            &BodyMemory::unbounded(),
-            access,
-            Some(meter),
-        )
-        .await?;
         let backend = AttachedBackend::new(adapter, settings.prefix(), attachment.expected(id, row.nonce))?;
         let backend = backend.with_marker(metadata)?;
 

@@ -64,6 +64,15 @@ fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
+fn take_snapshot(volume: &Path) {
+    copy_folder(volume, &volume.with_extension("snapshot"));
+}
+
+fn put_back(volume: &Path) {
+    fs::remove_dir_all(volume).unwrap();
+    fs::rename(volume.with_extension("snapshot"), volume).unwrap();
+}
+
 fn await_problem(data: &Path, text: &str) {
     let line = format!("holdfast admin --json --data-dir {} status", data.display());
     let status = || crate::cli::captured::run_with_code(&line);
@@ -122,7 +131,7 @@ impl World {
         self.node().back_up();
         let snapshot = self.moment();
         for data in self.data_folders() {
-            copy_folder(&data, &data.with_extension("snapshot"));
+            take_snapshot(&data);
         }
         self.advance(Duration::from_secs(1));
         for _ in 0..self.rng.u8(1..5) {
@@ -141,8 +150,7 @@ impl World {
         }
         drop(node);
         for data in self.data_folders() {
-            fs::remove_dir_all(&data).unwrap();
-            fs::rename(data.with_extension("snapshot"), &data).unwrap();
+            put_back(&data);
         }
         for _ in 0..self.rng.u8(1..3) {
             self.expect_halt(&self.write_configs(), &self.data_folders());
@@ -180,9 +188,10 @@ pub(super) fn roll_back_and_rebuild(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// The old metadata is then the only base of the rebuild.
+/// The old metadata is then the only base of the rebuild, also when that is repeated.
 pub(super) fn roll_back_without_backups(world: &mut World) -> Option<()> {
     let snapshot = world.roll_back_cluster(&[Trace::Marker])?;
+    world.offline("rebuild --no-backup --unencrypted adopt").unwrap();
     rebuild_later_puts(world, &snapshot, "--no-backup");
     Some(())
 }
@@ -276,6 +285,20 @@ fn a_rollback_can_be_undone_or_accepted() {
 #[test]
 fn copies_leave_the_original_its_data() {
     History::parse(ROLLBACKS + 1, "start_old_copy start_current_copy put").simulate();
+}
+
+#[test]
+fn a_backend_that_was_added_after_the_snapshot_is_evidence() {
+    let mut world = World::new(1);
+    world.node = None;
+    let volumes = ["data", "disk1", "disk2"].map(|name| world.path(name));
+    volumes.iter().for_each(|volume| take_snapshot(volume));
+    super::operators::add_backend(&mut world);
+    world.node = None;
+    volumes.iter().for_each(|volume| put_back(volume));
+    world.expect_halt(&world.write_configs(), &world.data_folders());
+    world.run_rebuild("");
+    world.check();
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use node_backend::breaker::Breaker;
@@ -136,6 +137,22 @@ impl Marker {
         };
         let committed = Stamp::committed(tables, self.id())?;
         Ok((committed.index <= discarded.discarded_at).then_some(discarded))
+    }
+
+    /// The log indexes at which the backup files of that history end.
+    pub fn discarded_backups(&self, tables: &impl ReadTables) -> Result<Option<RangeInclusive<u64>>, Fault> {
+        let Some(discarded) = self.discarded_history(tables)? else {
+            return Ok(None);
+        };
+        // A leader's marker precedes its files. Without one since the fork, no later file here is the cluster's, however
+        // far its backups have come on other backends.
+        let was_away = Stamp::committed(tables, self.id())?.index < discarded.first_index;
+        let first = if was_away {
+            discarded.backup_next.min(discarded.first_index)
+        } else {
+            discarded.backup_next
+        };
+        Ok(Some(first..=discarded.last_index))
     }
 
     /// `None` if the marker is missing or damaged, or belongs to another identity.

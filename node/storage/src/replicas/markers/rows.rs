@@ -134,6 +134,11 @@ impl Conflict {
         Ok(ConflictState::read(tables)?.conflict)
     }
 
+    /// Whether this history has gone on too, so that neither contains the other.
+    pub fn is_split(&self) -> bool {
+        self.halted_at.is_none()
+    }
+
     /// The conflict with which an earlier incarnation has ended.
     pub fn of_incarnation(
         tables: &impl ReadTables,
@@ -182,6 +187,9 @@ pub struct DiscardedHistory {
     /// The [`Conflict::id`] of the conflict that it had caused.
     #[prost(fixed64, optional, tag = "4")]
     pub conflict_id: Option<u64>,
+    /// Its first log index that the cluster is not known to share.
+    #[prost(uint64, tag = "5")]
+    pub first_index: u64,
 }
 
 /// What the cluster knows of other histories on its backends.
@@ -194,6 +202,9 @@ pub struct ConflictState {
     pub diverged_index: Option<u64>,
     #[prost(message, optional, tag = "3")]
     pub discarded: Option<DiscardedHistory>,
+    /// The first log index that the diverged member is not known to share.
+    #[prost(uint64, tag = "4")]
+    pub diverged_from: u64,
 }
 
 impl ConflictState {
@@ -232,7 +243,8 @@ impl ConflictState {
                 "the metadata is older than the backends: {found}. Nothing is served or deleted. {COPY}. Otherwise \
                  start any node that has newer metadata, or stop all nodes and run one command: `holdfast rebuild` \
                  recovers the later writes, `holdfast restore` returns to the newest automatic backup, and `holdfast \
-                 recover --yes --accept-loss` keeps this state and quarantines the later writes"
+                 recover --yes --accept-loss` keeps this state and quarantines the later writes. If a copy has made \
+                 those writes, use only `recover`"
             )
         } else if self.unexplained().is_some() {
             format!(

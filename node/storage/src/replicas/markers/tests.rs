@@ -239,7 +239,7 @@ fn a_diverged_node_ends_a_halt_only_if_it_has_the_later_changes() {
         let state = ConflictState {
             conflict: Some(conflict.clone()),
             diverged_index,
-            discarded: None,
+            ..ConflictState::default()
         };
         assert_eq!(state.is_halted(), is_halted);
     }
