@@ -387,8 +387,9 @@ impl fmt::Display for Foreign {
                 write!(
                     f,
                     "the identity belongs to later incarnation {}: the cluster was restored or \
-                     recovered without this node, which must not be used as it is; empty its data \
-                     directory and join it to the cluster again",
+                     recovered without this node, which must not be used as it is; move its metadata \
+                     aside and join it to the cluster again or, if no node of that incarnation is \
+                     left, run `holdfast restore` or `holdfast rebuild`",
                     found.incarnation
                 )
             }

@@ -26,16 +26,15 @@ pub(crate) fn status(status: &ClusterStatus, details: &str) -> String {
         .backup_age_ms
         .map(|age| format!("last metadata backup {} ago\n", crate::table::span(age)))
         .unwrap_or_default();
-    // A halted cluster has no node reports.
-    let table = if status.nodes.is_empty() {
-        String::new()
-    } else {
-        nodes(&status.nodes)
-    };
     let mut out = format!(
-        "cluster {} (incarnation {}, feature level {})\nleader {leader}, term {}; reported by {}\n{backup}\n{}\n{details}",
-        status.cluster, status.incarnation, status.feature_level, status.term, status.answered_by, table
+        "cluster {} (incarnation {}, feature level {})\nleader {leader}, term {}; reported by {}\n{backup}",
+        status.cluster, status.incarnation, status.feature_level, status.term, status.answered_by
     );
+    // A halted cluster has no node reports.
+    if !status.nodes.is_empty() {
+        out += &format!("\n{}\n", nodes(&status.nodes));
+    }
+    out += details;
     for node in &status.nodes {
         for difference in node.report.iter().flat_map(|report| &report.drift) {
             let told = |value: &Option<String>| value.clone().unwrap_or_else(|| "not set".to_owned());

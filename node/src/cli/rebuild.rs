@@ -24,8 +24,8 @@ use crate::assembly::Restore;
 #[derive(Args)]
 pub(super) struct RebuildArgs {
     /// Configuration file of the node, listing all backends. Its data directory must hold no sound metadata,
-    /// except with --until, of a rebuild that is not accepted, or that a start has found to be older than the
-    /// backends. That is moved aside.
+    /// except with --until, of a rebuild that is not accepted, or that was found to lack changes that the
+    /// backends have. That is moved aside.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Newest backup written by `holdfast admin backups create`. Only replicas that are not in it are read. With
@@ -109,11 +109,11 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         (Some(old), Some(earlier)) if is_unaccepted(&old) => runtime.block_on(last_replaced(local, earlier)),
         (Some(old), None) if is_unaccepted(&old) => {
             let replaced = runtime.block_on(last_replaced(local, &old));
-            replaced.filter(|replaced| replaced.halted_at().is_some())
+            replaced.filter(|replaced| replaced.conflict.is_some())
         }
         (old, _) => old,
     };
-    if own.as_ref().is_some_and(|own| own.halted_at().is_none()) && earlier.is_none() {
+    if own.as_ref().is_some_and(|own| own.conflict.is_none()) && earlier.is_none() {
         let error = raft::Error::NotEmpty {
             path: local.data_dir.clone(),
         };
@@ -135,7 +135,10 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         later.own = own.take();
     }
     let newest = automatic.into_iter().chain(own).max_by_key(Fetched::position);
-    if let Some(newest) = &newest {
+    if newest.as_ref().is_some_and(|newest| newest.conflict.is_some()) {
+        // Its time is that of the last start, and says nothing about the changes that it lacks.
+        print_line("based on      this node's metadata")?;
+    } else if let Some(newest) = &newest {
         print_time(
             if earlier.is_some() {
                 "newest state"
@@ -154,6 +157,9 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     runtime.block_on(later.add_replaced(&config));
     if let Some(named) = &named {
         runtime.block_on(later.add_backups(&config, named.about.incarnation.counter, &drop));
+    } else if let Some(own) = newest.as_ref().filter(|newest| newest.conflict.is_some()) {
+        // The other history's backups can hold revocations.
+        runtime.block_on(later.add_backups(&config, own.position().0, &drop));
     }
     let file = newest.map(|newest| newest.into_file(local)).transpose()?;
     let backup = named.or(file.as_ref().map(|file| check(file.path())).transpose()?);

@@ -172,7 +172,7 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     if let Some(conflict) = conflict.filter(|_| !accepts_loss) {
         let refusal = format!(
             "the backends have changes that this node lacks ({}), so nothing was changed; pass --accept-loss to \
-             quarantine them, or see `holdfast admin status` for the alternatives",
+             quarantine them, or run `holdfast rebuild` to recover the writes",
             conflict.evidence.description
         );
         return Err(CommandError::Other(refusal.into()));

@@ -86,7 +86,7 @@ pub enum NewLifeError {
     },
     /// The cluster is running without this node, or has done so since the node was lost.
     #[error("backend {backend} belongs to the later incarnation {} of this cluster, so this node's metadata is \
-     outdated; empty its data directory and join the cluster, or restore a backup if no node of that \
+     outdated; move it aside and join the cluster, or restore a backup if no node of that \
      incarnation is left", later.counter)]
     Past {
         /// The backend.

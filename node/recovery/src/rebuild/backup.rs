@@ -24,8 +24,8 @@ pub(crate) struct Backup {
     pub(crate) view: View,
     /// Incarnation of the backup; 0 without a backup.
     pub(crate) incarnation: IncarnationCounter,
-    /// Set if the state was started after a rollback: the index of its last change.
-    halted_at: Option<u64>,
+    /// Set if the state was started after a rollback.
+    conflict: Option<Conflict>,
 }
 
 /// The status of an attempt in the backup.
@@ -52,7 +52,7 @@ impl Backup {
     pub(crate) fn new(view: View) -> Result<Self, Fault> {
         let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
         Ok(Self {
-            halted_at: Conflict::read(&view)?.and_then(|conflict| conflict.halted_at),
+            conflict: Conflict::read(&view)?,
             view,
             incarnation: incarnation.unwrap_or_default(),
         })
@@ -68,7 +68,8 @@ impl Backup {
 
     /// The incarnation and log index at which the backup was taken.
     pub(crate) fn position(&self) -> (u64, u64) {
-        let index = self.halted_at.unwrap_or(self.view.applied_index());
+        let halted_at = self.conflict.as_ref().and_then(|conflict| conflict.halted_at);
+        let index = halted_at.unwrap_or(self.view.applied_index());
         (u64::from(self.incarnation.0), index)
     }
 
@@ -98,10 +99,10 @@ impl Backup {
         let Some(epoch) = epoch.filter(|epoch| epoch.incarnation == address.incarnation) else {
             return Ok(AttemptInBackup::Orphan);
         };
-        // The start after a rollback has fenced epochs in which the lost history went on writing. No job has run since, so
-        // they are among those without a sweep.
+        // The start after a rollback has fenced epochs in which the lost history went on writing. A conflict stops the
+        // sweep, so they are among those without one.
         let may_have_been_open =
-            self.halted_at.is_some() && epoch.sweeps.iter().all(|sweep| sweep.backend != address.backend);
+            self.conflict.is_some() && epoch.sweeps.iter().all(|sweep| sweep.backend != address.backend);
         Ok(match queries::epoch_state(&self.view, &epoch)? {
             EpochState::Open | EpochState::Closing => AttemptInBackup::Unknown,
             EpochState::Sealed(_) if may_have_been_open => AttemptInBackup::Unknown,

@@ -181,9 +181,10 @@ impl Routes {
     /// The error response for an S3 request that arrives before the node can serve, or whose handler failed.
     pub(super) fn s3_error(&self, status: StatusCode, id: RequestId, path: &str) -> Response<Full<Bytes>> {
         let (code, message) = match status {
-            StatusCode::SERVICE_UNAVAILABLE => {
-                ("ServiceUnavailable", "The node is starting. Please try again.")
-            }
+            StatusCode::SERVICE_UNAVAILABLE => (
+                "ServiceUnavailable",
+                "The node is starting or out of service. Please try again.",
+            ),
             _ => (
                 "InternalError",
                 "We encountered an internal error. Please try again.",

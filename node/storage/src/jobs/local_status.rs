@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use node_backend::space::Reserve;
+use node_backend::space::{Reserve, Space};
 use node_common::names;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
@@ -189,7 +189,7 @@ impl LocalNodeStatus {
                         reserve: space.reserve,
                         preallocated: space.preallocated,
                         total: space.total,
-                        deficit: space.reserve.saturating_sub(space.free),
+                        deficit: deficit(&space),
                     },
                 );
             }
@@ -198,9 +198,29 @@ impl LocalNodeStatus {
     }
 }
 
+/// The bytes to free before any is usable. No number of bytes is known to end a shortage of inodes.
+fn deficit(space: &Space) -> u64 {
+    if space.usable == 0 && space.free > space.reserve {
+        space.total
+    } else {
+        space.reserve.saturating_sub(space.free)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn history_cannot_cover_a_shortage_of_inodes() {
+        let mut space = Reserve::default().measure("/".as_ref()).unwrap();
+        space.reserve = 100;
+        for (free, usable, expected) in [(150, 50, 0), (60, 0, 40), (150, 0, space.total)] {
+            space.free = free;
+            space.usable = usable;
+            assert_eq!(deficit(&space), expected);
+        }
+    }
 
     #[test]
     fn a_lasting_problem_shows_after_a_minute_unless_it_is_cleared() {

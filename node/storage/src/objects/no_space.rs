@@ -270,6 +270,12 @@ impl WantedSpace<'_> {
         };
         let outlook = self.outlook(demand.clone(), fence, free).await?;
         if demand.is_for_metadata() {
+            // On a shared file system, replicas need more of the reserve to be free than metadata does.
+            if let Some(replicas) = route.lack_beyond_metadata(self.bucket)
+                && !route.gains_from(&self.outlook(replicas, fence, FreeSpace::Settled).await?.backends)
+            {
+                return Ok(None);
+            }
             return Ok(outlook.frees_metadata.then_some(demand));
         }
         demand.backends = outlook.backends.iter().map(|backend| backend.0).collect();

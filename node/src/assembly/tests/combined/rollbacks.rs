@@ -302,6 +302,29 @@ fn a_backend_that_was_added_after_the_snapshot_is_evidence() {
 }
 
 #[test]
+fn a_rollback_that_is_noticed_late_can_be_rebuilt() {
+    let mut world = World::new(1);
+    world.put_one().unwrap();
+    let snapshot = world.moment();
+    let volumes = ["data", "disk2"].map(|name| world.path(name));
+    volumes.iter().for_each(|volume| take_snapshot(volume));
+    world.advance(Duration::from_secs(1));
+    world.put_one().unwrap();
+    world.node = None;
+    volumes.iter().for_each(|volume| put_back(volume));
+
+    // The first disk has the objects, and the only evidence.
+    fs::rename(world.path("disk1"), world.path("away")).unwrap();
+    world.start();
+    fs::rename(world.path("away"), world.path("disk1")).unwrap();
+    world.node().await_backends(&["disk1"]);
+    world.node().flush_markers();
+    await_problem(&world.path("data"), IN_CONFLICT);
+    world.node = None;
+    rebuild_later_puts(&mut world, &snapshot, "");
+}
+
+#[test]
 fn three_rolled_back_nodes_halt() {
     History::parse(ROLLBACKS + THREE_NODES + 3, "roll_back_and_rebuild").simulate();
 }

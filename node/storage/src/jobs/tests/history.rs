@@ -442,6 +442,26 @@ async fn a_full_metadata_disk_shortens_history() {
 }
 
 #[tokio::test]
+async fn a_shared_disk_keeps_history_that_would_free_space_only_for_metadata() {
+    let world = with_history(Options::default(), 3).await;
+    let disk = DiskSpace {
+        reserve: 100_000,
+        deficit: 80_000,
+        ..DiskSpace::default()
+    };
+    let node = About {
+        disk_free: 20_000,
+        disk_reserve: 100_000,
+        disks: [("memory-1".to_owned(), disk)].into(),
+        ..About::default()
+    };
+    world.jobs.shared.follow_load(&[node]).unwrap();
+    served(&world, world.put("new", &bytes(9, 1))).await.unwrap_err();
+    assert_eq!(step(&world).await.versions, 3);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn repair_takes_garbage_at_once_and_only_announced_history() {
     let world = with_blocked_repair().await;
     let versions = || record(&world, bucket(&world)).versions;

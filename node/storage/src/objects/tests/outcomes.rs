@@ -169,7 +169,7 @@ async fn a_late_put_that_arrives_after_its_deletion_is_found_by_the_second_sweep
         );
         world.epochs.rotate();
         world.jobs.advance().await.unwrap();
-        world.jobs.sweep().await;
+        world.jobs.sweep_pass().await;
         assert_eq!(world.rows().epochs.len(), 1, "a second sweep is to come");
         script.release().await;
         assert_eq!(world.attempts_on(0).len(), 2, "it has arrived");

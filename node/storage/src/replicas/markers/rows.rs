@@ -235,23 +235,24 @@ impl ConflictState {
     pub fn problem(&self) -> Option<String> {
         const STOPPED: &str = "Deletions from the backends, metadata backups, new bucket keys and the jobs that \
             remove or overwrite data are stopped";
-        const COPY: &str =
-            "If this cluster is a copy, stop it, because every remedy takes the backends from the original";
+        const REMEDIES: [&str; 5] = [
+            "If this cluster is a copy, stop it: every remedy takes the backends from the original.",
+            "Otherwise follow \"Start from a machine or volume snapshot\" in the manual, with one command:",
+            "- `holdfast rebuild` recovers the later writes;",
+            "- `holdfast restore` returns to the newest automatic backup, if there is one;",
+            "- `holdfast recover --yes --accept-loss` quarantines the later writes. Use this if a copy made them.",
+        ];
         let found = &self.conflict.as_ref()?.evidence.description;
+        let remedies = REMEDIES.join("\n  ");
         Some(if self.is_halted() {
             format!(
-                "the metadata is older than the backends: {found}. Nothing is served or deleted. {COPY}. Otherwise \
-                 start any node that has newer metadata, or stop all nodes and run one command: `holdfast rebuild` \
-                 recovers the later writes, `holdfast restore` returns to the newest automatic backup, and `holdfast \
-                 recover --yes --accept-loss` keeps this state and quarantines the later writes. If a copy has made \
-                 those writes, use only `recover`"
+                "the metadata is older than the backends: {found}.\n  Nothing is served or deleted. If a stopped node \
+                 has newer metadata, start it.\n  {remedies}"
             )
         } else if self.unexplained().is_some() {
             format!(
                 "the backends have changes that this metadata lacks, from a copy of the cluster or from before a \
-                 rollback: {found}. {STOPPED}. {COPY}. Otherwise stop any copy and all nodes, and run `holdfast \
-                 recover --yes --accept-loss`, which keeps this state and quarantines the other writes. After a \
-                 rollback, `holdfast restore` returns to the newest automatic backup instead"
+                 rollback: {found}.\n  {STOPPED}.\n  {remedies}"
             )
         } else {
             format!(

@@ -40,6 +40,14 @@ impl Route {
         self.demand(bucket, bytes, &|one| self.fits(one, bytes))
     }
 
+    /// The demand for the replicas, if the write would fail for them even with space for its metadata.
+    pub(crate) fn lack_beyond_metadata(&self, bucket: BucketId) -> Option<SpaceDemand> {
+        let bytes = self.stored_bytes();
+        let fits = |one: &Candidate| self.fits(one, bytes);
+        self.demand(bucket, bytes, &fits)
+            .filter(|_| !self.suffice(self.fewest(), &fits))
+    }
+
     /// The demand for headroom, if so many writes like this one would leave less than its maximum.
     pub(crate) fn lack_of_headroom(&self, bucket: BucketId, writes: u64) -> Option<SpaceDemand> {
         let bytes = self.stored_bytes().saturating_mul(writes);
