@@ -7,6 +7,7 @@ use super::node::Node;
 use super::operators::back_up_to_file;
 use super::recoveries::until;
 use super::rollbacks::copy_folder;
+use super::rollbacks::{put_back, take_snapshot};
 use super::world::World;
 
 type Key = (String, String);
@@ -336,8 +337,29 @@ fn settings_changed_in_both_histories_keep_only_common_keys() {
             "{report}"
         );
     }
-    set_users(&mut world, json!([owner, first, second]));
+    // A reload would apply only the file's own changes.
+    world.config["users"] = json!([owner, first, second]);
+    let remedy = format!("settings apply {}", world.write_config().display());
+    world.admin_beside("report", &remedy).unwrap();
     assert!(keys.iter().all(|key| works(&world, key)));
+}
+
+#[test]
+fn starts_of_rolled_back_metadata_do_not_outrank_a_later_revocation() {
+    for command in ["recover --yes --accept-loss", "rebuild", "restore"] {
+        let mut world = World::new(0);
+        let [kept, disabled] = ["kept", "disabled"].map(|name| new_user(&mut world, name));
+        take_snapshot(&world.path("data"));
+        world.admin("users disable disabled");
+        world.node = None;
+        put_back(&world.path("data"));
+        for _ in 0..3 {
+            world.expect_halt(&world.write_configs(), &[world.path("data")]);
+        }
+        let report = world.offline(command).unwrap();
+        world.start();
+        assert!(works(&world, &kept) && !works(&world, &disabled), "{report}");
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ use super::cluster::THREE_NODES;
 use super::history::History;
 use super::model::digest;
 use super::node::{Node, Waiting};
+use super::timed::TIMED;
 use super::world::{DAY, Moment, OWNER, SECRET, World};
 use super::{clients, sim};
 
@@ -64,11 +65,11 @@ fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-fn take_snapshot(volume: &Path) {
+pub(super) fn take_snapshot(volume: &Path) {
     copy_folder(volume, &volume.with_extension("snapshot"));
 }
 
-fn put_back(volume: &Path) {
+pub(super) fn put_back(volume: &Path) {
     fs::remove_dir_all(volume).unwrap();
     fs::rename(volume.with_extension("snapshot"), volume).unwrap();
 }
@@ -111,7 +112,7 @@ impl World {
     }
 
     /// Starts nodes that must halt, and must leave the backends as they are.
-    fn expect_halt(&self, files: &[PathBuf], folders: &[PathBuf]) {
+    pub(super) fn expect_halt(&self, files: &[PathBuf], folders: &[PathBuf]) {
         let before = self.backend_files();
         let start =
             |(file, data): (&PathBuf, &PathBuf)| Waiting::start(file, &self.clock, &data.join("admin.sock"));
@@ -322,6 +323,31 @@ fn a_rollback_that_is_noticed_late_can_be_rebuilt() {
     await_problem(&world.path("data"), IN_CONFLICT);
     world.node = None;
     rebuild_later_puts(&mut world, &snapshot, "");
+}
+
+#[test]
+fn markers_follow_changes_and_then_rest() {
+    sim::run(1, || {
+        let world = World::new(TIMED + 1);
+        let marker_after = |time| {
+            world.advance(time);
+            raft_machine::queries::job(&world.node().view(), "marker-1")
+                .unwrap()
+                .cursor
+        };
+        let interval = Duration::from_mins(11);
+        let moment = Duration::from_secs(3);
+        marker_after(interval);
+        let idle = marker_after(interval);
+        assert_eq!(marker_after(interval), idle);
+
+        world.send("PUT /first", &[], b"").ok();
+        let changed = marker_after(moment);
+        assert_ne!(changed, idle);
+        world.send("PUT /second", &[], b"").ok();
+        assert_eq!(marker_after(moment), changed);
+        assert_ne!(marker_after(interval), changed);
+    });
 }
 
 #[test]
