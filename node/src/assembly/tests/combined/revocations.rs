@@ -6,8 +6,7 @@ use super::audit::files_under;
 use super::node::Node;
 use super::operators::back_up_to_file;
 use super::recoveries::until;
-use super::rollbacks::copy_folder;
-use super::rollbacks::{put_back, take_snapshot};
+use super::rollbacks::{copy_folder, put_back, take_snapshot};
 use super::world::World;
 
 type Key = (String, String);
