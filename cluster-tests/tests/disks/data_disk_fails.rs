@@ -20,6 +20,8 @@ const BITE: u64 = 8 << 10;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Less than a first start writes. What it uses is no measure: nearly all of that is reserved for logs, which do without.
 const FIRST_START: u64 = 16 << 10;
+/// Enough log entries for several snapshots.
+const COMMANDS: usize = 200;
 /// What the system says of a full disk.
 const NO_SPACE: &str = "No space left on device";
 /// The exit code of a node that served and could not go on.
@@ -225,6 +227,12 @@ impl Rig {
     /// Writes until the process ends, which says so.
     async fn until_ended(&mut self, why: &str) {
         self.writers = Writer::all_until_failure(std::mem::take(&mut self.writers), &self.node).await;
+        // A timely measurement refuses the clients before the disk fails. Admin commands still grow the log then.
+        for _ in 0..COMMANDS {
+            if self.node.admin(&["jobs", "run", "release"]).await.is_err() {
+                break;
+            }
+        }
         let status = self.node.end().await;
         assert_eq!(status.code(), Some(COULD_NOT_GO_ON), "{}", self.node.log());
         let last = self.node.last_words();

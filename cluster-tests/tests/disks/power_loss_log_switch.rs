@@ -86,6 +86,8 @@ async fn without_the_sync_of_a_full_log_acknowledged_objects_are_lost() {
     let switch = wait_for_switch(&mut switches).await;
     let image = Image::worst(switch, &disk, &load.ledger);
     node.waive_audit("only its image is looked at");
+    // The marker reveals this loss, and would keep the node from listing what is left.
+    std::fs::remove_dir_all(image.folder.path().join("disk/backend/.holdfast/marker")).expect("a marker");
     let node = Node::start(&image.config(&node)).await;
     node.waive_audit("the loss is what is to be shown");
     let listed = load.ledger.listed(&node).await;
