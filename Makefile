@@ -91,6 +91,11 @@ test-install: deb ## Test the release binary under systemd, Docker, Kubernetes a
 optimized: build-deps ## Build an optimized binary for this machine
 	@$(PREBUILT) $(BUILD_RELEASE)
 
+# Fast enough to try a change under load. Publish no figures from it, and do not ship it.
+.PHONY: trial
+trial: build-deps ## Build a less optimized binary in less time, as target/trial/holdfast
+	@$(PREBUILT) $(CARGO) build --profile trial --locked --package node --bin holdfast
+
 # Starts three nodes in ./demo-data. Ctrl-C stops them; the data is kept for the next run.
 # Debug builds have test hooks, which stay off.
 demo: build-deps ## Start three nodes with a web console (OPTIMIZED=1, DEMO_ARGS)
