@@ -4,6 +4,7 @@
 //!
 //! | Layer | Purpose |
 //! |---|---|
+//! | `protection` | The keys that protect a new installation |
 //! | `load` | Runs `parse` and then `build`, on files or on the settings that the cluster stores |
 //! | `build`, `places` | Builds the settings from a tree; checks rules over several keys, and directories |
 //! | `settings` | The typed result |
@@ -29,6 +30,8 @@ mod load;
 mod parse;
 mod places;
 mod problem;
+#[doc(hidden)]
+pub mod protection;
 mod render;
 mod schema;
 mod settings;

@@ -14,6 +14,7 @@ use node_cluster::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOU
 use node_cluster::enrollment::{Member, disks, random};
 use node_cluster::renewal::DAYS;
 use node_config::SavedCluster;
+use node_config::protection::Protection;
 use node_server::peers::AdminName;
 use node_server::pki::{Authority, Subject};
 use serde_json::json;
@@ -99,7 +100,7 @@ pub(super) fn found(arguments: &InitArgs) -> Result<(), Error> {
 
 fn new_bundle(arguments: &InitArgs) -> Result<Bundle, Error> {
     let mut bundle = Bundle {
-        node_keys: json!({"backup": {"enabled": true, "copies": 3, "restore_window": "24h"}}),
+        node_keys: Protection::recommended().node_keys,
         files: Default::default(),
         cluster: SavedCluster::default(),
     };
@@ -122,13 +123,9 @@ fn new_cluster(members: &[&Member], access_key: &str, secret_key: &str) -> Saved
     let mut settings = json!({
         "backends": [],
         "routing_strategy": "spread",
-        "encryption": {"enabled": true},
-        "integrity": {"enabled": true, "scrubber_period": "720h"},
-        "history": {"window": "24h"},
-        // What is left of the restore window when a disk is removed.
-        "garbage": {"min_age": "1h"},
         "users": [{"access_key_id": access_key, "secret_access_key": secret_key, "allowed_buckets": ["*"]}],
     });
+    node_config::merge(&mut settings, &Protection::recommended().cluster_keys);
     let mut names = std::collections::BTreeSet::new();
     for member in members {
         let mut plan = disks::DiskPlan::of(member);
