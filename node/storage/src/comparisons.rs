@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use api_s3::documents::replication::ReplicationRules;
 use node_common::human::counted;
 use prost::Message;
-use raft_machine::{Fault, ReadTables, queries, replication};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_machine::{Fault, ReadTables, job_rows, queries, replication};
+use raft_types::commands::JobChange;
 use raft_types::current::{Command, DocumentKind, Feature};
 use raft_types::replication::{Compared, Kind, SiteRecord};
+use raft_types::rules::JobRow;
 use raft_types::{BucketId, MillisUtc};
 
 /// How long a clean comparison allows a promotion, and how soon a waiting promotion repeats a failed one.
@@ -69,7 +70,7 @@ pub(crate) struct Stored {
 
 impl Stored {
     pub(crate) fn read(tables: &impl ReadTables, bucket: BucketId) -> Result<Self, Fault> {
-        Ok(Self::decode(queries::job(tables, &row(bucket))?.cursor).unwrap_or_default())
+        Ok(job_rows::read(tables, JobRow::Comparisons(bucket), Self::decode)?.unwrap_or_default())
     }
 
     /// Whether the peer was the last primary.
@@ -80,10 +81,7 @@ impl Stored {
     pub(crate) fn replacing(&self, bucket: BucketId, before: &Self) -> Command {
         let from = before.encode_to_vec().into();
         let to = self.encode_to_vec().into();
-        Command::ControlJob(ControlJob {
-            job: row(bucket),
-            change: JobChange::MoveCursor(MoveCursor { from, to }),
-        })
+        JobRow::Comparisons(bucket).compare_and_set(from, to)
     }
 }
 
@@ -149,16 +147,45 @@ pub(crate) fn obstacle(
 /// buckets and the last quarter of budgets alone.
 #[doc(hidden)]
 pub fn wake_command(bucket: BucketId) -> Command {
-    Command::ControlJob(ControlJob {
-        job: row(bucket),
-        change: JobChange::Run,
-    })
+    JobRow::Comparisons(bucket).control(JobChange::Run)
 }
 
 pub fn wake_count(view: &impl ReadTables, bucket: BucketId) -> Result<u64, Fault> {
-    Ok(queries::job(view, &row(bucket))?.runs_requested)
+    Ok(job_rows::record(view, JobRow::Comparisons(bucket))?.runs_requested)
 }
 
-fn row(bucket: BucketId) -> String {
-    format!("replication-wake/{}", bucket.0)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = Stored {
+            last: Some(Comparison {
+                goal: vec![1],
+                request: 2,
+                is_demoted: true,
+                after: Some("a".to_owned()),
+                finished: 5,
+                matched: 6,
+                counts: BTreeMap::from([(7, 8)]),
+            }),
+            running: Some(Comparison::default()),
+            followed_round: Some(3),
+            followed_since: 4,
+        };
+        assert_eq!(
+            value.encode_to_vec(),
+            [
+                10, 20, 10, 1, 1, 16, 2, 24, 1, 34, 1, 97, 40, 5, 48, 6, 58, 4, 8, 7, 16, 8, 18, 0, 24, 3,
+                32, 4
+            ]
+        );
+    }
+
+    #[test]
+    fn a_damaged_row_decides_no_promotion() {
+        let tables = raft_machine::MemoryTables::with_job_value(JobRow::Comparisons(BucketId(1)), &[0xff]);
+        assert!(obstacle(&tables, BucketId(1), MillisUtc(0)).is_err());
+    }
 }

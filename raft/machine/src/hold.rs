@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use raft_types::MillisUtc;
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::commands::JobChange;
 use raft_types::current::{Command, Feature};
 use raft_types::keys::JobKey;
 use raft_types::records::JobRecord;
+use raft_types::rules::JobRow;
 
-use crate::{Fault, ReadTables, StorageFault, queries};
+use crate::{Fault, ReadTables, job_rows, queries};
 
-/// While the hold lasts, this row is paused. Its cursor has the index, the time and the resumed jobs, separated by spaces.
-const ROW: &str = "recovery-hold";
+const ROW: JobRow<'static> = JobRow::RecoveryHold;
 
 /// A hold that is in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,17 +41,18 @@ impl RecoveryHold {
             cursor: hold.encode(),
             ..JobRecord::default()
         };
-        (JobKey { name: ROW.to_owned() }, record)
+        (ROW.key(), record)
     }
 
     /// The hold, unless all jobs were resumed. Below level 4 none could be, and no job deletes objects.
     pub fn read(tables: &impl ReadTables) -> Result<Option<Self>, Fault> {
-        let record = queries::job(tables, ROW)?;
+        let record = job_rows::record(tables, ROW)?;
         if !record.paused || !queries::has_feature(tables, Feature::JobControl)? {
             return Ok(None);
         }
-        let corrupt = || StorageFault::new("read the recovery hold", "its row is corrupt");
-        Ok(Some(Self::decode(&record.cursor).ok_or_else(corrupt)?))
+        Self::decode(&record.cursor)
+            .map(Some)
+            .ok_or_else(|| job_rows::damaged(ROW))
     }
 
     /// The hold, unless this job was resumed.
@@ -68,15 +69,12 @@ impl RecoveryHold {
     pub fn resume(&self, jobs: &[String]) -> Command {
         let mut next = self.clone();
         next.resumed.extend(jobs.iter().cloned());
-        control(JobChange::MoveCursor(MoveCursor {
-            from: self.encode(),
-            to: next.encode(),
-        }))
+        ROW.compare_and_set(self.encode(), next.encode())
     }
 
     /// The command that ends the hold.
     pub fn end() -> Command {
-        control(JobChange::Resume)
+        ROW.control(JobChange::Resume)
     }
 
     fn encode(&self) -> Bytes {
@@ -93,11 +91,4 @@ impl RecoveryHold {
             resumed: words.map(str::to_owned).collect(),
         })
     }
-}
-
-fn control(change: JobChange) -> Command {
-    Command::ControlJob(ControlJob {
-        job: ROW.to_owned(),
-        change,
-    })
 }

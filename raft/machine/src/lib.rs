@@ -17,6 +17,8 @@ pub mod feed;
 #[doc(hidden)]
 pub mod history;
 pub mod invariants;
+#[doc(hidden)]
+pub mod job_rows;
 pub mod listed;
 #[cfg(any(test, feature = "testing"))]
 pub mod model;

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use raft_types::Record;
+use raft_types::current::Row;
+use raft_types::records::JobRecord;
+use raft_types::rules::JobRow;
 
 use crate::port::{Cursor, ReadTables, StorageFault};
 
@@ -17,6 +21,19 @@ impl MemoryTables {
     /// No rows at all.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Tables whose only row is one of `jobs` with this value.
+    #[doc(hidden)]
+    pub fn with_job_value(row: JobRow<'_>, value: &[u8]) -> Self {
+        let record = JobRecord {
+            cursor: Bytes::copy_from_slice(value),
+            ..JobRecord::default()
+        };
+        let key = row.key().encode_key();
+        Self {
+            rows: BTreeMap::from([(key, record.encode())]),
+        }
     }
 
     /// Performs the writes of a transaction: `None` deletes.

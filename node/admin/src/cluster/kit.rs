@@ -11,17 +11,15 @@ use node_common::audit;
 use node_config::tls::shut_out::without_replaced;
 use node_crypto::Purpose;
 use node_server::lifecycle::AssembleError;
-use raft_machine::{queries, secrets};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::{Command, Feature, Outcome};
+use raft_machine::{job_rows, queries, secrets};
+use raft_types::current::{Feature, Outcome};
+use raft_types::rules::JobRow;
 use raft_types::secrets::{ChangeSecrets, Phase, Step};
 
 use super::failed;
 use crate::service::{AdminService, fault, no_outcome, require};
 use crate::settings::refused;
 
-/// The row in `jobs` whose cursor is the fingerprint of the last kit.
-const ROW: &str = "recovery-kit";
 /// What a kit depends on. Its fingerprint has [`PART_BYTES`] for each.
 const PARTS: [&str; 4] = ["the settings", "the nodes", "the master key", "the CA"];
 const PART_BYTES: usize = 8;
@@ -129,16 +127,9 @@ impl AdminService {
             to.ok_or_else(|| Error::Invalid("this is not the fingerprint of a recovery kit".to_owned()))?;
         let row = self.query(|tables| {
             require(tables, Feature::JobControl)?;
-            queries::job(tables, ROW).map_err(fault)
+            job_rows::record(tables, JobRow::RecoveryKit).map_err(fault)
         });
-        let change = JobChange::MoveCursor(MoveCursor {
-            from: row.await?.cursor,
-            to: to.into(),
-        });
-        let command = Command::ControlJob(ControlJob {
-            job: ROW.to_owned(),
-            change,
-        });
+        let command = JobRow::RecoveryKit.compare_and_set(row.await?.cursor, to.into());
         match self
             .metadata
             .execute(command)
@@ -154,10 +145,12 @@ impl AdminService {
 
     /// What has changed since the last kit; `None` if none was written.
     pub(crate) async fn changed_since_kit(&self) -> Result<Option<Vec<&'static str>>, Error> {
-        let recorded = queries::job(&self.metadata.local(), ROW).map_err(fault)?.cursor;
-        if recorded.is_empty() {
+        let recorded = job_rows::read(&self.metadata.local(), JobRow::RecoveryKit, |value| {
+            <[u8; PARTS.len() * PART_BYTES]>::try_from(&value[..])
+        });
+        let Some(recorded) = recorded.map_err(fault)? else {
             return Ok(None);
-        }
+        };
         // A node that lacks the pending keys reports that itself.
         let pending = self.pending_keys().await.unwrap_or_default();
         let current = self.kit_fingerprint(&pending).await?;

@@ -3,15 +3,14 @@
 use node_server::lifecycle::AssembleError as Error;
 use node_storage::metadata::Metadata;
 use prost::Message;
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, job_rows, queries};
 use raft_types::BackendId;
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::Command;
+use raft_types::rules::JobRow;
 
 use super::archive::{Kind, Name};
 
-/// The row in `jobs` that holds the [`Position`].
-pub const JOB: &str = "backup";
+/// The name of the backup job, whose row holds the [`Position`].
+pub const JOB: &str = JobRow::BACKUP_JOB;
 
 /// More would not fit the row.
 const LOST_SNAPSHOTS: usize = 32;
@@ -88,7 +87,7 @@ pub struct Position {
 impl Position {
     /// The default until this incarnation has a snapshot.
     pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
-        let stored = Self::decode(queries::job(tables, JOB)?.cursor).ok();
+        let stored = job_rows::read(tables, JobRow::BackupPosition, Self::decode)?;
         let incarnation = queries::identity(tables)?.map(|identity| identity.incarnation.counter.0);
         Ok(stored
             .filter(|stored| Some(stored.incarnation) == incarnation)
@@ -134,15 +133,55 @@ impl Position {
 
     /// If another leader has saved its position meanwhile, the next step resumes from there.
     pub async fn save(&self, metadata: &Metadata) -> Result<(), Error> {
-        let from = queries::job(&metadata.local(), JOB)?.cursor;
-        let to = self.encode_to_vec().into();
-        let change = JobChange::MoveCursor(MoveCursor { from, to });
-        metadata
-            .execute(Command::ControlJob(ControlJob {
-                job: JOB.to_owned(),
-                change,
-            }))
-            .await?;
+        let command = job_rows::replace(&metadata.local(), JobRow::BackupPosition, self.encode_to_vec())?;
+        metadata.execute(command).await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = Position {
+            incarnation: 1,
+            next: 2,
+            written_ms: 3,
+            snapshot_ms: 4,
+            snapshot_bytes: 5,
+            log_bytes: 6,
+            holders: vec![7],
+            is_short: true,
+            retries: 9,
+            since_ms: 10,
+            surveyed: vec![11],
+            affordable_ms: 12,
+            runs: 13,
+            surveyed_ms: 14,
+            scrubbed_ms: 15,
+            log_lost_until: 16,
+            lost_snapshots: vec![17],
+            has_gap: true,
+            pruned_until_ms: 19,
+            interim_next: 20,
+            interim_ms: 21,
+            rewind_index: 40,
+        };
+        assert_eq!(
+            value.encode_to_vec(),
+            [
+                8, 1, 16, 2, 24, 3, 32, 4, 40, 5, 48, 6, 58, 1, 7, 64, 1, 72, 9, 80, 10, 90, 1, 11, 96, 12,
+                104, 13, 112, 14, 120, 15, 128, 1, 16, 138, 1, 1, 17, 144, 1, 1, 152, 1, 19, 160, 1, 20, 168,
+                1, 21, 192, 2, 40
+            ]
+        );
+    }
+
+    #[test]
+    fn a_damaged_row_does_not_forget_lost_snapshots() {
+        let tables = raft_machine::MemoryTables::with_job_value(JobRow::BackupPosition, &[0xff]);
+        assert!(Position::read(&tables).is_err());
     }
 }

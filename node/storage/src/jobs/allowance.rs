@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, job_rows};
 use raft_types::BackendId;
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::Command;
 use raft_types::records::{Counts, Limit, Resource};
+use raft_types::rules::JobRow;
 
 use crate::replicas::Backends;
 
@@ -73,7 +73,7 @@ impl Allowance {
         }
         let mut spending = match self.unsaved.get(&backend) {
             Some(spending) => spending.clone(),
-            None => Spending::decode(queries::job(tables, &self.row(backend))?.cursor).unwrap_or_default(),
+            None => job_rows::read(tables, self.row(backend), Spending::decode)?.unwrap_or_default(),
         };
         let month = settings.billing.month_at(account.now_ms());
         if spending.month != month {
@@ -99,16 +99,30 @@ impl Allowance {
     pub fn take_commands(&mut self, tables: &impl ReadTables) -> Result<Vec<Command>, Fault> {
         let mut commands = Vec::new();
         for (backend, spending) in std::mem::take(&mut self.unsaved) {
-            let job = self.row(backend);
-            let from = queries::job(tables, &job)?.cursor;
-            let to = spending.encode_to_vec().into();
-            let change = JobChange::MoveCursor(MoveCursor { from, to });
-            commands.push(Command::ControlJob(ControlJob { job, change }));
+            commands.push(job_rows::replace(
+                tables,
+                self.row(backend),
+                spending.encode_to_vec(),
+            )?);
         }
         Ok(commands)
     }
 
-    fn row(&self, backend: BackendId) -> String {
-        format!("{}-spending/{}", self.name, backend.0)
+    fn row(&self, backend: BackendId) -> JobRow<'static> {
+        JobRow::Spending(self.name, backend)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = Spending {
+            month: 1,
+            by_resource: BTreeMap::from([(2, 3)]),
+        };
+        assert_eq!(value.encode_to_vec(), [8, 1, 18, 4, 8, 2, 16, 3]);
     }
 }

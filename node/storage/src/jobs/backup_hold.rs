@@ -12,18 +12,15 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use raft::View;
-use raft_machine::{Fault, ReadTables, queries};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_machine::{Fault, ReadTables, job_rows, queries};
 use raft_types::current::Command;
 use raft_types::keys::{GarbageKey, TransferKey};
 use raft_types::records::{Coding, DeathCause, GarbageRecord, Original, Tally};
+use raft_types::rules::JobRow;
 use raft_types::{BackendId, BackendName, MillisUtc};
 
 use super::{JobError, Pass, Shared, millis};
 use crate::replicas::StoragePolicy;
-
-/// The row in `jobs` that holds the [`RestoreFloor`].
-const FLOOR_ROW: &str = "restore-floor";
 
 type Garbage = (GarbageKey, GarbageRecord);
 
@@ -63,17 +60,12 @@ impl RestoreFloor {
     const IMPORT: &str = "a committed import deleted originals";
 
     pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
-        Ok(Self::decode(queries::job(tables, FLOOR_ROW)?.cursor).unwrap_or_default())
+        Ok(job_rows::read(tables, JobRow::RestoreFloor, Self::decode)?.unwrap_or_default())
     }
 
     /// The command that stores this in the place of the floor in `tables`.
     pub fn command(&self, tables: &impl ReadTables) -> Result<Command, Fault> {
-        let from = queries::job(tables, FLOOR_ROW)?.cursor;
-        let to = self.encode_to_vec().into();
-        Ok(Command::ControlJob(ControlJob {
-            job: FLOOR_ROW.to_owned(),
-            change: JobChange::MoveCursor(MoveCursor { from, to }),
-        }))
+        job_rows::replace(tables, JobRow::RestoreFloor, self.encode_to_vec())
     }
 }
 
@@ -267,5 +259,25 @@ impl Shared {
                 return Ok(());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = RestoreFloor {
+            time_ms: 1,
+            reason: "a".to_owned(),
+        };
+        assert_eq!(value.encode_to_vec(), [8, 1, 18, 1, 97]);
+    }
+
+    #[test]
+    fn a_damaged_row_is_not_an_unset_floor() {
+        let tables = raft_machine::MemoryTables::with_job_value(JobRow::RestoreFloor, &[0xff]);
+        assert!(RestoreFloor::read(&tables).is_err());
     }
 }

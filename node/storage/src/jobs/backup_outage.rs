@@ -4,17 +4,14 @@
 //! is retried after each. The total is bounded, because a 403 need not mean that the provider is full.
 
 use prost::Message;
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, job_rows, queries};
 use raft_types::BackendId;
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::Command;
 use raft_types::keys::GarbageKey;
 use raft_types::records::{DeathCause, GarbageRecord};
+use raft_types::rules::JobRow;
 
 use super::{JobError, Pass, Shared};
 use crate::replicas::Capacity;
-
-const ROW: &str = "backup-outage";
 
 /// Each later batch is as large as all earlier ones together.
 const FIRST_BATCH_BYTES: u64 = 1 << 20;
@@ -59,7 +56,7 @@ impl BackupOutage {
     }
 
     fn last(tables: &impl ReadTables) -> Result<Self, Fault> {
-        Ok(Self::decode(queries::job(tables, ROW)?.cursor).unwrap_or_default())
+        Ok(job_rows::read(tables, JobRow::BackupOutage, Self::decode)?.unwrap_or_default())
     }
 
     /// Charges the next batch, out of the log index and size of each garbage row. Returns which rows are in it.
@@ -131,12 +128,7 @@ impl Shared {
             return Ok(());
         }
         outage.charged_ms = self.metadata.agreed_now().0;
-        let from = queries::job(&view, ROW)?.cursor;
-        let to = outage.encode_to_vec().into();
-        let command = Command::ControlJob(ControlJob {
-            job: ROW.to_owned(),
-            change: JobChange::MoveCursor(MoveCursor { from, to }),
-        });
+        let command = job_rows::replace(&view, JobRow::BackupOutage, outage.encode_to_vec())?;
         if !self.compare_and_set(command).await? {
             // Another backend's batch goes first.
             batch.clear();
@@ -187,5 +179,23 @@ mod tests {
         assert!(!outage.is_backup_incomplete);
         assert_eq!(outage.charge(&[(3, 257 * MIB), (5, 1)]), [false, true]);
         assert!(outage.is_backup_incomplete);
+    }
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = BackupOutage {
+            incarnation: 1,
+            next: 2,
+            bytes: 3,
+            is_backup_incomplete: true,
+            charged_ms: 5,
+        };
+        assert_eq!(value.encode_to_vec(), [8, 1, 16, 2, 24, 3, 32, 1, 40, 5]);
+    }
+
+    #[test]
+    fn a_damaged_row_does_not_renew_the_limit() {
+        let tables = raft_machine::MemoryTables::with_job_value(JobRow::BackupOutage, &[0xff]);
+        assert!(BackupOutage::read(&tables, 1).is_err());
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use node_common::names;
 use raft_machine::{Fault, queries};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
+use raft_types::commands::{JobChange, MoveCursor};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendRecord, BlobRecord, JobRecord};
+use raft_types::rules::JobRow;
 use raft_types::{BackendId, BlobId};
 
 use super::{JobError, Pass, Shared};
@@ -99,10 +100,7 @@ impl JobId {
 
     /// The command that changes its row.
     pub fn control(self, change: JobChange) -> Command {
-        Command::ControlJob(ControlJob {
-            job: self.name().to_owned(),
-            change,
-        })
+        JobRow::Job(self.name()).control(change)
     }
 }
 
@@ -217,5 +215,21 @@ impl Shared {
         rows.into_iter()
             .filter_map(|(id, row)| wanted(&row).then_some(id))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_names_are_pinned() {
+        let names = JobId::ALL.map(JobId::name);
+        assert_eq!(
+            names.join(" "),
+            "collect release sweep repair replicate drain rebalance scrub rewrap encrypt-existing \
+             decrypt-existing transfer lifecycle notify history replicate-buckets"
+        );
+        assert_eq!(names.map(JobRow::parse), names.map(JobRow::Job));
     }
 }

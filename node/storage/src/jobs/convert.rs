@@ -73,7 +73,7 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
         let job = Self::ID;
         let record = shared.job_record(Self::ID)?;
         let is_allowed = shared.keys.encrypts_all() == ENCRYPT;
-        let Some(mut progress) = Progress::due(&record, None, shared.metadata.agreed_now()) else {
+        let Some(mut progress) = Progress::due(Self::ID, &record, None, shared.metadata.agreed_now())? else {
             let has_decrypted = !ENCRYPT && is_allowed && record.runs_requested > 0;
             return if has_decrypted {
                 delete_unused_keys(shared).await

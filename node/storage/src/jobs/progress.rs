@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use raft_machine::{Fault, job_rows};
 use raft_types::records::JobRecord;
+use raft_types::rules::JobRow;
 use raft_types::{BlobId, MillisUtc};
 
 use super::{JobError, JobId, Shared, millis};
@@ -73,6 +75,7 @@ pub struct ObjectWalk {
 }
 
 impl Progress {
+    /// For display. A job gets its progress from `due`, which applies the rule for a damaged row.
     pub fn of(record: &JobRecord) -> Self {
         Self::decode(record.cursor.clone()).unwrap_or_default()
     }
@@ -83,18 +86,24 @@ impl Progress {
     }
 
     /// The progress of the run that is in progress, requested or scheduled, if there is one.
-    pub(super) fn due(record: &JobRecord, interval: Option<Duration>, now: MillisUtc) -> Option<Self> {
-        let mut progress = Self::of(record);
+    pub(super) fn due(
+        job: JobId,
+        record: &JobRecord,
+        interval: Option<Duration>,
+        now: MillisUtc,
+    ) -> Result<Option<Self>, Fault> {
+        let mut progress =
+            job_rows::value(record, JobRow::Job(job.name()), Self::decode)?.unwrap_or_default();
         let since_last = waited_since(MillisUtc(progress.finished_ms), now);
         if !progress.is_active(record) && interval.is_none_or(|interval| since_last < millis(interval)) {
-            return None;
+            return Ok(None);
         }
         if !progress.running {
             (progress.requested, progress.replicas, progress.bytes) = (false, 0, 0);
         }
         progress.requested |= record.runs_requested > progress.runs;
         progress.runs = record.runs_requested;
-        Some(progress)
+        Ok(Some(progress))
     }
 
     pub(super) fn after(&self) -> Option<BlobId> {
@@ -132,10 +141,61 @@ mod tests {
             cursor: progress.encode_to_vec().into(),
             ..JobRecord::default()
         };
-        let is_due = |now| Progress::due(&record, Some(Duration::from_mins(1)), MillisUtc(now)).is_some();
+        let is_due = |now| {
+            Progress::due(
+                JobId::Scrub,
+                &record,
+                Some(Duration::from_mins(1)),
+                MillisUtc(now),
+            )
+            .unwrap()
+            .is_some()
+        };
         assert_eq!(
             [0, 99_000, 159_999, 160_000].map(is_due),
             [true, false, false, true]
+        );
+    }
+
+    #[test]
+    fn a_damaged_row_restarts_a_scrub_but_no_conversion() {
+        let record = JobRecord {
+            runs_requested: 1,
+            cursor: Bytes::from_static(&[0xff]),
+            ..JobRecord::default()
+        };
+        let due = |job| Progress::due(job, &record, None, MillisUtc(0));
+        assert!(due(JobId::Scrub).unwrap().is_some());
+        assert!(due(JobId::EncryptExisting).is_err());
+        assert!(due(JobId::DecryptExisting).is_err());
+    }
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = Progress {
+            running: true,
+            requested: true,
+            after: "a".into(),
+            finished_ms: 4,
+            runs: 5,
+            replicas: 6,
+            bytes: 7,
+            walk: ObjectWalk {
+                after_bucket: "b".to_owned(),
+                after_key: "c".into(),
+                has_rewritten: true,
+                checked: 4,
+                failed: 5,
+                bucket: 6,
+                has_deferred: true,
+            },
+        };
+        assert_eq!(
+            value.encode_to_vec(),
+            [
+                8, 1, 16, 1, 26, 1, 97, 32, 4, 40, 5, 48, 6, 56, 7, 66, 16, 10, 1, 98, 18, 1, 99, 24, 1, 32,
+                4, 40, 5, 48, 6, 56, 1
+            ]
         );
     }
 }

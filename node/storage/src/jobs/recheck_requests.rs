@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use raft_machine::queries::EpochState;
-use raft_machine::{Fault, ReadTables, queries};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::{Command, Feature, Outcome};
+use raft_machine::{Fault, ReadTables, job_rows, queries};
+use raft_types::commands::{JobChange, MoveCursor};
+use raft_types::current::{Feature, Outcome};
 use raft_types::records::EpochRecord;
+use raft_types::rules::JobRow;
 use raft_types::{BackendId, BackendName, BlobId};
 use tokio::time::{Instant, sleep};
 
@@ -52,11 +53,12 @@ pub(super) struct Requests {
 
 impl Requests {
     pub(super) fn read(tables: &impl ReadTables, disk: BackendId) -> Result<Self, Fault> {
-        let record = queries::job(tables, &row_name(disk))?;
+        let row = JobRow::Recheck(disk);
+        let record = job_rows::record(tables, row)?;
         Ok(Self {
             disk,
             count: record.runs_requested,
-            cursor: Cursor::decode(record.cursor.clone()).unwrap_or_default(),
+            cursor: job_rows::value(&record, row, Cursor::decode)?.unwrap_or_default(),
             stored: record.cursor,
         })
     }
@@ -172,11 +174,7 @@ pub(super) async fn request(metadata: &Metadata, disk: &BackendName) -> Result<(
 }
 
 async fn change_row(metadata: &Metadata, disk: BackendId, change: JobChange) -> Result<(), JobError> {
-    let job = row_name(disk);
-    match metadata
-        .execute(Command::ControlJob(ControlJob { job, change }))
-        .await?
-    {
+    match metadata.execute(JobRow::Recheck(disk).control(change)).await? {
         Outcome::Done => Ok(()),
         outcome => Err(JobError::Unexpected {
             command: "ControlJob",
@@ -185,6 +183,19 @@ async fn change_row(metadata: &Metadata, disk: BackendId, change: JobChange) -> 
     }
 }
 
-fn row_name(disk: BackendId) -> String {
-    format!("recheck/{}", disk.0)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = Cursor {
+            served: 1,
+            begun: 2,
+            after: "a".into(),
+            opened_index: 4,
+            is_early: true,
+        };
+        assert_eq!(value.encode_to_vec(), [8, 1, 16, 2, 26, 1, 97, 32, 4, 40, 1]);
+    }
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use raft::View;
-use raft_machine::{Fault, history, queries};
+use raft_machine::{Fault, history, job_rows, queries};
 use raft_time::spawn_blocking;
-use raft_types::commands::{ControlJob, JobChange, MergeTimeMarks, MoveCursor, RewindClock};
+use raft_types::commands::{JobChange, MergeTimeMarks, MoveCursor, RewindClock};
 use raft_types::current::{Command, Feature};
+use raft_types::rules::JobRow;
 use raft_types::{BucketId, Record};
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use super::{AfterRecovery, JobError, Shared, next_tick};
 use crate::metadata::{ClockReading, Metadata};
 use crate::rows;
 
-/// Also names the job's row, whose cursor is the last rewind that all buckets have merged.
 const NAME: &str = "rewind-clock";
 const TOLERATED_LEAD_MILLIS: u64 = ClockReading::TOLERATED_LEAD.as_millis() as u64;
 /// How long a rewind must stay due: the interval at which peers' clocks are read.
@@ -79,7 +79,7 @@ fn unmerged_rewind(view: &View) -> Result<Option<MoveCursor>, Fault> {
     let Some(rewind) = queries::clock_rewind(view)? else {
         return Ok(None);
     };
-    let from = queries::job(view, NAME)?.cursor;
+    let from = job_rows::record(view, JobRow::MergedRewind)?.cursor;
     let to = rewind.encode();
     Ok((from != to).then_some(MoveCursor { from, to }))
 }
@@ -104,11 +104,8 @@ async fn merge_buckets(
                 .await?;
         }
     }
-    let finish = ControlJob {
-        job: NAME.to_owned(),
-        change: JobChange::MoveCursor(cursor),
-    };
-    shared.compare_and_set(Command::ControlJob(finish)).await?;
+    let finish = JobRow::MergedRewind.control(JobChange::MoveCursor(cursor));
+    shared.compare_and_set(finish).await?;
     Ok(())
 }
 

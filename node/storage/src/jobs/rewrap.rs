@@ -87,10 +87,12 @@ impl Job for Rewrap {
             has_stale = stale > 0 && stale != self.count_failing(shared).await?;
         }
         let Some(mut progress) = Progress::due(
+            JobId::Rewrap,
             &shared.job_record(JobId::Rewrap)?,
             has_stale.then_some(Duration::ZERO),
             shared.metadata.agreed_now(),
-        ) else {
+        )?
+        else {
             return Ok(());
         };
         self.failed.clear();

@@ -56,7 +56,12 @@ impl Job for Scrub {
             shared.local_status.set_problem(SUBJECT, None);
         }
         let now = shared.metadata.agreed_now();
-        let Some(mut progress) = Progress::due(&shared.job_record(JobId::Scrub)?, settings.interval, now)
+        let Some(mut progress) = Progress::due(
+            JobId::Scrub,
+            &shared.job_record(JobId::Scrub)?,
+            settings.interval,
+            now,
+        )?
         else {
             return Ok(());
         };

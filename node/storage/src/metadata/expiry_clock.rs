@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_machine::{Fault, queries};
 use raft_types::MillisUtc;
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::{Command, Feature};
+use raft_types::rules::JobRow;
 
 use super::Metadata;
 use crate::bounded_clock::BoundedClock;
@@ -48,13 +48,7 @@ impl ClockReading {
     /// The command that sets the expiry clock. It is rejected if the clock was saved since this reading.
     pub fn set_expiry(&self, to: MillisUtc) -> Command {
         let encode = |time: MillisUtc| Bytes::copy_from_slice(&time.0.to_be_bytes());
-        Command::ControlJob(ControlJob {
-            job: queries::EXPIRY_CLOCK_ROW.to_owned(),
-            change: JobChange::MoveCursor(MoveCursor {
-                from: self.stored.map(encode).unwrap_or_default(),
-                to: encode(to),
-            }),
-        })
+        JobRow::ExpiryClock.compare_and_set(self.stored.map(encode).unwrap_or_default(), encode(to))
     }
 }
 

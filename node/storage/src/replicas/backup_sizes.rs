@@ -4,13 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use prost::Message;
-use raft_machine::{Fault, ReadTables, queries};
+use raft_machine::{Fault, ReadTables, job_rows, queries};
 use raft_types::BackendId;
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::Command;
 use raft_types::limits::JOB_FIELD;
-
-const ROW: &str = "backup-sizes";
+use raft_types::rules::JobRow;
 
 /// The longest encoding of one backend's entry.
 const ENTRY_BYTES: usize = 19;
@@ -24,7 +22,7 @@ pub struct BackupSizes {
 
 impl BackupSizes {
     pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
-        Ok(Self::decode(queries::job(tables, ROW)?.cursor).unwrap_or_default())
+        Ok(job_rows::read(tables, JobRow::BackupSizes, Self::decode)?.unwrap_or_default())
     }
 
     pub fn on(&self, backend: BackendId) -> u64 {
@@ -52,11 +50,25 @@ impl BackupSizes {
         if updated == known {
             return Ok(None);
         }
-        let from = queries::job(tables, ROW)?.cursor;
-        let to = updated.encode_to_vec().into();
-        Ok(Some(Command::ControlJob(ControlJob {
-            job: ROW.to_owned(),
-            change: JobChange::MoveCursor(MoveCursor { from, to }),
-        })))
+        job_rows::replace(tables, JobRow::BackupSizes, updated.encode_to_vec()).map(Some)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let value = BackupSizes {
+            by_backend: BTreeMap::from([(2, 3)]),
+        };
+        assert_eq!(value.encode_to_vec(), [10, 4, 8, 2, 16, 3]);
+    }
+
+    #[test]
+    fn a_damaged_row_has_no_sizes() {
+        let tables = raft_machine::MemoryTables::with_job_value(JobRow::BackupSizes, &[0xff]);
+        assert_eq!(BackupSizes::read(&tables).unwrap(), BackupSizes::default());
     }
 }

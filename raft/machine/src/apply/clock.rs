@@ -3,8 +3,9 @@
 use raft_types::Record;
 use raft_types::commands::{ClockRewind, RewindClock};
 use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::keys::{ClockKey, JobKey};
+use raft_types::keys::ClockKey;
 use raft_types::records::{ClockRecord, JobRecord};
+use raft_types::rules::JobRow;
 
 use super::context::Context;
 use super::lock;
@@ -27,14 +28,11 @@ pub(super) fn rewind<T: ReadTables>(
         position: context.point()?.position,
         highest: earlier.map_or(from, |earlier| earlier.highest.max(from)),
     };
-    let key = JobKey {
-        name: ClockRewind::ROW.to_owned(),
-    };
     let row = JobRecord {
         cursor: rewind.encode(),
         ..JobRecord::default()
     };
-    context.put(&key, &row);
+    context.put(&JobRow::LatestRewind.key(), &row);
     context.put(&ClockKey, &ClockRecord { now: to });
     // Otherwise the end of this command would store the old time again.
     context.now = to;

@@ -2,12 +2,14 @@
 
 use raft_types::commands::{ControlJob, JobChange};
 use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::keys::JobKey;
+use raft_types::keys::{JobKey, KeyRange, Table};
 use raft_types::limits;
+use raft_types::rules::{JobRow, OnRecovery};
 
 use super::context::Context;
 use super::stop::Stop;
 use crate::port::ReadTables;
+use crate::rows;
 
 /// Pauses, resumes or wakes a job, or moves its cursor.
 pub(super) fn control<T: ReadTables>(
@@ -41,4 +43,22 @@ pub(super) fn control<T: ReadTables>(
     }
     context.put(&key, &record);
     Ok(Outcome::Done)
+}
+
+/// Applies [`JobRow::on_recovery`] to every row of a staged state.
+pub(super) fn apply_recovery_rules<T: ReadTables>(context: &mut Context<'_, '_, T>) -> Result<(), Stop> {
+    let all = rows::page::<JobKey>(&*context.tx, &KeyRange::of_table(Table::Jobs), None, usize::MAX)?;
+    let cleared = all
+        .into_iter()
+        .filter(|(key, record)| match JobRow::parse(&key.name).on_recovery() {
+            OnRecovery::Cleared => !record.cursor.is_empty(),
+            OnRecovery::Kept => false,
+        });
+    // A step that writes too many rows is rejected, and the hold with it. Only markers can be that many, and their
+    // reader ignores those of an earlier incarnation.
+    for (key, mut record) in cleared.take(limits::ROWS_WRITTEN / 2) {
+        record.cursor.clear();
+        context.put(&key, &record);
+    }
+    Ok(())
 }

@@ -58,7 +58,7 @@ pub enum RecoveryStep {
     AddShards(AddShards),
     /// Applies a step and adopts shards, atomically. The blobs of these shards need no whole replica.
     WithShards(Box<RecoveryStep>, Vec<AddShards>),
-    /// Holds every destructive job. The last step of each recovery.
+    /// Applies the recovery rule of each row in `jobs`, and holds every destructive job. The last step of each recovery.
     HoldJobs,
     /// Repeats a revocation that came after the state.
     Revoke(Box<super::Revocation>),
@@ -147,6 +147,7 @@ fn apply<T: ReadTables>(context: &mut Context<'_, '_, T>, step: RecoveryStep) ->
             Ok(Outcome::Done)
         }
         RecoveryStep::HoldJobs => {
+            job::apply_recovery_rules(context)?;
             // A transfer's progress is stamped by a wall clock, which can be ahead of cluster time.
             let transfers = queries::transfers(&*context.tx)?;
             let time = transfers

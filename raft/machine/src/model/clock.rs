@@ -3,19 +3,19 @@
 
 use raft_types::commands::{ClockRewind, RewindClock};
 use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::rules::JobRow;
 use raft_types::{BucketId, Record};
 
 use super::{Model, No};
-use crate::queries::EXPIRY_CLOCK_ROW;
 
 impl Model {
     fn last_rewind(&self) -> Option<ClockRewind> {
-        ClockRewind::decode(self.jobs.get(ClockRewind::ROW)?.cursor.clone()).ok()
+        ClockRewind::decode(self.jobs.get(&JobRow::LatestRewind.name())?.cursor.clone()).ok()
     }
 
     pub(super) fn rewind_clock(&mut self, RewindClock { from, to }: RewindClock) -> Result<Outcome, No> {
         self.require(Feature::ClockRewind)?;
-        let cursor = self.job(EXPIRY_CLOCK_ROW).cursor;
+        let cursor = self.job(&JobRow::ExpiryClock.name()).cursor;
         let expiry = <[u8; 8]>::try_from(&cursor[..]).map_or(0, u64::from_be_bytes);
         if from != self.moment.previous_time || to >= from || to.0 < expiry {
             return Err(Rejection::Changed.into());
@@ -25,7 +25,7 @@ impl Model {
             position: self.point().position,
             highest: self.last_rewind().map_or(from, |last| from.max(last.highest)),
         };
-        self.jobs.entry(ClockRewind::ROW.to_owned()).or_default().cursor = rewind.encode();
+        self.jobs.entry(JobRow::LatestRewind.name()).or_default().cursor = rewind.encode();
         self.now = to;
         self.lock_clock = self.lock_clock.min(Some(to));
         Ok(Outcome::Done)

@@ -2,21 +2,19 @@
 
 use raft_types::MillisUtc;
 use raft_types::current::Feature;
+use raft_types::rules::JobRow;
 
 use super::cluster::has_feature;
-use super::queues::job;
 use crate::fault::Fault;
+use crate::job_rows;
 use crate::port::ReadTables;
-
-/// The row in `jobs` whose cursor is the expiry clock, as 8 big-endian bytes.
-#[doc(hidden)]
-pub const EXPIRY_CLOCK_ROW: &str = "expiry_clock";
 
 /// The expiry clock as last saved.
 #[doc(hidden)]
 pub fn expiry_clock(tables: &impl ReadTables) -> Result<Option<MillisUtc>, Fault> {
-    let cursor = job(tables, EXPIRY_CLOCK_ROW)?.cursor;
-    let bytes = <[u8; 8]>::try_from(&cursor[..]).ok();
+    let bytes = job_rows::read(tables, JobRow::ExpiryClock, |value| {
+        <[u8; 8]>::try_from(&value[..])
+    })?;
     Ok(bytes.map(u64::from_be_bytes).map(MillisUtc))
 }
 

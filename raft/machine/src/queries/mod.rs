@@ -52,7 +52,7 @@ pub use encryption::{
 };
 pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
-pub use expiry_clock::{EXPIRY_CLOCK_ROW, expiry_clock, pruning_time};
+pub use expiry_clock::{expiry_clock, pruning_time};
 pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects, list_objects_at};
 pub use losses::{Loss, LossPage, LostContent, losses, losses_with_history};
 pub use manifest_part::{ManifestPart, has_due_completion, manifest_part};

@@ -39,9 +39,6 @@ record! {
 }
 
 impl ClockRewind {
-    /// The name of the row.
-    pub const ROW: &'static str = "clock_rewind";
-
     /// Whether something with this time and position happened before the rewind, but is dated after it.
     #[must_use]
     pub fn is_stale(&self, time: MillisUtc, position: VersionId) -> bool {

@@ -1,13 +1,15 @@
-//! The rules that every table, document kind and command must declare.
+//! The rules that every table, document kind, row of `jobs` and command must declare.
 //!
 //! These enums are `#[non_exhaustive]`, so only this crate can match them without a wildcard arm. Never add one: a new
 //! variant must fail to compile until it has its rules.
 
 mod deletion;
+mod job_rows;
 mod pairing;
 mod pending_rebuild;
 pub mod recovery;
 
 pub use deletion::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
+pub use job_rows::{JobRow, OnDamage, OnRecovery};
 pub use pairing::InPair;
 pub use pending_rebuild::PendingRebuild;

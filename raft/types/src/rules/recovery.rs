@@ -60,7 +60,7 @@ pub enum RolledBack {
     BucketKeys,
     /// Drains and cordons.
     Backends,
-    /// Pauses.
+    /// Pauses. For the values in that table, see [`JobRow::on_recovery`](super::JobRow::on_recovery).
     Jobs,
     /// Imports, migrations and exports.
     Transfers,

@@ -72,7 +72,9 @@ impl Job for Lifecycle {
                 .zip(interval)
                 .is_some_and(|(since, interval)| since.age() < interval);
         let now = shared.metadata.agreed_now();
-        let Some(mut progress) = Progress::due(&record, interval, now).filter(|_| !is_resting) else {
+        let Some(mut progress) =
+            Progress::due(JobId::Lifecycle, &record, interval, now)?.filter(|_| !is_resting)
+        else {
             return Ok(());
         };
         if !queries::has_feature(&shared.metadata.local(), Feature::BucketConfiguration)? {

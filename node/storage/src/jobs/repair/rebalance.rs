@@ -114,8 +114,12 @@ impl Job for Rebalance {
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         let settings = self.settings().rebalance;
         let now = self.shared.metadata.agreed_now();
-        let Some(mut progress) =
-            Progress::due(&self.shared.job_record(JobId::Rebalance)?, settings.interval, now)
+        let Some(mut progress) = Progress::due(
+            JobId::Rebalance,
+            &self.shared.job_record(JobId::Rebalance)?,
+            settings.interval,
+            now,
+        )?
         else {
             return Ok(());
         };

@@ -155,4 +155,11 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        assert_eq!(RAISED, b"alarm");
+        assert_eq!(accepted_until(&[0, 0, 0, 0, 0, 0, 1, 2], MillisUtc(0)), 258);
+        assert_eq!(accepted_until(&[0xff], MillisUtc(0)), 0);
+    }
 }

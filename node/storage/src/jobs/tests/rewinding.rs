@@ -8,6 +8,7 @@ use raft_types::MillisUtc;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::{Command, Outcome};
 use raft_types::history::{HistoryChange, Window};
+use raft_types::rules::JobRow;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -26,7 +27,7 @@ async fn step(world: &World, seconds: Option<u64>) -> MillisUtc {
 }
 
 async fn store_expiry_clock(world: &World, time: MillisUtc) {
-    let job = queries::EXPIRY_CLOCK_ROW.to_owned();
+    let job = JobRow::ExpiryClock.name();
     let from = queries::job(&world.metadata.local(), &job).unwrap().cursor;
     let to = Bytes::copy_from_slice(&time.0.to_be_bytes());
     let change = JobChange::MoveCursor(MoveCursor { from, to });

@@ -3,16 +3,14 @@
 
 use bytes::Bytes;
 use prost::Message;
-use raft_machine::{Fault, ReadTables, StorageFault, queries};
-use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_machine::{Fault, ReadTables, job_rows, queries};
+use raft_types::current::{Outcome, Rejection};
+use raft_types::rules::JobRow;
 use raft_types::{BackendId, IncarnationCounter};
 
 use super::MarkerError;
 use super::object::Stamp;
 use crate::metadata::Metadata;
-
-const CONFLICT_ROW: &str = "marker-conflict";
 
 #[derive(Message)]
 struct Row {
@@ -31,26 +29,32 @@ fn current_incarnation(tables: &impl ReadTables) -> Result<IncarnationCounter, F
 
 fn read<T: Message + Default>(
     tables: &impl ReadTables,
-    name: &str,
+    kind: JobRow<'static>,
     incarnation: IncarnationCounter,
 ) -> Result<T, Fault> {
-    let corrupt = |_| StorageFault::new("read a marker row", "it is corrupt");
-    let row = Row::decode(queries::job(tables, name)?.cursor).map_err(corrupt)?;
-    if row.incarnation != incarnation.0 {
-        return Ok(T::default());
-    }
-    Ok(T::decode(row.value).map_err(corrupt)?)
+    let value = job_rows::read(tables, kind, |bytes| {
+        let row = Row::decode(bytes)?;
+        if row.incarnation != incarnation.0 {
+            return Ok(T::default());
+        }
+        T::decode(row.value)
+    })?;
+    Ok(value.unwrap_or_default())
 }
 
 /// Changes a row by compare-and-set, and returns its new value. Sends no command if `change` leaves it as it is.
-async fn update<T>(metadata: &Metadata, name: &str, change: impl Fn(&mut T)) -> Result<T, MarkerError>
+async fn update<T>(
+    metadata: &Metadata,
+    kind: JobRow<'static>,
+    change: impl Fn(&mut T),
+) -> Result<T, MarkerError>
 where
     T: Message + Default + Clone + PartialEq,
 {
     let mut view = metadata.local();
     loop {
         let incarnation = current_incarnation(&view)?;
-        let old: T = read(&view, name, incarnation)?;
+        let old: T = read(&view, kind, incarnation)?;
         let mut new = old.clone();
         change(&mut new);
         if new == old {
@@ -60,13 +64,7 @@ where
             incarnation: incarnation.0,
             value: new.encode_to_vec().into(),
         };
-        let command = Command::ControlJob(ControlJob {
-            job: name.to_owned(),
-            change: JobChange::MoveCursor(MoveCursor {
-                from: queries::job(&view, name)?.cursor,
-                to: row.encode_to_vec().into(),
-            }),
-        });
+        let command = job_rows::replace(&view, kind, row.encode_to_vec())?;
         match metadata.execute(command).await? {
             Outcome::Done => return Ok(new),
             Outcome::Rejected(Rejection::Changed) => view = metadata.handle().read().await?,
@@ -76,13 +74,9 @@ where
 }
 
 impl Stamp {
-    fn row_name(backend: BackendId) -> String {
-        format!("marker-{backend}")
-    }
-
     /// Zero if there is no row, so that metadata from before the first marker is recognized as old.
     pub(super) fn committed(tables: &impl ReadTables, backend: BackendId) -> Result<Self, Fault> {
-        read(tables, &Self::row_name(backend), current_incarnation(tables)?)
+        read(tables, JobRow::Marker(backend), current_incarnation(tables)?)
     }
 
     /// Commits a value whose counter exceeds both the row's and `above`.
@@ -99,7 +93,7 @@ impl Stamp {
                 index: metadata.local().applied_index(),
             };
         };
-        update(metadata, &Self::row_name(backend), next).await
+        update(metadata, JobRow::Marker(backend), next).await
     }
 }
 
@@ -144,7 +138,7 @@ impl Conflict {
         tables: &impl ReadTables,
         incarnation: IncarnationCounter,
     ) -> Result<Option<Self>, Fault> {
-        Ok(read::<ConflictState>(tables, CONFLICT_ROW, incarnation)?.conflict)
+        Ok(read::<ConflictState>(tables, JobRow::MarkerConflict, incarnation)?.conflict)
     }
 
     /// Stores a conflict, or adds to the one that is stored.
@@ -209,11 +203,11 @@ pub struct ConflictState {
 
 impl ConflictState {
     pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
-        read(tables, CONFLICT_ROW, current_incarnation(tables)?)
+        read(tables, JobRow::MarkerConflict, current_incarnation(tables)?)
     }
 
     pub async fn update(metadata: &Metadata, change: impl Fn(&mut Self)) -> Result<(), MarkerError> {
-        update(metadata, CONFLICT_ROW, change).await.map(drop)
+        update(metadata, JobRow::MarkerConflict, change).await.map(drop)
     }
 
     /// The conflict, unless a diverged member has all the changes that the backends are known to have.
@@ -260,5 +254,57 @@ impl ConflictState {
                  `holdfast heal` there"
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_bytes_of_a_marker_are_pinned() {
+        let kind = JobRow::Marker(BackendId(1));
+        let tables = raft_machine::MemoryTables::with_job_value(
+            kind,
+            &[8, 3, 18, 13, 8, 1, 17, 2, 0, 0, 0, 0, 0, 0, 0, 24, 3],
+        );
+        let stamp: Stamp = read(&tables, kind, IncarnationCounter(3)).unwrap();
+        assert_eq!((stamp.counter, stamp.random, stamp.index), (1, 2, 3));
+    }
+
+    #[test]
+    fn stored_bytes_of_a_conflict_are_pinned() {
+        let value = ConflictState {
+            conflict: Some(Conflict {
+                evidence: Evidence {
+                    description: "a".to_owned(),
+                    index: 2,
+                },
+                id: 2,
+                halted_at: Some(3),
+            }),
+            diverged_index: Some(2),
+            discarded: Some(DiscardedHistory {
+                last_index: 1,
+                backup_next: 2,
+                discarded_at: 3,
+                conflict_id: Some(4),
+                first_index: 5,
+            }),
+            diverged_from: 4,
+        };
+        assert_eq!(
+            value.encode_to_vec(),
+            [
+                10, 18, 10, 5, 10, 1, 97, 16, 2, 17, 2, 0, 0, 0, 0, 0, 0, 0, 24, 3, 16, 2, 26, 17, 8, 1, 16,
+                2, 24, 3, 33, 4, 0, 0, 0, 0, 0, 0, 0, 40, 5, 32, 4
+            ]
+        );
+    }
+
+    #[test]
+    fn a_damaged_row_does_not_end_a_conflict() {
+        let tables = raft_machine::MemoryTables::with_job_value(JobRow::MarkerConflict, &[0xff]);
+        assert!(Conflict::read(&tables).is_err());
     }
 }

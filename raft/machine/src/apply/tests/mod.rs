@@ -17,6 +17,7 @@ mod epochs;
 mod feed;
 mod fixture;
 mod history;
+mod job_rows;
 mod keys;
 mod levels;
 mod lives;

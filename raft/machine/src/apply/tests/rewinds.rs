@@ -7,6 +7,7 @@ use raft_types::commands::{
 use raft_types::current::{Command, Rejection};
 use raft_types::history::{CreateSnapshot, DeleteSnapshot, HistoryChange};
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode, Versioning};
+use raft_types::rules::JobRow;
 use raft_types::{FeatureLevel, MillisUtc, VersionId};
 
 use super::fixture::{Machine, key};
@@ -53,7 +54,7 @@ fn a_rewind_needs_level_8() {
 fn a_rewind_stays_between_the_expiry_clock_and_cluster_time() {
     let mut machine = Machine::ready();
     machine.done(Command::ControlJob(ControlJob {
-        job: queries::EXPIRY_CLOCK_ROW.to_owned(),
+        job: JobRow::ExpiryClock.name(),
         change: JobChange::MoveCursor(MoveCursor {
             from: Bytes::new(),
             to: Bytes::copy_from_slice(&500_u64.to_be_bytes()),

@@ -5,6 +5,7 @@ use raft_types::commands::{
 };
 use raft_types::current::{Command, Rejection};
 use raft_types::records::{PersonRecord, UserRecord};
+use raft_types::rules::JobRow;
 use raft_types::{FeatureLevel, MillisUtc, PrincipalName};
 
 use super::fixture::Machine;
@@ -50,7 +51,7 @@ fn logouts_are_pruned_by_the_expiry_clock_from_level_8() {
     for (level, expected) in [(7, [false, false]), (8, [false, true])] {
         let mut machine = Machine::ready_at(FeatureLevel(level));
         machine.done(Command::ControlJob(ControlJob {
-            job: queries::EXPIRY_CLOCK_ROW.to_owned(),
+            job: JobRow::ExpiryClock.name(),
             change: JobChange::MoveCursor(MoveCursor {
                 from: bytes::Bytes::new(),
                 to: 5_u64.to_be_bytes().to_vec().into(),
