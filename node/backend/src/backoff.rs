@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use raft_time::ExponentialBackoff;
 use raft_types::BackendName;
 use tokio::time::{Instant, sleep};
 
@@ -27,9 +28,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
 /// Jittered exponential backoff: the delay after `failures` earlier failures.
 pub fn delay(failures: u32) -> Duration {
-    let full = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(failures));
+    let full = ExponentialBackoff::new(FIRST_DELAY, LONGEST_DELAY).delay(failures);
     let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
-    full.min(LONGEST_DELAY).mul_f64(1.0 - jitter / 2.0)
+    full.mul_f64(1.0 - jitter / 2.0)
 }
 
 /// Sends a provider no requests while it has asked for a pause.

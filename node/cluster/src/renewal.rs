@@ -11,6 +11,7 @@ use node_config::tls::RENEWAL_PROTOCOL;
 use node_server::lifecycle::{AssembleError, chain};
 use node_server::peers::{PeerCall, PeerTls};
 use node_server::pki::{Authority, Existing, write_file};
+use raft_time::ExponentialBackoff;
 use raft_types::MillisUtc;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -22,9 +23,8 @@ use crate::attachment::access::BackendAccess;
 /// The validity of a certificate from `init` or a renewal.
 pub const DAYS: u32 = 365;
 pub const RENEW_WITHIN: Duration = Duration::from_secs(120 * 86_400);
-/// The delay between checks doubles from the first to the longest.
-const FIRST_DELAY: Duration = Duration::from_secs(2);
-const LONGEST_DELAY: Duration = Duration::from_secs(6 * 3600);
+/// The delays between checks.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::new(Duration::from_secs(2), Duration::from_hours(6));
 const TIMEOUT: Duration = Duration::from_secs(20);
 const LONGEST_CERTIFICATE: u64 = 16 << 10;
 
@@ -78,10 +78,10 @@ impl Renewal {
     }
 
     pub async fn keep_own_valid(self, tls: Arc<PeerTls>) {
-        let mut delay = FIRST_DELAY;
+        let mut delay = BACKOFF.first;
         loop {
             sleep(delay).await;
-            delay = (2 * delay).min(LONGEST_DELAY);
+            delay = BACKOFF.after(delay);
             if tls.expiry().own > self.since_epoch().as_secs() + RENEW_WITHIN.as_secs()
                 || tls.current().fence().is_up()
             {

@@ -6,6 +6,7 @@
 #![doc(hidden)]
 #![allow(clippy::disallowed_methods, reason = "this crate wraps those methods")]
 
+mod backoff;
 mod fake;
 pub mod host;
 
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use raft_types::MillisUtc;
 
+pub use backoff::ExponentialBackoff;
 pub use fake::FakeClock;
 use fake::{Installed, installed};
 pub use host::spawn_blocking;

@@ -15,7 +15,7 @@ use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::{AttachError, Backends, was_removed};
-use raft_time::Age as _;
+use raft_time::{Age as _, ExponentialBackoff};
 use raft_types::BackendName;
 use raft_types::records::Identity;
 use tokio::task::JoinSet;
@@ -260,8 +260,8 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             .backends
             .note_attach_error(&parts.metadata.local(), &settings.name, &error);
         if matches!(settings.kind, BackendKind::S3(_)) && error.is_persistent() {
-            pause = (waited * 2)
-                .min(LONGEST_INTERVAL)
+            pause = ExponentialBackoff::new(INTERVAL, LONGEST_INTERVAL)
+                .after(waited)
                 .max(error.retry_after().unwrap_or_default());
         }
         // Log each error once, until it changes.

@@ -20,8 +20,8 @@ use node_storage::replicas::markers::Conflict;
 use prost::Message;
 use raft::{LogSegment, View};
 use raft_machine::{Fault, queries};
-use raft_time::Age as _;
 use raft_time::spawn_blocking;
+use raft_time::{Age as _, ExponentialBackoff};
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use raft_types::records::Identity;
@@ -41,6 +41,7 @@ use super::targets::NO_TARGET;
 
 const TICK: Duration = Duration::from_millis(250);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::new(TICK, LONGEST_DELAY);
 /// A log that is longer than this and than its snapshot is not worth replaying.
 const LONG_LOG: u64 = 64 << 20;
 /// How often a flush is repeated after older backups have made room.
@@ -97,7 +98,7 @@ impl Shipper {
             next_tick(TICK).await;
             let failure = Box::pin(self.step()).await.err().map(|error| chain(&*error));
             delay = if failure.is_some() {
-                (2 * delay).min(LONGEST_DELAY)
+                BACKOFF.after(delay)
             } else {
                 TICK
             };
@@ -308,7 +309,7 @@ impl Shipper {
                 Ok(_) => TICK,
                 Err(error) => {
                     tracing::warn!(error = chain(&*error), "cannot back up the log; will retry");
-                    (2 * delay).min(LONGEST_DELAY)
+                    BACKOFF.after(delay)
                 }
             };
             self.report(progress)?;

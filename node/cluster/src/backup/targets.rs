@@ -12,6 +12,7 @@ use node_backend::{Body, Operation, PutMode, PutOptions, Target};
 use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::AttachedBackend;
 use raft_machine::{Fault, queries};
+use raft_time::ExponentialBackoff;
 use raft_types::records::BackendState;
 use raft_types::{BackendId, BackendName};
 
@@ -195,7 +196,8 @@ impl Shipper {
             .filter(|holder| self.backends.is_usable(BackendId(**holder)));
         let is_short = position.is_short || usable.count() < position.holders.len().max(wanted);
         // A backend can look usable and still refuse writes.
-        let backoff = (self.config.log_interval * (1 << position.retries.min(20))).min(self.config.interval);
+        let backoff =
+            ExponentialBackoff::new(self.config.log_interval, self.config.interval).delay(position.retries);
         Ok(is_short && age >= backoff && self.targets()?.len() >= wanted)
     }
 

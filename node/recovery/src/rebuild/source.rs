@@ -12,6 +12,7 @@ use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::open;
 use node_config::{BackendSettings, Config};
 use node_server::lifecycle::chain;
+use raft_time::ExponentialBackoff;
 use raft_types::commands::{Adopt, AdoptBackend, AttachBackend};
 use raft_types::{BackendName, PhysicalKey};
 
@@ -170,6 +171,7 @@ where
             });
         }
         tokio::time::sleep(error.retry_after().unwrap_or(pause).min(LONGEST_PAUSE)).await;
-        (tries, pause) = (tries + 1, pause * 2);
+        tries += 1;
+        pause = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_PAUSE).after(pause);
     }
 }

@@ -3,12 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use raft_time::ExponentialBackoff;
 use tokio::time::Instant;
 
 /// Initial and maximum backoff after running out of file descriptors or memory. Retrying immediately would take CPU
 /// time from the tasks that could free them.
-const FIRST_BACK_OFF: Duration = Duration::from_millis(10);
-const LONGEST_BACK_OFF: Duration = Duration::from_secs(1);
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// Increasing backoff after system errors.
 #[derive(Default)]
@@ -21,7 +22,7 @@ pub(crate) struct BackOff {
 impl BackOff {
     /// Starts the next backoff.
     pub(crate) fn begin(&mut self) {
-        self.wait = (self.wait * 2).clamp(FIRST_BACK_OFF, LONGEST_BACK_OFF);
+        self.wait = BACKOFF.after(self.wait);
         self.until = Some(Instant::now() + self.wait);
     }
 }

@@ -6,15 +6,15 @@
 use std::time::{Duration, Instant};
 
 use raft::{Clock as _, ClockVerdict, SystemClock, TOLERANCE};
+use raft_time::ExponentialBackoff;
 use raft_types::MillisUtc;
 
 use super::Shared;
 use super::per_backend::PerBackend;
 use crate::clock_jumps::JumpDetector;
 
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
 /// Requests cost money, and a clock can stay wrong for months.
-const MAX_BACKOFF: Duration = Duration::from_hours(1);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::new(Duration::from_secs(1), Duration::from_hours(1));
 /// How long samples from before a jump can outvote the node. It covers three attempts to renew them.
 const RENEWAL_TIME: Duration = Duration::from_secs(5);
 
@@ -78,7 +78,7 @@ impl Renewal {
             return false;
         }
         self.last_request = Some(now);
-        self.backoff = (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        self.backoff = BACKOFF.after(self.backoff);
         true
     }
 }

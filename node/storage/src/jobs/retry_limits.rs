@@ -7,6 +7,7 @@ use node_backend::Operation;
 use node_backend::meter::cost;
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_time::ExponentialBackoff;
 use raft_types::records::{Content, Counts, ObjectRecord, ReplicaState};
 use raft_types::{BackendId, BucketId};
 
@@ -23,7 +24,7 @@ pub(super) const LAST_QUARTER: &str = "automatic retries leave the last quarter 
 
 /// Doubles from `first` to `doubles_to`, and then grows by a quarter, so that a wait adds little to a long outage.
 pub(super) fn next_delay(previous: Duration, first: Duration, doubles_to: Duration) -> Duration {
-    let doubled = (previous * 2).min(doubles_to);
+    let doubled = ExponentialBackoff::new(first, doubles_to).after(previous);
     doubled.max(previous * 5 / 4).max(first).min(LONGEST_DELAY)
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api_s3::port::{Encryption, Error, VerifiedBody};
 use node_backend::Taken;
+use raft_time::ExponentialBackoff;
 use raft_types::records::StorageClass;
 use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -121,7 +122,7 @@ impl ClientWrite<'_> {
                 return Err(freeing_space());
             }
             sleep_until(deadline.min(Instant::now() + pause)).await;
-            pause *= 2;
+            pause = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_WAIT).after(pause);
         }
     }
 

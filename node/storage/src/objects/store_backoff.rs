@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use node_backend::ErrorKind;
+use raft_time::ExponentialBackoff;
 
 use super::rewrite::RewriteError;
 
@@ -34,6 +35,6 @@ where
         delay = delay.min(left);
         tokio::time::sleep(delay).await;
         left -= delay;
-        delay *= 2;
+        delay = ExponentialBackoff::new(FIRST_DELAY, limit).after(delay);
     }
 }

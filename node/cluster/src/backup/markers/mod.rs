@@ -15,6 +15,7 @@ use node_storage::replicas::markers::{Conflict, ConflictState, Marker, MarkerErr
 use node_storage::replicas::{AttachedBackend, Backends};
 use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
+use raft_time::ExponentialBackoff;
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use tokio::sync::Mutex as AsyncMutex;
@@ -212,7 +213,7 @@ impl MarkerKeeper {
             progress.covered = Some(applied);
             progress.failures = 0;
         } else {
-            delay = delay.min(FIRST_RETRY * (1 << progress.failures.min(16)));
+            delay = ExponentialBackoff::new(FIRST_RETRY, delay).delay(progress.failures);
             progress.failures += 1;
         }
         progress.not_before = Some(raft_time::monotonic() + delay);

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use node_common::names;
 use raft::{RowWatch, View};
 use raft_machine::{feed, queries};
+use raft_time::ExponentialBackoff;
 use raft_types::current::{Row, Table};
 use raft_types::feed::{FeedKey, RETENTION};
 use raft_types::keys::KeyRange;
@@ -23,7 +24,7 @@ use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
 use crate::objects::{DeliveryStatus, Gateway};
 
 const POLL: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::new(POLL, Duration::from_secs(30));
 
 #[derive(Default)]
 pub(super) struct Deliver {
@@ -182,7 +183,7 @@ impl Delivery {
                 attempts.backoff = if failure.made_progress {
                     POLL
                 } else {
-                    (attempts.backoff * 2).clamp(POLL, MAX_BACKOFF)
+                    BACKOFF.after(attempts.backoff)
                 };
                 attempts.failure = Some((raft_time::monotonic() + attempts.backoff, failure.reason));
             }

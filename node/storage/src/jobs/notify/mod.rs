@@ -154,7 +154,7 @@ async fn serve(
                 failures.set(0, Some(error));
             }
         }
-        tokio::time::sleep(webhook::LONGEST_BACKOFF).await;
+        tokio::time::sleep(webhook::BACKOFF.longest).await;
     };
     failures.set(0, None);
     loop {

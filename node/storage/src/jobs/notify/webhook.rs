@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_common::{Webhook, event_type, names};
-use raft_time::Age as _;
+use raft_time::{Age as _, ExponentialBackoff};
 use raft_types::records::{Event, EventsRecord};
 use sha2::{Digest as _, Sha256};
 
@@ -12,7 +12,8 @@ use crate::targets::webhook::post;
 pub(super) use crate::targets::webhook::{Client, client};
 
 const CLOUD_EVENT: &str = "application/cloudevents+json";
-pub(super) const LONGEST_BACKOFF: Duration = Duration::from_secs(64);
+pub(super) const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(64));
 
 /// The same for every delivery of an event. `position` is its row in the queue and its index there.
 pub(super) fn body(row: &EventsRecord, event: &Event, position: (u64, usize)) -> Bytes {
@@ -56,7 +57,7 @@ pub(super) async fn deliver(
     report: impl Fn(Option<String>),
 ) {
     let labels = [("endpoint", label.to_owned()), ("event_type", kind.to_owned())];
-    let mut backoff = Duration::from_millis(500);
+    let mut backoff = Duration::ZERO;
     let mut retries = 0;
     loop {
         client.throttle.wait().await;
@@ -76,7 +77,8 @@ pub(super) async fn deliver(
         if is_dropped {
             return metrics::counter!(names::NOTIFICATIONS_DROPPED).increment(1);
         }
-        (backoff, retries) = (LONGEST_BACKOFF.min(2 * backoff), retries.saturating_add(1));
+        backoff = BACKOFF.after(backoff);
+        retries = retries.saturating_add(1);
         tokio::time::sleep(backoff).await;
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use node_planner::repair::Hold;
+use raft_time::ExponentialBackoff;
 
 /// How many are remembered: a few megabytes.
 const CAPACITY: usize = 65_536;
@@ -11,8 +12,7 @@ const CAPACITY: usize = 65_536;
 /// Blobs or backends that have failed, and when each one's backoff ends.
 #[derive(Debug)]
 pub(super) struct Backoff<K> {
-    first: Duration,
-    longest: Duration,
+    delays: ExponentialBackoff,
     tolerated: u32,
     failing: BTreeMap<K, Failing>,
 }
@@ -28,8 +28,7 @@ impl<K: Copy + Ord> Backoff<K> {
     /// Backs off from `first` up to `longest`, after more than `tolerated` consecutive failures.
     pub(super) fn new(first: Duration, longest: Duration, tolerated: u32) -> Self {
         Self {
-            first,
-            longest,
+            delays: ExponentialBackoff::new(first, longest),
             tolerated,
             failing: BTreeMap::new(),
         }
@@ -45,12 +44,10 @@ impl<K: Copy + Ord> Backoff<K> {
         };
         let rest = times
             .checked_sub(self.tolerated)
-            .map_or(Duration::ZERO, |doublings| {
-                self.first.saturating_mul(2_u32.saturating_pow(doublings))
-            });
+            .map_or(Duration::ZERO, |doublings| self.delays.delay(doublings));
         let failing = Failing {
             times: times.saturating_add(1),
-            until: now + rest.min(self.longest),
+            until: now + rest,
             obstacle: obstacle.into(),
         };
         self.failing.insert(key, failing);
@@ -74,7 +71,7 @@ impl<K: Copy + Ord> Backoff<K> {
     /// Forgets what has not been tried for long after its rest: it is gone, or needs nothing any more.
     pub(super) fn prune(&mut self, now: Instant) {
         self.failing
-            .retain(|_, failing| failing.until + self.longest > now);
+            .retain(|_, failing| failing.until + self.delays.longest > now);
     }
 
     pub(super) fn clear(&mut self) {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use node_common::names;
 use node_planner::repair::{Batch, Goals, Lane, Obstacle};
-use raft_time::Age as _;
+use raft_time::{Age as _, ExponentialBackoff};
 use raft_types::BlobId;
 use tokio::sync::watch;
 
@@ -248,7 +248,7 @@ impl Walk {
         } else {
             self.pool.context.settings().worker_interval
         };
-        (self.pause * 2).max(tick).min(longest)
+        ExponentialBackoff::new(tick, longest).after(self.pause)
     }
 
     async fn save(&self, after: Option<BlobId>) -> Result<(), JobError> {
