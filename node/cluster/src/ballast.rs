@@ -2,11 +2,12 @@
 //! space to start and to delete objects.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use node_backend::space::{Reserve, Space};
-use node_storage::jobs::next_tick;
+use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use rustix::fs::{FallocateFlags, fallocate};
 
 pub const FILE: &str = "ballast";
@@ -27,16 +28,40 @@ pub fn release_if_needed(data_dir: &Path) -> Option<Space> {
     Some(space)
 }
 
-/// Releases the ballast when it is needed, and creates it whenever there is space. Ends if the file system cannot
-/// preallocate.
-pub async fn keep(data_dir: PathBuf) {
-    loop {
-        next_tick(INTERVAL).await;
-        let data_dir = data_dir.clone();
-        let adjusted = raft_time::spawn_blocking(move || adjust(&data_dir)).await;
-        if matches!(adjusted, Ok(Err(error)) if error.kind() == std::io::ErrorKind::Unsupported) {
-            return;
+/// Returns the task that releases the ballast when it is needed, and creates it whenever there is space.
+pub fn keep(data_dir: PathBuf) -> impl BackgroundTask {
+    KeepBallast {
+        data_dir,
+        can_preallocate: true,
+    }
+}
+
+struct KeepBallast {
+    data_dir: PathBuf,
+    can_preallocate: bool,
+}
+
+impl BackgroundTask for KeepBallast {
+    const NAME: &'static str = "ballast";
+
+    async fn wait(&mut self) {
+        if !self.can_preallocate {
+            std::future::pending::<()>().await;
         }
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let data_dir = self.data_dir.clone();
+        let Err(error) = raft_time::spawn_blocking(move || adjust(&data_dir)).await? else {
+            return Ok(());
+        };
+        if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::InvalidInput) {
+            self.can_preallocate = false;
+            return Ok(());
+        }
+        let path = self.data_dir.join(FILE);
+        Err(format!("cannot create {}: {error}", path.display()).into())
     }
 }
 

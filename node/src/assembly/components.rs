@@ -11,7 +11,7 @@ use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::managed::LoadedConfig;
 use node_console::Console;
 use node_server::lifecycle::Failure;
-use node_storage::jobs::{Jobs, LocalNodeStatus};
+use node_storage::jobs::{BackgroundTasks, Jobs, LocalNodeStatus};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::{Backends, Epochs};
@@ -30,7 +30,7 @@ pub(super) struct NodeComponents {
     pub(super) shipper: Option<Arc<Shipper>>,
     pub(super) markers: Arc<MarkerKeeper>,
     pub(super) console: Console,
-    pub(super) tasks: tokio::task::JoinSet<()>,
+    pub(super) tasks: BackgroundTasks,
     pub(super) config: LoadedConfig,
     pub(super) stores: Arc<ConfiguredStores>,
     pub(super) metadata: Metadata,

@@ -22,7 +22,7 @@ use node_cluster::settings::managed::LoadedConfig;
 use node_config::{ClusterSettings, NodeConfig};
 use node_console::Console;
 use node_server::lifecycle::{ConsoleBody, ConsoleClient, Failure, Lifecycle, Readiness, ReconfigureError};
-use node_storage::jobs::{Jobs, LocalNodeStatus};
+use node_storage::jobs::{BackgroundTasks, Jobs, LocalNodeStatus};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::{Backends, Epochs};
@@ -87,7 +87,7 @@ pub struct RunningNode {
 #[derive(Debug)]
 pub(super) struct Parts {
     /// Backups, the monitor and the upkeep of local files.
-    pub(super) tasks: tokio::task::JoinSet<()>,
+    pub(super) tasks: BackgroundTasks,
     /// `None` without automatic backups.
     pub(super) shipper: Option<Arc<Shipper>>,
     pub(super) admins: AdminServers,

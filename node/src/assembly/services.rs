@@ -14,10 +14,9 @@ use node_config::{Config, EncryptionMode};
 use node_identity::oidc::Providers;
 use node_identity::secret;
 use node_identity::sts::Sts;
-use node_storage::jobs::Schedule;
+use node_storage::jobs::{BackgroundTasks, Schedule};
 use node_storage::objects::Gateway;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
 
 use super::context::Context;
 use super::data_path::DataPath;
@@ -135,12 +134,12 @@ impl Context<'_> {
         config: &LoadedConfig,
         shipper: Option<Arc<Shipper>>,
         schedule: Schedule,
-    ) -> JoinSet<()> {
-        let mut tasks = JoinSet::new();
+    ) -> BackgroundTasks {
+        let mut tasks = BackgroundTasks::new(Arc::clone(&self.local_status));
         if schedule == Schedule::Timed {
-            tasks.spawn(Arc::clone(&self.markers).run());
+            tasks.spawn(Arc::clone(&self.markers).task());
             if let Some(shipper) = shipper {
-                tasks.spawn(shipper.run());
+                tasks.spawn(shipper.task());
             }
             tasks.spawn(node_cluster::ballast::keep(self.local.data_dir.clone()));
         }
@@ -148,11 +147,7 @@ impl Context<'_> {
         self.local_status
             .set_problem("default data_dir", data_dir_problem);
         if self.own.file.is_managed() {
-            tasks.spawn(keep_saved(
-                Arc::clone(&self.agreement),
-                Arc::clone(config),
-                Arc::clone(&self.local_status),
-            ));
+            tasks.spawn(keep_saved(Arc::clone(&self.agreement), Arc::clone(config)));
         }
         tasks
     }

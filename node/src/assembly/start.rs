@@ -270,21 +270,19 @@ impl Startup<'_> {
         let config = context.loaded_config();
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
         if context.local.cluster.is_some() {
-            tasks.spawn(follower.run(
-                Arc::clone(&config),
-                Arc::clone(&data.keys),
-                Arc::clone(&context.local_status),
-            ));
+            tasks.spawn(follower.task(Arc::clone(&config), Arc::clone(&data.keys)));
         }
         let administrator = self.administrator;
         if context.local.settings().iam_api {
             s3.serve_iam(Arc::new(administrator.clone()));
         }
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
-        tasks.spawn(administrator.clone().monitor(attach.access.tls.clone()));
+        administrator
+            .clone()
+            .monitor(attach.access.tls.clone(), &mut tasks);
         let site = Arc::new(administrator.clone());
         Box::pin(site.open_site()).await;
-        tasks.spawn(site.follow_site());
+        site.follow_site(&mut tasks);
         tasks.spawn(administrator.clone().finish_replacements());
         tasks.spawn(administrator.clone().drive_key_replacements());
         if let Some(prefix) = &context.local.settings().gateway_prefix {

@@ -6,7 +6,7 @@ use api_admin::port::{Admin, BackendAction, ChangeBackend, Error};
 use api_admin::proto::{RetireMachineRequest, Retirement};
 use node_cluster::enrollment::disks;
 use node_config::{BackendSettings, RoutingStrategy};
-use node_storage::jobs::{JobId, next_tick};
+use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next_tick};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, RetireNode};
@@ -26,24 +26,40 @@ const GARBAGE_ROWS: usize = 1000;
 
 impl Administrator {
     /// On the leader, carries each replaced disk through its drain and out of the settings.
-    pub async fn finish_replacements(self) {
-        let Ok(service) = self.service() else { return };
-        let mut finished_at = None;
-        loop {
-            next_tick(INTERVAL).await;
-            let revision = service.agreement.revision().ok();
-            let mut problem = None;
-            if service.metadata.leads() && revision != finished_at {
-                match Box::pin(service.advance_replacements()).await {
-                    Ok(true) => finished_at = revision,
-                    Ok(false) => {}
-                    Err(error) => problem = Some(format!("it cannot remove a replaced disk: {error}")),
-                }
-            }
-            service
-                .local_status
-                .set_lasting_problem("replaced disks", problem);
+    pub fn finish_replacements(self) -> impl BackgroundTask {
+        RemoveReplacedDisks {
+            administrator: self,
+            finished_at: None,
         }
+    }
+}
+
+struct RemoveReplacedDisks {
+    administrator: Administrator,
+    /// A revision of the settings in which no disk is being replaced.
+    finished_at: Option<u64>,
+}
+
+impl BackgroundTask for RemoveReplacedDisks {
+    const NAME: &'static str = "replaced-disks";
+
+    async fn wait(&mut self) {
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.administrator.service()?;
+        let revision = service.agreement.revision().ok();
+        let is_due = service.metadata.leads() && revision != self.finished_at;
+        if is_due && Box::pin(service.advance_replacements()).await? {
+            self.finished_at = revision;
+        }
+        Ok(())
+    }
+
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let problem = why.map(|why| format!("it cannot remove a replaced disk: {why}"));
+        status.set_lasting_problem("replaced disks", problem);
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_admin::port::Error;
-use node_storage::jobs::next_tick;
+use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use raft_machine::queries;
 use raft_types::NodeId;
 use raft_types::commands::RetireNode;
@@ -24,19 +24,35 @@ type SilentSince = BTreeMap<NodeId, Instant>;
 
 impl Administrator {
     /// On the leader, removes each stopped gateway whose name starts with `prefix`.
-    pub async fn remove_stopped_gateways(self, prefix: String) {
-        let Ok(service) = self.service() else { return };
-        let mut silent = SilentSince::new();
-        loop {
-            next_tick(INTERVAL).await;
-            let earlier = std::mem::take(&mut silent);
-            if service.metadata.leads() {
-                match Box::pin(service.check_gateways(&prefix, &earlier)).await {
-                    Ok(found) => silent = found,
-                    Err(error) => tracing::warn!(%error, "cannot remove stopped gateways"),
-                }
-            }
+    pub fn remove_stopped_gateways(self, prefix: String) -> impl BackgroundTask {
+        RemoveGateways {
+            administrator: self,
+            prefix,
+            silent: SilentSince::new(),
         }
+    }
+}
+
+struct RemoveGateways {
+    administrator: Administrator,
+    prefix: String,
+    silent: SilentSince,
+}
+
+impl BackgroundTask for RemoveGateways {
+    const NAME: &'static str = "remove-gateways";
+
+    async fn wait(&mut self) {
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.administrator.service()?;
+        let earlier = std::mem::take(&mut self.silent);
+        if service.metadata.leads() {
+            self.silent = Box::pin(service.check_gateways(&self.prefix, &earlier)).await?;
+        }
+        Ok(())
     }
 }
 

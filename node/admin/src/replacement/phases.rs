@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_admin::port::Error;
 use node_cluster::backup::position::{JOB, Position};
 use node_cluster::replacement::{exposed_in, marks};
-use node_storage::jobs::{JobId, next_tick};
+use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next_tick};
 use node_storage::keys::Rotation;
 use node_storage::node_report::LIVE_WITHIN;
 use raft_machine::{queries, secrets};
@@ -24,22 +24,39 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 impl Administrator {
     /// Returns the task that advances replacements. Call it before S3 is served: it may have to hold back writes.
-    pub fn drive_key_replacements(self) -> impl Future<Output = ()> {
+    pub fn drive_key_replacements(self) -> impl BackgroundTask {
         if let Ok(service) = self.service()
             && service.held_keys().is_ok_and(|held| held.was_shut_out())
         {
             service.keys.was_shut_out.store(true, Ordering::Relaxed);
         }
-        async move {
-            let Ok(service) = self.service() else { return };
-            let mut marked_at = 0;
-            loop {
-                next_tick(INTERVAL).await;
-                let error = Box::pin(service.advance_keys(&mut marked_at)).await.err();
-                let problem = error.map(|error| format!("it cannot replace the keys: {error}"));
-                service.local_status.set_lasting_problem("key phases", problem);
-            }
+        ReplaceKeys {
+            administrator: self,
+            marked_at: 0,
         }
+    }
+}
+
+struct ReplaceKeys {
+    administrator: Administrator,
+    marked_at: u64,
+}
+
+impl BackgroundTask for ReplaceKeys {
+    const NAME: &'static str = "key-replacement";
+
+    async fn wait(&mut self) {
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.administrator.service()?;
+        Ok(Box::pin(service.advance_keys(&mut self.marked_at)).await?)
+    }
+
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let problem = why.map(|why| format!("it cannot replace the keys: {why}"));
+        status.set_lasting_problem("key phases", problem);
     }
 }
 

@@ -9,7 +9,7 @@ use api_s3::s3::ErrorCode;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use node_storage::jobs::next_tick;
+use node_storage::jobs::{BackgroundTask, BackgroundTasks, LocalNodeStatus, StepError, next_tick};
 use node_storage::objects::site_handler::SiteHandler;
 use raft_machine::feed;
 use raft_types::Record;
@@ -47,43 +47,65 @@ impl Administrator {
         }
     }
 
-    pub async fn follow_site(self: Arc<Self>) {
-        let Ok(service) = self.service() else { return };
-        let steps = async {
-            loop {
-                service.site_step().boxed().await;
-                next_tick(INTERVAL).await;
-            }
-        };
-        // Separate, because a step can wait long for the other site.
-        let deadlines = async {
-            loop {
-                if let Some(end) = service.local_pair().and_then(|pair| pair.drain_until)
-                    && service.metadata.leads()
-                    && end <= service.metadata.agreed_now()
-                    && let Err(error) = switching::resume_writes(service, end).boxed().await
-                {
-                    tracing::warn!(%error, "cannot end an overdue switch of sites; retrying");
-                }
-                next_tick(INTERVAL).await;
-            }
-        };
-        tokio::join!(steps, deadlines);
+    /// The tasks keep `self` alive.
+    pub fn follow_site(self: Arc<Self>, tasks: &mut BackgroundTasks) {
+        tasks.spawn(ExchangeWithSite(Arc::clone(&self)));
+        tasks.spawn(EndOverdueSwitch(self));
+    }
+}
+
+/// On the leader, each step is one exchange with the other site.
+struct ExchangeWithSite(Arc<Administrator>);
+
+impl BackgroundTask for ExchangeWithSite {
+    const NAME: &'static str = "site-exchange";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.0.service()?;
+        if !service.metadata.leads() || service.local_pair().is_none() {
+            return Ok(());
+        }
+        match exchange(service).boxed().await? {
+            Some(problem) => Err(problem.into()),
+            None => Ok(()),
+        }
+    }
+
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let problem = why.map(|why| format!("site pair: {why}; see `holdfast admin site status`"));
+        status.set_lasting_problem("site pair", problem);
+    }
+}
+
+/// A task of its own, because an exchange can wait long for the other site.
+struct EndOverdueSwitch(Arc<Administrator>);
+
+impl BackgroundTask for EndOverdueSwitch {
+    const NAME: &'static str = "site-switch-deadline";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.0.service()?;
+        if let Some(end) = service.local_pair().and_then(|pair| pair.drain_until)
+            && service.metadata.leads()
+            && end <= service.metadata.agreed_now()
+        {
+            switching::resume_writes(service, end).boxed().await?;
+        }
+        Ok(())
     }
 }
 
 impl AdminService {
-    /// One exchange with the other site, if this node leads.
-    pub async fn site_step(&self) {
-        let mut problem = None;
-        if self.metadata.leads() && self.local_pair().is_some() {
-            let found = exchange(self).boxed().await;
-            problem = found.unwrap_or_else(|error| Some(error.to_string()));
-        }
-        let problem = problem.map(|what| format!("site pair: {what}; see `holdfast admin site status`"));
-        self.local_status.set_lasting_problem("site pair", problem);
-    }
-
     /// The row without a barrier, once an invitation is accepted.
     pub(crate) fn local_pair(&self) -> Option<PairRecord> {
         let pair = raft_machine::pair::get(&self.metadata.local()).ok()?;

@@ -8,7 +8,7 @@ use node_cluster::renewal::RENEW_WITHIN;
 use node_common::names;
 use node_server::peers::PeerTls;
 use node_server::pki::Authority;
-use node_storage::jobs::next_tick;
+use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError, next_tick};
 use rustls::pki_types::UnixTime;
 
 use crate::administrator::Administrator;
@@ -21,33 +21,66 @@ const CLUSTER_INTERVAL: Duration = Duration::from_secs(15);
 const RENEWAL_GRACE: u64 = 86_400;
 
 impl Administrator {
-    pub async fn monitor(self, tls: Option<Arc<PeerTls>>) {
-        let Ok(service) = self.service() else { return };
+    pub fn monitor(self, tls: Option<Arc<PeerTls>>, tasks: &mut BackgroundTasks) {
         metrics::gauge!(names::CONFIG_DRIFT).set(0.0);
-        let local = async {
-            loop {
-                if let Some(tls) = &tls {
-                    service.check_certificates(tls);
-                }
-                if node_server::telemetry::has_panicked() {
-                    let problem =
-                        "a task has panicked, which is a bug in Holdfast; save the log and restart this node";
-                    service
-                        .local_status
-                        .set_problem("task panic", Some(problem.to_owned()));
-                }
-                next_tick(LOCAL_INTERVAL).await;
-            }
-        };
-        let cluster = async {
-            let mut forecasts = Vec::new();
-            loop {
-                service.check_authority_key().await;
-                Box::pin(service.publish_status(&mut forecasts)).await;
-                next_tick(CLUSTER_INTERVAL).await;
-            }
-        };
-        tokio::join!(local, cluster);
+        tasks.spawn(MonitorNode {
+            administrator: self.clone(),
+            tls,
+        });
+        tasks.spawn(MonitorCluster {
+            administrator: self,
+            forecasts: Vec::new(),
+        });
+    }
+}
+
+struct MonitorNode {
+    administrator: Administrator,
+    tls: Option<Arc<PeerTls>>,
+}
+
+impl BackgroundTask for MonitorNode {
+    const NAME: &'static str = "monitor-node";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        next_tick(LOCAL_INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.administrator.service()?;
+        if let Some(tls) = &self.tls {
+            service.check_certificates(tls);
+        }
+        if node_server::telemetry::has_panicked() {
+            let problem =
+                "a task has panicked, which is a bug in Holdfast; save the log and restart this node";
+            service
+                .local_status
+                .set_problem("task panic", Some(problem.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+struct MonitorCluster {
+    administrator: Administrator,
+    forecasts: Vec<BudgetForecast>,
+}
+
+impl BackgroundTask for MonitorCluster {
+    const NAME: &'static str = "monitor-cluster";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        next_tick(CLUSTER_INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let service = self.administrator.service()?;
+        service.check_authority_key().await;
+        Box::pin(service.publish_status(&mut self.forecasts)).await;
+        Ok(())
     }
 }
 

@@ -14,14 +14,13 @@ use futures_util::{FutureExt, StreamExt};
 use node_common::names;
 use node_config::{BackupConfig, MetadataConfig};
 use node_server::lifecycle::{AssembleError as Error, chain};
-use node_storage::jobs::{BackupOutage, Backups, LocalNodeStatus, next_tick};
+use node_storage::jobs::{BackgroundTask, BackupOutage, Backups, LocalNodeStatus, StepError, next_tick};
 use node_storage::replicas::Backends;
 use node_storage::replicas::markers::Conflict;
 use prost::Message;
 use raft::{LogSegment, View};
 use raft_machine::{Fault, queries};
-use raft_time::spawn_blocking;
-use raft_time::{Age as _, ExponentialBackoff};
+use raft_time::{Age as _, ExponentialBackoff, spawn_blocking};
 use raft_types::BackendId;
 use raft_types::current::Feature;
 use raft_types::records::Identity;
@@ -90,28 +89,46 @@ struct LogState {
     is_due: bool,
 }
 
+struct ShipBackups {
+    shipper: Arc<Shipper>,
+    /// The time until the next step: at least [`TICK`].
+    delay: Duration,
+}
+
+impl BackgroundTask for ShipBackups {
+    const NAME: &'static str = JOB;
+
+    async fn wait(&mut self) {
+        tokio::time::sleep(self.delay - TICK).await;
+        next_tick(TICK).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let outcome = Box::pin(self.shipper.step()).await;
+        self.delay = if outcome.is_ok() {
+            TICK
+        } else {
+            BACKOFF.after(self.delay)
+        };
+        let progress = self.shipper.progress.lock().await;
+        // The step has reported a state that cannot be read.
+        let _ = self.shipper.report(&progress);
+        outcome
+    }
+
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let problem = why.filter(|_| self.delay >= LONGEST_DELAY / 8).map(|why| {
+            format!("metadata backups are failing, and deleted data is kept until they succeed: {why}")
+        });
+        status.set_problem("metadata backup", problem);
+    }
+}
+
 impl Shipper {
-    pub async fn run(self: Arc<Self>) {
-        let mut delay = TICK;
-        loop {
-            tokio::time::sleep(delay - TICK).await;
-            next_tick(TICK).await;
-            let failure = Box::pin(self.step()).await.err().map(|error| chain(&*error));
-            delay = if failure.is_some() {
-                BACKOFF.after(delay)
-            } else {
-                TICK
-            };
-            if let Some(error) = &failure {
-                tracing::warn!(error, "cannot back up the metadata; will retry");
-            }
-            let problem = failure.filter(|_| delay >= LONGEST_DELAY / 8).map(|why| {
-                format!("metadata backups are failing, and deleted data is kept until they succeed: {why}")
-            });
-            self.status.set_problem("metadata backup", problem);
-            let progress = self.progress.lock().await;
-            // The step has reported a state that cannot be read.
-            let _ = self.report(&progress);
+    pub fn task(self: Arc<Self>) -> impl BackgroundTask {
+        ShipBackups {
+            shipper: self,
+            delay: TICK,
         }
     }
 

@@ -7,7 +7,7 @@ use node_config::NodeConfig;
 use node_crypto::ClusterSecret;
 use node_identity::master_keys;
 use node_server::lifecycle::{AssembleError as Error, chain};
-use node_storage::jobs::{LocalNodeStatus, next_tick};
+use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use raft_machine::secrets;
@@ -39,6 +39,38 @@ struct Wanted {
     marks: Vec<String>,
 }
 
+struct FollowKeys {
+    follower: Follower,
+    config: LoadedConfig,
+    keys: Arc<BucketKeys>,
+    /// The state that this node's keys are known to match.
+    reached: Option<Wanted>,
+}
+
+impl BackgroundTask for FollowKeys {
+    const NAME: &'static str = "key-files";
+
+    async fn wait(&mut self) {
+        next_tick(TICK).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        if self.reached.is_some() && self.follower.wanted().ok() == self.reached {
+            return Ok(());
+        }
+        self.reached = None;
+        let node = Arc::new(self.config.lock().node.clone());
+        let reached = Box::pin(self.follower.step(node, Arc::clone(&self.keys))).await?;
+        self.reached = Some(reached);
+        Ok(())
+    }
+
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let problem = why.map(|why| format!("it cannot update its keys: {why}"));
+        status.set_problem("key replacement", problem);
+    }
+}
+
 impl Follower {
     /// Fetches the master key of a rotation that a starting node has missed.
     pub async fn catch_up(&self, node: &NodeConfig) -> Result<(), Error> {
@@ -59,27 +91,18 @@ impl Follower {
         Ok(())
     }
 
-    pub async fn run(self, config: LoadedConfig, keys: Arc<BucketKeys>, status: Arc<LocalNodeStatus>) {
+    pub fn task(self, config: LoadedConfig, keys: Arc<BucketKeys>) -> impl BackgroundTask {
         // A recovery deletes the row, and leaves the fence.
         let is_fenced = self
             .access
             .tls
             .as_ref()
             .is_some_and(|tls| tls.current().fence().is_up());
-        let mut reached = (!is_fenced).then(Wanted::default);
-        loop {
-            next_tick(TICK).await;
-            if reached.is_some() && self.wanted().ok() == reached {
-                continue;
-            }
-            let node = Arc::new(config.lock().node.clone());
-            let outcome = Box::pin(self.step(node, Arc::clone(&keys))).await;
-            let problem = outcome
-                .as_ref()
-                .err()
-                .map(|error| format!("it cannot update its keys: {}", chain(&**error)));
-            status.set_problem("key replacement", problem);
-            reached = outcome.ok();
+        FollowKeys {
+            follower: self,
+            config,
+            keys,
+            reached: (!is_fenced).then(Wanted::default),
         }
     }
 

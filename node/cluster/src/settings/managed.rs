@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_config::{ClusterSettings, Config, SavedCluster, merge, merge_changes};
-use node_server::lifecycle::{AssembleError, chain};
+use node_server::lifecycle::AssembleError;
 use node_server::pki::{Existing, write_file};
-use node_storage::jobs::{LocalNodeStatus, next_tick};
+use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::keys::Table;
@@ -93,29 +93,57 @@ impl Agreement {
     }
 }
 
-/// Rewrites `cluster.settings_file` whenever the settings, the members or the node's own file change.
-pub async fn keep_saved(agreement: Arc<Agreement>, config: LoadedConfig, status: Arc<LocalNodeStatus>) {
-    let mut saved = None;
-    loop {
-        let file = Arc::clone(&config.lock().cluster.file);
-        let revisions = [Table::Settings, Table::Nodes]
-            .map(|table| queries::revision(&agreement.metadata.local(), table).ok());
-        if !saved
-            .as_ref()
-            .is_some_and(|(at, of)| *at == revisions && Arc::ptr_eq(of, &file))
-        {
-            let own = config.lock().cluster.clone();
-            let failure = save(&agreement, &own).await.err();
-            saved = failure.is_none().then_some((revisions, file));
-            let problem = failure.map(|error| {
-                format!(
-                    "it cannot update cluster.settings_file, which a restore needs: {}",
-                    chain(&*error)
-                )
-            });
-            status.set_problem("settings file", problem);
-        }
+/// Returns the task that rewrites `cluster.settings_file` whenever the settings, the members or the node's own file
+/// change.
+pub fn keep_saved(agreement: Arc<Agreement>, config: LoadedConfig) -> impl BackgroundTask {
+    KeepSaved {
+        agreement,
+        config,
+        saved: None,
+    }
+}
+
+struct KeepSaved {
+    agreement: Arc<Agreement>,
+    config: LoadedConfig,
+    /// `None` until a save succeeds, and after one fails.
+    saved: Option<SavedFrom>,
+}
+
+struct SavedFrom {
+    revisions: [Option<u64>; 2],
+    own: ClusterSettings,
+}
+
+impl BackgroundTask for KeepSaved {
+    const NAME: &'static str = "settings-file";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
         next_tick(SAVE_INTERVAL).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let file = Arc::clone(&self.config.lock().cluster.file);
+        let revisions = [Table::Settings, Table::Nodes]
+            .map(|table| queries::revision(&self.agreement.metadata.local(), table).ok());
+        if let Some(saved) = &self.saved
+            && saved.revisions == revisions
+            && Arc::ptr_eq(&saved.own.file, &file)
+        {
+            return Ok(());
+        }
+        self.saved = None;
+        let own = self.config.lock().cluster.clone();
+        save(&self.agreement, &own).await?;
+        self.saved = Some(SavedFrom { revisions, own });
+        Ok(())
+    }
+
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let problem =
+            why.map(|why| format!("it cannot update cluster.settings_file, which a restore needs: {why}"));
+        status.set_problem("settings file", problem);
     }
 }
 

@@ -12,7 +12,7 @@ use raft_types::commands::{AbortUpload, UploadTarget};
 use raft_types::current::{Command, Outcome};
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, millis};
+use super::{AfterRecovery, JobError, millis};
 
 /// The name of this job.
 pub const UPLOAD_EXPIRY: &str = "abort_stale_uploads";
@@ -28,6 +28,7 @@ pub(super) struct AbortStaleUploads {
 
 impl Job for AbortStaleUploads {
     const SCOPE: Scope = Scope::Leader(UPLOAD_EXPIRY);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
 
     async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
         let Some(timeout) = shared.backends.policy().maintenance.stale_uploads else {

@@ -24,7 +24,7 @@ use raft_types::{BucketId, BucketName, ObjectKey};
 use tokio::time::sleep;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Pass, Progress, Shared};
+use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::objects::{RewriteError, StoredBody};
 use crate::rows::{self, RemovedObject};
 
@@ -62,6 +62,7 @@ impl<const ENCRYPT: bool> Convert<ENCRYPT> {
 
 impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
     const SCOPE: Scope = Scope::Controlled(Self::ID);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {

@@ -83,6 +83,7 @@ pub use progress::Progress;
 pub use recheck_requests::{is_rechecking, request_recheck};
 pub use recovery_hold::{AfterRecovery, HELD_AFTER_RECOVERY, holds_drain, holds_sweep, holds_transfer};
 pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};
+pub use runner::{BackgroundTask, BackgroundTasks, StepError};
 pub use schedule::{Schedule, SteppedJob};
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
@@ -260,7 +261,7 @@ impl JobError {
     }
 
     fn report(&self, job: &'static str) {
-        metrics::counter!("s3o_job_failures_total", "job" => job).increment(1);
+        runner::count_failure(job);
         tracing::warn!(
             job,
             error = self as &dyn std::error::Error,
@@ -334,6 +335,11 @@ impl Jobs {
         let (stop, stopped) = watch::channel(false);
         let (work_queue, incoming) = mpsc::channel(WAITING_STREAMS);
         let worker = repair::serve_leaders(shared.clone(), incoming, stopped.clone());
+        let worker = runner::supervise(
+            "repair-worker",
+            Arc::clone(&shared.local_status),
+            Box::pin(worker),
+        );
         let mut jobs = schedule::Registry::new(shared, stopped, schedule);
         jobs.tasks.spawn(worker);
 

@@ -64,6 +64,7 @@ pub(super) struct DestroyKeys {
 
 impl Job for DestroyKeys {
     const SCOPE: Scope = Scope::Leader(KEY_DESTRUCTION);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
 
     async fn wait(&mut self, _: &Shared) {
         tokio::time::sleep(DESTRUCTION_INTERVAL).await;

@@ -1,21 +1,132 @@
-//! The [`Job`] trait, and the runner that drives every job.
+//! The runner of all background work outside Raft.
 //!
-//! The runner owns shutdown, leadership, pauses, run requests, per-backend backoff and failure reporting. A job says
-//! when its next step is due and what a step does.
+//! It repeats the steps of a [`BackgroundTask`], and reports failures and panics. A [`Job`] runs as such a task, and the
+//! runner also applies leadership, pauses, run requests, recovery holds and per-backend backoff to it.
 
+use std::error::Error;
+use std::future::pending;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use raft_trace::{Instrument, Span};
 use raft_types::BackendId;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::AfterRecovery;
 use super::per_backend::PerBackend;
-use super::{JobError, JobId, Shared};
+use super::{JobError, JobId, LocalNodeStatus, Shared};
 use crate::jobs::next_tick;
 
 /// How often a waiting job checks for an operator's run request: one lookup each time.
 const REQUEST_POLL: Duration = Duration::from_millis(250);
+
+pub type StepError = Box<dyn Error + Send + Sync>;
+
+/// Work in repeated steps, with a context of its own. It runs on every node, also without a leader and during a recovery
+/// hold, and cannot be paused: each step checks what it may do.
+pub trait BackgroundTask: Send + Sized + 'static {
+    /// The job's name in status, logs and metrics.
+    const NAME: &'static str;
+    /// Whether the first step precedes the first wait.
+    const STARTS_AT_ONCE: bool = false;
+
+    /// Completes when the next step is due.
+    fn wait(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Does the work that is due. After a failure, the next step is the retry.
+    fn step(&mut self) -> impl Future<Output = Result<(), StepError>> + Send;
+
+    /// Updates status after each failed step, and with `None` after the next successful one.
+    fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
+        let name = Self::NAME;
+        let problem = why.map(|why| format!("job {name} keeps failing: {why}"));
+        status.set_lasting_problem(&format!("job {name}"), problem);
+    }
+}
+
+/// Running [`BackgroundTask`]s, each in a tokio task of its own. Dropping it ends them.
+#[derive(Debug)]
+pub struct BackgroundTasks {
+    status: Arc<LocalNodeStatus>,
+    tasks: JoinSet<()>,
+}
+
+impl BackgroundTasks {
+    pub fn new(status: Arc<LocalNodeStatus>) -> Self {
+        Self {
+            status,
+            tasks: JoinSet::new(),
+        }
+    }
+
+    pub fn spawn<T: BackgroundTask>(&mut self, mut task: T) {
+        let status = Arc::clone(&self.status);
+        let work = async move { run_steps(&mut task, &status, pending()).await };
+        self.tasks
+            .spawn(supervise(T::NAME, Arc::clone(&self.status), work.boxed()));
+    }
+
+    /// Cancels the running steps, which may be waiting for a majority, a backend or another site.
+    pub async fn shutdown(&mut self) {
+        self.tasks.shutdown().await;
+    }
+}
+
+/// Names the job in status if `work` panics. It is not restarted, because its state may be half changed.
+pub(super) async fn supervise(
+    name: &'static str,
+    status: Arc<LocalNodeStatus>,
+    work: BoxFuture<'static, ()>,
+) {
+    if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {
+        let problem = format!(
+            "job {name} has panicked and stays stopped, which is a bug in Holdfast; save the log and restart this node"
+        );
+        status.set_problem(&format!("panicked job {name}"), Some(problem));
+        resume_unwind(panic);
+    }
+}
+
+/// Alternates waits and steps. `stop` interrupts only a wait.
+async fn run_steps<T: BackgroundTask>(
+    task: &mut T,
+    status: &LocalNodeStatus,
+    stop: impl Future<Output = ()>,
+) {
+    let mut stop = pin!(stop);
+    let mut is_due = T::STARTS_AT_ONCE;
+    let mut last_failure: Option<String> = None;
+    loop {
+        if !std::mem::take(&mut is_due) {
+            tokio::select! {
+                biased;
+                () = &mut stop => return,
+                () = task.wait() => {}
+            }
+        }
+        let failure = task.step().await.err().map(|error| node_common::chain(&*error));
+        if let Some(error) = &failure {
+            count_failure(T::NAME);
+            // Some tasks retry several times a second throughout an outage.
+            if failure != last_failure {
+                tracing::warn!(job = T::NAME, error, "job failed; will retry");
+            }
+        }
+        if failure.is_some() || last_failure.is_some() {
+            task.show_failure(status, failure.as_deref());
+        }
+        last_failure = failure;
+    }
+}
+
+pub(super) fn count_failure(job: &'static str) {
+    metrics::counter!("s3o_job_failures_total", "job" => job).increment(1);
+}
 
 /// Where and when a job may run.
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +140,7 @@ pub(super) enum Scope {
 }
 
 impl Scope {
-    pub(super) fn name(self) -> &'static str {
+    pub(super) const fn name(self) -> &'static str {
         match self {
             Self::EveryNode(name) | Self::Leader(name) => name,
             Self::Controlled(id) => id.name(),
@@ -41,9 +152,8 @@ impl Scope {
 /// is the retry.
 pub(super) trait Job: Send + Sized + 'static {
     const SCOPE: Scope;
+    const AFTER_RECOVERY: AfterRecovery;
 
-    /// A job waits for the operator after a recovery, unless it declares otherwise.
-    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
     /// A job whose steps can take days starts a trace for each piece of work instead.
     const TRACES_STEPS: bool = true;
 
@@ -115,34 +225,48 @@ impl Turn {
     }
 }
 
-/// Runs a job until the node stops.
-pub(super) async fn run<J: Job>(mut job: J, shared: Shared, stopped: watch::Receiver<bool>) {
-    let mut turn = Turn::new(shared, stopped);
-    let mut has_failed = false;
-    loop {
+/// A job with its context.
+struct JobTask<J> {
+    job: J,
+    turn: Turn,
+}
+
+impl<J: Job> BackgroundTask for JobTask<J> {
+    const NAME: &'static str = J::SCOPE.name();
+
+    async fn wait(&mut self) {
+        let Self { job, turn } = self;
         tokio::select! {
             biased;
-            // A closed channel means that the owner of the jobs is gone.
-            _ = turn.stopped.wait_for(|stopped| *stopped) => break,
             () = job.wait(&turn.shared) => {}
             () = run_request(J::SCOPE, &turn.shared) => turn.requested = true,
         }
-        let name = J::SCOPE.name();
-        let outcome = take_turn(&mut job, &mut turn).await;
-        if outcome.is_err() || has_failed {
-            let why = outcome.as_ref().err().map(|error| node_common::chain(error));
-            let problem = why.map(|why| format!("job {name} keeps failing: {why}"));
-            turn.shared
-                .local_status
-                .set_lasting_problem(&format!("job {name}"), problem);
-        }
-        has_failed = outcome.is_err();
-        if let Err(error) = outcome {
-            error.report(name);
-        }
     }
-    turn.backends.finish().await;
-    job.finish().await;
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        Ok(take_turn(&mut self.job, &mut self.turn).await?)
+    }
+}
+
+/// Runs a job until the node stops.
+pub(super) fn run<J: Job>(
+    job: J,
+    shared: Shared,
+    mut stopped: watch::Receiver<bool>,
+) -> impl Future<Output = ()> + Send {
+    let status = Arc::clone(&shared.local_status);
+    let turn = Turn::new(shared.clone(), stopped.clone());
+    let stop = async move {
+        // A closed channel means that the owner of the jobs is gone.
+        let _ = stopped.wait_for(|stopped| *stopped).await;
+    };
+    let work = async move {
+        let mut task = JobTask { job, turn };
+        run_steps(&mut task, &status, stop).await;
+        task.turn.backends.finish().await;
+        task.job.finish().await;
+    };
+    supervise(J::SCOPE.name(), shared.local_status, work.boxed())
 }
 
 /// Runs one step, and returns the job's [successor](Job::successor).
@@ -190,7 +314,7 @@ async fn take_turn<J: Job>(job: &mut J, turn: &mut Turn) -> Result<(), JobError>
 /// Completes when an operator requests a run.
 async fn run_request(scope: Scope, shared: &Shared) {
     let Scope::Controlled(id) = scope else {
-        return std::future::pending().await;
+        return pending().await;
     };
     loop {
         next_tick(REQUEST_POLL).await;

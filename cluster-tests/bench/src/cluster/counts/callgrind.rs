@@ -24,11 +24,10 @@ const ROCKSDB_WRITES: &str = "RocksDB writes";
 const CONNECTION_TASK: &str = "node_server::http::connection::serve::{{closure}}";
 
 /// Tasks that execute most of an idle node's instructions. None of them calls another.
-const PERIODIC_TASKS: [&str; 4] = [
+const PERIODIC_TASKS: [&str; 3] = [
     "node_storage::jobs::runner::run::{{closure}}",
     "node::assembly::gauges::Gauges::start::{{closure}}",
-    "node_cluster::backup::shipper::Shipper::run::{{closure}}",
-    "node_admin::status::monitor::<impl node_admin::administrator::Administrator>::monitor::{{closure}}",
+    "node_storage::jobs::runner::BackgroundTasks::spawn::{{closure}}",
 ];
 
 /// Turns off `rep movsb` and `rep stosb`, for which Callgrind counts an instruction per byte.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use node_server::lifecycle::{AssembleError as Error, chain};
-use node_storage::jobs::next_tick;
+use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use node_storage::replicas::markers::{Conflict, ConflictState, Marker, MarkerError};
 use node_storage::replicas::{AttachedBackend, Backends};
 use parking_lot::Mutex;
@@ -74,6 +74,25 @@ impl Progress {
     }
 }
 
+struct KeepMarkers {
+    keeper: Arc<MarkerKeeper>,
+    renewals: JoinSet<()>,
+}
+
+impl BackgroundTask for KeepMarkers {
+    const NAME: &'static str = "markers";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        next_tick(TICK).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        while self.renewals.try_join_next().is_some() {}
+        Ok(Box::pin(self.keeper.tick(&mut self.renewals)).await?)
+    }
+}
+
 impl MarkerKeeper {
     pub fn new(backup: Backup, backends: Arc<Backends>, has_backups: bool) -> Self {
         Self {
@@ -85,14 +104,10 @@ impl MarkerKeeper {
     }
 
     /// Runs on every node that serves.
-    pub async fn run(self: Arc<Self>) {
-        let mut tasks = JoinSet::new();
-        loop {
-            while tasks.try_join_next().is_some() {}
-            if let Err(error) = Box::pin(self.tick(&mut tasks)).await {
-                tracing::warn!(error = chain(&error), "cannot update the markers; will retry");
-            }
-            next_tick(TICK).await;
+    pub fn task(self: Arc<Self>) -> impl BackgroundTask {
+        KeepMarkers {
+            keeper: self,
+            renewals: JoinSet::new(),
         }
     }
 

@@ -21,7 +21,7 @@ pub use scan::{Expired, ExpiredItem, ExpiryScan};
 pub use transition::DueTransition;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Pass, Progress, Shared};
+use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
 use crate::lock_time::LockClockLead;
 
@@ -37,6 +37,7 @@ pub(super) struct Lifecycle {
 
 impl Job for Lifecycle {
     const SCOPE: Scope = Scope::Controlled(JobId::Lifecycle);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {

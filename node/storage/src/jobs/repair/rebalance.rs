@@ -25,7 +25,7 @@ use super::tiers::{Tier, tiers};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
 use crate::jobs::runner::{Job, Scope, Turn};
-use crate::jobs::{JobError, JobId, Pass, Progress, Shared};
+use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::replicas::{BackendView, Backends};
 
 /// How often the position is saved while nothing moves.
@@ -106,6 +106,7 @@ pub(in crate::jobs) struct Rebalance {
 
 impl Job for Rebalance {
     const SCOPE: Scope = Scope::Controlled(JobId::Rebalance);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
 
     async fn wait(&mut self, shared: &Shared) {
         next_tick(shared.times.repair_tick).await;

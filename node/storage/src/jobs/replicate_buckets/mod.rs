@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::runner::{Job, Scope, Turn};
-use super::{JobError, JobId, Shared, next_tick, now};
+use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
 use crate::replication::{Status, status};
 use worker::{State, TargetSlots, Worker};
 
@@ -54,6 +54,7 @@ impl Running {
 
 impl Job for ReplicateBuckets {
     const SCOPE: Scope = Scope::Controlled(JOB);
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {

@@ -1,5 +1,6 @@
 //! Job tests, using a real state machine and backends with fault injection.
 
+mod background_tasks;
 mod backups;
 mod coded_sources;
 mod collecting;
