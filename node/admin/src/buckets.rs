@@ -8,6 +8,7 @@ use api_admin::proto::{
 };
 use node_common::AutomationSettings;
 use node_storage::jobs::{Expired, ExpiredItem, ExpiryScan};
+use node_storage::metadata::ExpiryTime;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{BucketRecord, Versioning};
@@ -58,7 +59,7 @@ fn preview(
     let (id, record) = queries::bucket_by_name(tables, &name)
         .map_err(fault)?
         .ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
-    let time = SystemClock.now().0.saturating_add(request.ahead_ms);
+    let time = ExpiryTime::assumed(SystemClock.now().0.saturating_add(request.ahead_ms));
     let Some(mut scan) =
         ExpiryScan::new(settings, tables, (id, &record), Default::default(), time).map_err(fault)?
     else {

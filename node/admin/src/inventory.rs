@@ -62,7 +62,7 @@ impl AdminService {
         let retention = backups.retention.as_millis() as u64;
         let retained_since = backups
             .enabled
-            .then(|| self.metadata.expiry_now().0.saturating_sub(retention));
+            .then(|| self.metadata.expiry_now().cutoff(retention).0);
         let mut entries: Vec<_> = masters.iter().map(|key| master(key, retained_since)).collect();
         let cluster = self.config.lock().node.cluster.clone();
         let certificates = self

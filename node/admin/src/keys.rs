@@ -138,7 +138,7 @@ impl AdminService {
         let mut reports = self.latest_reports().await?;
         reports.retain(|_, received| received.age < LIVE_WITHIN);
         let backups = self.config.lock().node.backup.clone();
-        let expiry_ms = self.metadata.expiry_now().0;
+        let expiry_ms = self.metadata.expiry_now().timestamp().0;
         let list = self.query(move |tables| {
             let names = reports
                 .keys()

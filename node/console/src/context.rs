@@ -55,7 +55,7 @@ impl ConsoleContext<'_> {
     }
 
     pub(crate) fn expiry_now(&self) -> raft_types::MillisUtc {
-        self.console.stores.parts().metadata.expiry_now()
+        self.console.stores.parts().metadata.expiry_now().timestamp()
     }
 
     /// The verified email of a person, or else the user name with the person's own name.

@@ -20,6 +20,8 @@ use node_identity::oidc::{Identity, Login, OidcError};
 use node_server::lifecycle::ConsoleClient;
 use node_storage::objects::{AccessPolicy, SessionRequest, WebIdentity};
 use raft::{Clock, SystemClock};
+use raft_time::WallTime;
+use raft_types::MillisUtc;
 use serde::{Deserialize, Serialize};
 
 use crate::console::Console;
@@ -62,7 +64,7 @@ impl PendingLogin {
             .ok()?;
         let pending: Self = serde_json::from_slice(&plain).ok()?;
         let is_same = Secret::new(state.to_owned()) == Secret::new(pending.login.state.clone());
-        (is_same && pending.expires_ms > SystemClock.now().0).then_some(pending)
+        (is_same && !WallTime::now().has_reached(MillisUtc(pending.expires_ms))).then_some(pending)
     }
 
     /// The authorization code of a response. Checking `iss` keeps one issuer's code from reaching another (RFC 9207).

@@ -4,6 +4,7 @@
 //! deleted during the request, and it converts failures to S3 errors.
 
 mod expiry_clock;
+mod expiry_time;
 mod reads;
 mod session;
 
@@ -33,6 +34,7 @@ use crate::node_report::NodeReport;
 use crate::unavailable::unavailable;
 
 pub use expiry_clock::ClockReading;
+pub use expiry_time::ExpiryTime;
 pub(crate) use reads::ReadGuard;
 pub use reads::Reads;
 pub(crate) use session::AnySession;

@@ -42,6 +42,26 @@ impl Clock for SystemClock {
     }
 }
 
+/// A reading of this node's [`SystemClock`], by which credentials end.
+///
+/// No other clock converts to it. The expiry clock and cluster time can stand still, which would keep access open.
+#[derive(Clone, Copy, Debug)]
+pub struct WallTime(MillisUtc);
+
+impl WallTime {
+    /// Reads the clock.
+    #[must_use]
+    pub fn now() -> Self {
+        Self(SystemClock.now())
+    }
+
+    /// Whether a credential with this deadline has expired.
+    #[must_use]
+    pub fn has_reached(self, deadline: MillisUtc) -> bool {
+        deadline <= self.0
+    }
+}
+
 fn system_time() -> MillisUtc {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     MillisUtc(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

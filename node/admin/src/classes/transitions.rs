@@ -8,6 +8,7 @@ use api_s3::documents::Lifecycle;
 use bytes::Bytes;
 use node_planner::repair::Goals;
 use node_storage::jobs::{ExpiryScan, goals};
+use node_storage::metadata::ExpiryTime;
 use node_storage::replicas::{Backends, StoragePolicy};
 use raft::{Clock, SystemClock, View};
 use raft_machine::Fault;
@@ -89,7 +90,7 @@ fn open_scan(
     bucket: (BucketId, &BucketRecord),
     request: &PreviewTransitionsRequest,
 ) -> Result<Option<ExpiryScan>, Error> {
-    let time = SystemClock.now().0.saturating_add(request.ahead_ms);
+    let time = ExpiryTime::assumed(SystemClock.now().0.saturating_add(request.ahead_ms));
     let Some(text) = &request.lifecycle else {
         return ExpiryScan::new(&policy.automation, view, bucket, Bytes::new(), time).map_err(fault);
     };

@@ -19,9 +19,8 @@ use node_common::audit;
 use node_config::{BackendKind, BackendSettings, ClusterSettings};
 use node_crypto::Purpose;
 use node_server::lifecycle::{AssembleError, chain};
-use raft::{Clock, SystemClock};
 use raft_machine::queries;
-use raft_time::host;
+use raft_time::{WallTime, host};
 use raft_types::commands::{IssueToken, RetireNode, RevokeToken};
 use raft_types::current::{Command, Feature};
 use raft_types::{JoinToken, NodeId, NodeName};
@@ -190,7 +189,8 @@ impl AdminService {
         let found = tokens
             .into_iter()
             .find(|(id, record)| *id == row.id && record.secret == row.digest());
-        let Some((_, record)) = found.filter(|(_, record)| record.expires > SystemClock.now()) else {
+        let Some((_, record)) = found.filter(|(_, record)| !WallTime::now().has_reached(record.expires))
+        else {
             return Err(failed(
                 "the invitation has been used, has expired or was revoked; run `holdfast admin cluster nodes invite` again",
             ));

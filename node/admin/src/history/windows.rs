@@ -19,7 +19,7 @@ use crate::service::{AdminService, fault, invalid};
 const BUCKETS_PER_PAGE: usize = 50;
 
 pub(super) async fn list(service: &AdminService, request: ListHistoryRequest) -> Result<HistoryPage, Error> {
-    let now = service.metadata.expiry_now();
+    let now = service.metadata.expiry_now().timestamp();
     service.query(move |tables| page(tables, &request, now)).await
 }
 

@@ -16,12 +16,12 @@ use node_storage::jobs::{
     ExpiredItem, ExpiryScan, JobId, KEY_DESTRUCTION, Progress, RebalancePlan, UPLOAD_EXPIRY,
     due_history_changes, goals, holds_drain, holds_sweep, holds_transfer, stale_uploads,
 };
+use node_storage::metadata::ExpiryTime;
 use node_storage::replicas::{Backends, StoragePolicy};
 use node_storage::rows;
 use raft::View;
 use raft_machine::{Fault, RecoveryHold, history, named_keys, queries};
 use raft_time::Age as _;
-use raft_types::MillisUtc;
 use raft_types::history::HistoryChange;
 use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
@@ -58,7 +58,7 @@ impl AdminService {
 
 struct Count<'a> {
     view: &'a View,
-    now: MillisUtc,
+    now: ExpiryTime,
     backends: &'a Backends,
     policy: &'a StoragePolicy,
     began: Instant,
@@ -67,7 +67,7 @@ struct Count<'a> {
 }
 
 impl<'a> Count<'a> {
-    fn new(view: &'a View, backends: &'a Backends, policy: &'a StoragePolicy, now: MillisUtc) -> Self {
+    fn new(view: &'a View, backends: &'a Backends, policy: &'a StoragePolicy, now: ExpiryTime) -> Self {
         Self {
             view,
             now,
@@ -227,13 +227,12 @@ impl<'a> Count<'a> {
 
     fn lifecycle(&mut self) -> Result<(), Fault> {
         for (id, bucket) in queries::buckets_after(self.view, None, usize::MAX)? {
-            let now = self.now.0;
             let Some(mut scan) = ExpiryScan::new(
                 &self.policy.automation,
                 self.view,
                 (id, &bucket),
                 Bytes::new(),
-                now,
+                self.now,
             )?
             else {
                 continue;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use node_backend::meter::housekeeping;
 use node_backend::plain::{ScanPage, ScanQuery};
 use node_storage::jobs::ExpiryScan;
+use node_storage::metadata::ExpiryTime;
 use node_storage::objects::{copied_lock, retried};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
@@ -44,7 +45,7 @@ impl Plan {
             &service.metadata.local(),
             (self.key.bucket, &self.bucket),
             Bytes::new(),
-            SystemClock.now().0,
+            ExpiryTime::assumed(SystemClock.now().0),
         );
         let Some(rules) = rules.map_err(fault)?.filter(|_| !self.spec.is_export) else {
             self.scan(service, "", 1).await?;

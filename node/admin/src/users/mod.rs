@@ -23,6 +23,7 @@ use node_identity::grants::{end_disabled_sessions, names};
 pub use own::Account;
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
+use raft_time::WallTime;
 use raft_types::PrincipalName;
 use raft_types::commands::{PutPerson, PutUser};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
@@ -198,7 +199,10 @@ impl Users for Administrator {
         let end = validate::expiry(SystemClock.now().0.saturating_add(grace_ms))?;
         let key = service.edit_key(&id, |_, user, index| {
             let old = user.keys[index].clone();
-            if old.expires.is_some_and(|expires| expires <= SystemClock.now()) {
+            if old
+                .expires
+                .is_some_and(|expires| WallTime::now().has_reached(expires))
+            {
                 return Err(Error::Refused(
                     "the key has expired, and so would its replacement; create a new key".to_owned(),
                 ));

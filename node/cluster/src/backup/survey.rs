@@ -71,10 +71,7 @@ impl Shipper {
         let mut all: BTreeMap<_, _> = holders.iter().flat_map(|holder| holder.files.clone()).collect();
         all.retain(|name, _| !position.is_lost(name));
         let retention = self.config.retention.max(self.config.restore_window);
-        let limit = metadata
-            .expiry_now()
-            .0
-            .saturating_sub(retention.as_millis() as u64);
+        let limit = metadata.expiry_now().cutoff(retention.as_millis() as u64).0;
         let oldest = archive::snapshots(&all)
             .rfind(|snapshot| snapshot.end <= limit && snapshot.incarnation <= position.incarnation);
         // After a recovery, the backups of earlier incarnations can be the only record of later changes.

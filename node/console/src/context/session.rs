@@ -22,6 +22,7 @@ use node_server::lifecycle::ConsoleClient;
 use node_storage::objects::{AccessPolicy, policy_for};
 use raft::{Clock, SystemClock, View};
 use raft_machine::queries;
+use raft_time::WallTime;
 use raft_types::MillisUtc;
 use raft_types::commands::LogOut;
 use raft_types::current::{Command, Feature, Outcome};
@@ -199,7 +200,7 @@ impl Console {
         });
         context.client = sender;
         let caller = caller.with_context(context);
-        (is_authentic && claims.expires_ms > SystemClock.now().0).then(|| ConsoleContext {
+        (is_authentic && !WallTime::now().has_reached(MillisUtc(claims.expires_ms))).then(|| ConsoleContext {
             console: self,
             client,
             host: None,

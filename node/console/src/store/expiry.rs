@@ -7,6 +7,7 @@ use http::Method;
 use node_admin::service::fault;
 use node_common::AutomationSettings;
 use node_storage::jobs::{Expired, ExpiredItem, ExpiryScan};
+use node_storage::metadata::ExpiryTime;
 use raft_machine::{Fault, ReadTables, queries};
 
 use super::{Store, all_uploads, all_versions};
@@ -82,7 +83,7 @@ impl Query {
                 self.lifecycle.as_ref(),
                 (id, &record),
                 Bytes::new(),
-                self.time,
+                ExpiryTime::assumed(self.time),
             )
         });
         let Some(mut scan) = scan else {

@@ -9,8 +9,8 @@ use governor::clock::Clock as _;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, KeyScope, split_scope};
 use node_crypto::{ClusterSecret, Purpose, SealError};
-use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, pair, queries, secrets};
+use raft_time::WallTime;
 use raft_types::pair::SITE_USER;
 use raft_types::records::{AccessKeyRecord, Action, AdminRole, UserRecord};
 use raft_types::teams::EntityKind;
@@ -39,7 +39,7 @@ fn may_write(actions: &[Action]) -> bool {
 }
 
 fn is_past(time: Option<MillisUtc>) -> bool {
-    time.is_some_and(|time| time <= SystemClock.now())
+    time.is_some_and(|time| WallTime::now().has_reached(time))
 }
 
 /// When a permanent access key stops working.

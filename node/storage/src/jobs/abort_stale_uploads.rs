@@ -7,12 +7,12 @@ use raft::View;
 use raft_machine::Fault;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_time::Age as _;
-use raft_types::MillisUtc;
 use raft_types::commands::{AbortUpload, UploadTarget};
 use raft_types::current::{Command, Outcome};
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, millis};
+use crate::metadata::ExpiryTime;
 
 /// The name of this job.
 pub const UPLOAD_EXPIRY: &str = "abort_stale_uploads";
@@ -67,10 +67,10 @@ impl Job for AbortStaleUploads {
 pub fn stale_uploads(
     view: &View,
     timeout: Duration,
-    now: MillisUtc,
+    now: ExpiryTime,
     limit: usize,
 ) -> Result<Vec<UploadTarget>, Fault> {
-    let before = MillisUtc(now.0.saturating_sub(millis(timeout)));
+    let before = now.cutoff(millis(timeout));
     let mut stale = Vec::new();
     for (bucket, _) in queries::buckets_after(view, None, usize::MAX)? {
         let mut next = Some(UploadStart::Beginning);

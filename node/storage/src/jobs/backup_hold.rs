@@ -142,7 +142,7 @@ impl Shared {
                 let reason = match row.cause {
                     DeathCause::GivenUp | DeathCause::Rejected | DeathCause::Cancelled => return true,
                     _ if key.died >= next => "waiting for the next automatic backup",
-                    DeathCause::Unreferenced if now.0.saturating_sub(row.since.0) < window => {
+                    DeathCause::Unreferenced if now.millis_since(row.since) < window => {
                         "kept for backup.restore_window"
                     }
                     // A restore finds a replica that has moved.
@@ -213,7 +213,7 @@ impl Shared {
         let mut marks = files.begun.iter().chain(&files.completed);
         let now = self.metadata.expiry_now();
         Ok(marks.any(|mark| {
-            needed.contains(&mark.index) && now.0.saturating_sub(mark.at.0) < millis(self.times.backup_hold)
+            needed.contains(&mark.index) && now.millis_since(mark.at) < millis(self.times.backup_hold)
         }))
     }
 

@@ -90,7 +90,7 @@ impl Shared {
     fn deletion_horizon<'a>(&self, sightings: &'a [Sighting]) -> Result<Horizon<'a>, JobError> {
         Ok(Horizon {
             index: self.metadata.cluster_horizon()?,
-            now: self.metadata.expiry_now(),
+            now: self.metadata.expiry_now().timestamp(),
             min_age: millis(self.times.min_age),
             max_age: millis(self.times.max_age),
             backup_hold: millis(self.times.backup_hold),
@@ -393,7 +393,7 @@ impl Shared {
     }
 
     async fn expire_completions(&self) -> Result<Step, JobError> {
-        if !queries::has_due_completion(&self.metadata.local(), self.metadata.expiry_now())? {
+        if !queries::has_due_completion(&self.metadata.local(), self.metadata.expiry_now().timestamp())? {
             return Ok(Step::Idle);
         }
         let expire = ExpireCompletions { limit: EXPIRE_STEP };

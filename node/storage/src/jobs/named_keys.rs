@@ -73,7 +73,9 @@ impl Job for DestroyKeys {
     async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         let now = shared.metadata.expiry_now();
         let mut due = BTreeMap::from_iter(named_keys::all(&shared.metadata.local())?);
-        due.retain(|_, key| key.state == NamedKeyState::Scheduled && key.destruction <= Some(now));
+        due.retain(|_, key| {
+            key.state == NamedKeyState::Scheduled && key.destruction.is_some_and(|due| now.has_reached(due))
+        });
         self.locked
             .retain(|name, (at, _)| due.contains_key(name) && at.age() < RESCAN_AFTER);
         due.retain(|name, _| !self.locked.contains_key(name));

@@ -14,7 +14,7 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{RecordSweep, SweepMark};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::SweepPass;
-use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation, MillisUtc};
+use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation};
 use tokio::sync::watch;
 
 use super::per_backend::PerBackend;
@@ -235,10 +235,10 @@ impl Shared {
     fn plan_sweeps(&self, backend: BackendId, sealed: &SealedEpochs) -> Vec<SweepTask> {
         let now = self.metadata.expiry_now();
         let after = millis(self.times.second_sweep_after);
-        let waiting = sealed.swept_in_the_future(backend, MillisUtc(now.0.saturating_sub(after)));
+        let waiting = sealed.swept_in_the_future(backend, now.cutoff(after));
         let known = self.ages.swept(backend, waiting);
         let second = SecondSweeps {
-            now,
+            now: now.timestamp(),
             after,
             known: &known,
         };

@@ -59,7 +59,7 @@ fn find_due(shared: &Shared, bucket: BucketId) -> Result<Option<Due>, JobError> 
         .map_err(JobError::NotificationRules)?;
     let delivered = record.next - targets.iter().map(|target| target.pending).max().unwrap_or(0);
     let first = record.first;
-    let now = queries::pruning_time(&view, shared.metadata.expiry_now())?;
+    let now = queries::pruning_time(&view, shared.metadata.expiry_now().timestamp())?;
     let is_due = match feed::event(&view, bucket, first)? {
         Some(oldest) => first < delivered && !record.retains(&oldest, now),
         None => record.is_unused(now),

@@ -11,7 +11,7 @@ use raft_types::MillisUtc;
 use raft_types::current::{Command, Feature};
 use raft_types::rules::JobRow;
 
-use super::Metadata;
+use super::{ExpiryTime, Metadata};
 use crate::bounded_clock::BoundedClock;
 use crate::clock_jumps::JumpDetector;
 
@@ -116,10 +116,10 @@ impl Metadata {
     }
 
     /// The time for everything that ends data or keys by age. At most [`agreed_now`](Self::agreed_now).
-    pub fn expiry_now(&self) -> MillisUtc {
+    pub fn expiry_now(&self) -> ExpiryTime {
         // Nothing is due at time 0. The job that saves the clock reports the fault.
-        self.read_clocks()
-            .map_or(MillisUtc(0), |clocks| clocks.expiry_now())
+        let reading = self.read_clocks();
+        ExpiryTime(reading.map_or(MillisUtc(0), |clocks| clocks.expiry_now()))
     }
 
     /// Cluster time before this start, whose clocks may be wrong and have stamped entries already.

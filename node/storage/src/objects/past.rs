@@ -153,7 +153,7 @@ fn position_at(
             format_time(now)
         )));
     }
-    let start = record.readable_from(metadata.expiry_now());
+    let start = record.readable_from(metadata.expiry_now().timestamp());
     let found = history::position_at(tables, bucket, time).map_err(state_fault)?;
     found.filter(|_| time >= start).ok_or_else(|| {
         let earliest = format_time(MillisUtc(start.0.saturating_add(999)));

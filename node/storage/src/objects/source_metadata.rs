@@ -3,12 +3,12 @@
 //! A tag or lock that only the copy has may be a client's, so it is never removed.
 
 use node_backend::plain::{Details, Head, Version};
+use raft_types::ObjectKey;
 use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Command, Outcome};
 use raft_types::keys::TransferKey;
 use raft_types::records::{ObjectAttributes, ObjectRecord, Retention, RetentionMode};
 use raft_types::reserved::is_portable;
-use raft_types::{MillisUtc, ObjectKey};
 
 use super::errors::execute_failed;
 use super::external::{Source, found_original};
@@ -16,6 +16,7 @@ use super::rewrite::RewriteError::{self, Impossible};
 use super::take_over::attributes_of;
 use super::verify::Matcher;
 use crate::lock_time::LockClockLead;
+use crate::metadata::ExpiryTime;
 
 const OTHER_HEADERS: &str =
     "its headers or user metadata differ from the bucket's; upload it with an S3 client";
@@ -103,7 +104,7 @@ pub(super) fn check_headers(key: &ObjectKey, source: &Head, copy: &ObjectRecord)
 pub(super) fn check_attributes(
     source: &Details,
     copy: &ObjectRecord,
-    now: MillisUtc,
+    now: ExpiryTime,
 ) -> Result<(), RewriteError> {
     let wanted = attributes_of(source, now);
     let held = copy.attributes().cloned().unwrap_or_default();

@@ -17,6 +17,7 @@ use super::errors::{execute_failed, unavailable, unexpected};
 use super::external::{External, Source, found_original};
 use super::gateway::Gateway;
 use super::rewrite::RewriteError;
+use crate::metadata::ExpiryTime;
 use crate::pace::Throttle;
 use crate::replicas::{PlaceError, Route};
 
@@ -390,7 +391,7 @@ pub(super) fn check_outcome(command: &'static str, outcome: &Outcome) -> Result<
 }
 
 /// The tags and the lock of an original. A retention that has ended by the expiry clock `now` is left out.
-pub(super) fn attributes_of(details: &Details, now: MillisUtc) -> ObjectAttributes {
+pub(super) fn attributes_of(details: &Details, now: ExpiryTime) -> ObjectAttributes {
     let mut tags = details.tags.clone();
     tags.sort();
     let retention = details.retention.map(|retention| Retention {
@@ -406,7 +407,7 @@ pub(super) fn attributes_of(details: &Details, now: MillisUtc) -> ObjectAttribut
             .into_iter()
             .map(|(name, value)| MetadataPair { name, value })
             .collect(),
-        retention: retention.filter(|retention| retention.until > now),
+        retention: retention.filter(|retention| !now.has_reached(retention.until)),
         legal_hold: details.legal_hold,
         ..ObjectAttributes::default()
     }
@@ -427,8 +428,16 @@ mod tests {
             is_compliance: true,
             until_ms: 2,
         });
-        assert!(attributes_of(&details, MillisUtc(1)).retention.is_some());
-        assert!(attributes_of(&details, MillisUtc(2)).retention.is_none());
+        assert!(
+            attributes_of(&details, ExpiryTime::assumed(1))
+                .retention
+                .is_some()
+        );
+        assert!(
+            attributes_of(&details, ExpiryTime::assumed(2))
+                .retention
+                .is_none()
+        );
     }
 
     #[tokio::test]
@@ -460,7 +469,7 @@ mod tests {
                 &state,
                 &found,
                 &details.head,
-                attributes_of(&details, MillisUtc(0)),
+                attributes_of(&details, ExpiryTime::assumed(0)),
             );
             assert_eq!(planned.is_err(), is_refused, "{planned:?}");
         }

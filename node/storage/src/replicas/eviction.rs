@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::space::{HISTORY_JOB, Space, collects};
 use super::view::BackendView;
-use crate::metadata::Metadata;
+use crate::metadata::{ExpiryTime, Metadata};
 use crate::rows;
 
 /// Removed versions after which a plan that has the required bytes leaves the rest to the next one.
@@ -140,8 +140,7 @@ pub(crate) struct Eviction {
     /// Whether the feature level lets a cut stop within a millisecond.
     is_exact: bool,
     incarnation: IncarnationCounter,
-    /// The expiry clock.
-    now: MillisUtc,
+    now: ExpiryTime,
     /// Only earlier removals can be evicted.
     latest: MillisUtc,
     /// `None` for a request's estimate.
@@ -302,7 +301,7 @@ impl Eviction {
             (None, Some(deleted)) if deleted.time < self.latest => (deleted.time, false),
             (None, _) => return Ok(()),
         };
-        let tier = if time < record.expires_before(self.now) {
+        let tier = if time < record.expires_before(self.now.timestamp()) {
             Tier::Expired
         } else if record.is_protected || is_fenced {
             return Ok(());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_admin::port::Error;
 use api_admin::proto::HeldJob;
 use node_storage::jobs::{JobId, KEY_DESTRUCTION, UPLOAD_EXPIRY, due_history_changes, stale_uploads};
+use node_storage::metadata::ExpiryTime;
 use node_storage::rows;
 use raft_machine::{Fault, history, named_keys};
 use raft_types::MillisUtc;
@@ -29,7 +30,7 @@ impl AdminService {
                 JobId::Lifecycle.name(),
                 UPLOAD_EXPIRY,
             ] {
-                let count = Count::new(view, &backends, &policy, now);
+                let count = Count::new(view, &backends, &policy, ExpiryTime::assumed(now.0));
                 jobs.push(count.expiring(name).map_err(fault)?);
             }
             jobs.retain(|job| job.partial || !job.work.is_empty());
@@ -53,7 +54,9 @@ impl Count<'_> {
 
     fn expiring_keys(&mut self) -> Result<(), Fault> {
         for (name, key) in named_keys::all(self.view)? {
-            if key.state == NamedKeyState::Scheduled && key.destruction <= Some(self.now) {
+            if key.state == NamedKeyState::Scheduled
+                && key.destruction.is_some_and(|due| self.now.has_reached(due))
+            {
                 self.add(&format!("destroy key {name}, and so erase its objects"), 1, 0);
             }
         }
@@ -88,7 +91,7 @@ impl Count<'_> {
                     );
                 }
             }
-            let before = record.expires_before(self.now);
+            let before = record.expires_before(self.now.timestamp());
             if record
                 .deleted
                 .as_ref()

@@ -9,6 +9,8 @@ use api_s3::port::{Caller, SecretKey, Session, SessionError, SessionParent, Unix
 use node_crypto::ClusterSecret;
 use node_storage::objects::{AccessPolicy, SessionIssuer, SessionRequest, WebIdentity};
 use raft::{Clock, SystemClock};
+use raft_time::WallTime;
+use raft_types::MillisUtc;
 
 use super::Grants;
 use super::federated::user_name;
@@ -64,7 +66,7 @@ fn denied<T>(why: &str) -> Result<T, SessionError> {
 }
 
 fn check_expiry(expires_ms: u64) -> Result<(), SessionError> {
-    if expires_ms <= SystemClock.now().0 {
+    if WallTime::now().has_reached(MillisUtc(expires_ms)) {
         return Err(SessionError::Expired);
     }
     Ok(())

@@ -8,7 +8,7 @@ use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord};
 use raft_types::{BucketId, MillisUtc};
 
 use super::snapshots;
-use crate::metadata::Metadata;
+use crate::metadata::{ExpiryTime, Metadata};
 use crate::rows;
 
 /// Expiry may be late by a hundredth of the window, up to this many milliseconds, so that a command covers many versions.
@@ -19,7 +19,7 @@ pub(super) struct Now {
     /// Creates snapshots, and ends history that is turned off.
     agreed: MillisUtc,
     /// Ends snapshots and history.
-    expiry: MillisUtc,
+    expiry: ExpiryTime,
 }
 
 impl Now {
@@ -64,14 +64,14 @@ pub fn due_history_changes(
     view: &View,
     bucket: BucketId,
     record: &HistoryRecord,
-    now: MillisUtc,
+    now: ExpiryTime,
 ) -> Result<Vec<HistoryChange>, Fault> {
     changes(
         view,
         bucket,
         record,
         Now {
-            agreed: now,
+            agreed: now.timestamp(),
             expiry: now,
         },
     )
@@ -101,7 +101,7 @@ pub(super) fn changes(
     let time = if record.window_millis == 0 {
         now.agreed
     } else {
-        now.expiry
+        now.expiry.timestamp()
     };
     let delay = (record.window_millis / 100).min(MAX_DELAY);
     let overdue = record.expires_before(MillisUtc(time.0.saturating_sub(delay)));

@@ -8,6 +8,8 @@ use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, HistoryChange, Schedule, SnapshotName, SnapshotRecord,
 };
 
+use crate::metadata::ExpiryTime;
+
 const DAY: u64 = 24 * 60 * 60;
 
 type Snapshot = (SnapshotName, SnapshotRecord);
@@ -16,11 +18,11 @@ pub(super) fn due(
     schedule: Schedule,
     snapshots: &[Snapshot],
     agreed: MillisUtc,
-    expiry: MillisUtc,
+    expiry: ExpiryTime,
 ) -> Vec<HistoryChange> {
     let expired = snapshots
         .iter()
-        .filter(|(_, record)| record.expires.is_some_and(|at| at <= expiry));
+        .filter(|(_, record)| record.expires.is_some_and(|at| expiry.has_reached(at)));
     let mut changes: Vec<_> = expired.map(delete).collect();
     let second = agreed.seconds();
     // 1970 began on a Thursday.
@@ -40,7 +42,7 @@ pub(super) fn due(
             .collect();
         if scheduled.iter().any(|(other, _)| *other == name) {
             // A snapshot displaces others only once the expiry clock has reached it.
-            scheduled.retain(|(_, record)| record.at.time <= expiry);
+            scheduled.retain(|(_, record)| expiry.has_reached(record.at.time));
             // The current one stays even if the clock has gone back, or it would be created again.
             scheduled.sort_by_key(|(other, record)| (*other != name, Reverse(record.at.position)));
             changes.extend(scheduled.into_iter().skip(count as usize).map(delete));
@@ -101,7 +103,7 @@ mod tests {
             HistoryChange::DeleteSnapshot(delete) => format!("-{}", delete.name),
             other => panic!("{other:?}"),
         };
-        due(schedule, snapshots, NOW, NOW)
+        due(schedule, snapshots, NOW, ExpiryTime::assumed(NOW.0))
             .into_iter()
             .map(describe)
             .collect()
@@ -137,7 +139,7 @@ mod tests {
         snapshots[0].1.at.time = earlier;
         assert_eq!(plan(one, &snapshots), ["-daily-20251216"]);
         snapshots[0].1.expires = Some(NOW);
-        assert!(due(one, &snapshots, NOW, earlier).is_empty());
+        assert!(due(one, &snapshots, NOW, ExpiryTime::assumed(earlier.0)).is_empty());
     }
 
     #[test]

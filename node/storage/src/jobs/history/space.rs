@@ -276,7 +276,7 @@ async fn shorten(
         return Ok(());
     };
     let record = history::record(&shared.metadata.local(), bucket)?;
-    let regular = record.expires_before(shared.metadata.expiry_now());
+    let regular = record.expires_before(shared.metadata.expiry_now().timestamp());
     // The state machine protects history only by cluster time, which follows a wrong clock.
     let before = if record.is_protected {
         cut.before.min(regular)

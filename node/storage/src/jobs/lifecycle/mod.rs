@@ -105,7 +105,7 @@ impl Job for Lifecycle {
                 &shared.metadata.local(),
                 (id, &bucket),
                 after,
-                shared.metadata.expiry_now().0,
+                shared.metadata.expiry_now(),
             )?;
             if let Some(scan) = &mut next {
                 scan.enable_transitions(

@@ -18,6 +18,7 @@ use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
 use super::locks::Strengths;
 use super::transition::DueTransition;
 use crate::lock_time::lock_time;
+use crate::metadata::ExpiryTime;
 use crate::replicas::{Backends, StoragePolicy};
 
 const PAGE: usize = 1000;
@@ -92,7 +93,7 @@ impl ExpiryScan {
         tables: &impl ReadTables,
         (bucket, record): (BucketId, &BucketRecord),
         after: Bytes,
-        now: u64,
+        now: ExpiryTime,
     ) -> Result<Option<Self>, Fault> {
         let mut stored = queries::bucket_documents(tables, bucket)?;
         stored.retain(|document| document.kind == DocumentKind::Lifecycle);
@@ -116,7 +117,7 @@ impl ExpiryScan {
         lifecycle: Option<&Lifecycle>,
         (bucket, record): (BucketId, &BucketRecord),
         after: Bytes,
-        now: u64,
+        now: ExpiryTime,
     ) -> Option<Self> {
         let root = format!("{}/", record.name);
         let configured = settings.rules.iter().filter_map(|(prefix, days)| {
@@ -151,7 +152,7 @@ impl ExpiryScan {
             prefix,
             rules,
             day: settings.day.map_or(DAY_MILLIS, crate::jobs::millis),
-            now,
+            now: now.timestamp().0,
             versions: Some(if after.is_empty() {
                 VersionStart::Beginning
             } else {

@@ -52,7 +52,7 @@ async fn an_unsaved_clock_ignores_a_jump_across_the_start() {
     };
     let world = Box::pin(earlier.next_life(&mut backup.as_slice(), 0, options)).await;
     assert!(queries::clock(&world.metadata.local()).unwrap() > next_day);
-    assert!(world.metadata.expiry_now() < next_day);
+    assert!(world.metadata.expiry_now().timestamp() < next_day);
 
     let save = world.metadata.first_expiry_save().unwrap().unwrap();
     world.metadata.execute(save).await.unwrap();

@@ -160,7 +160,7 @@ impl Run {
         let is_quiet = match &found {
             // The client has discarded other content than this.
             Some(found) if copy.is_none() && found.tag != original.tag => return Ok(None),
-            Some(found) => now.0.saturating_sub(found.modified.0) >= millis(self.quiet_period().await?),
+            Some(found) => now.millis_since(found.modified) >= millis(self.quiet_period().await?),
             None => self.is_gone(key).await?,
         };
         if !is_quiet {

@@ -19,6 +19,7 @@ use crate::jobs::lifecycle::{Baselines, Lifecycle};
 use crate::jobs::runner::Job as _;
 use crate::jobs::tests::scanned_rows::{rows_of_step, rows_when_stepped, turn};
 use crate::jobs::{ExpiryScan, JobId};
+use crate::metadata::ExpiryTime;
 use crate::testing::World;
 
 /// A job that has scanned the objects `a`, `b` and `c`, and is due at every step.
@@ -57,7 +58,7 @@ fn dry_run(world: &World, baselines: &mut Baselines, after: &'static str, now: u
         &tables,
         (id, &record),
         Bytes::from(after),
-        now,
+        ExpiryTime::assumed(now),
     );
     let mut scan = scan.unwrap().unwrap();
     baselines.begin_scan(&mut scan);

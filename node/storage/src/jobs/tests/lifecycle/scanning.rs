@@ -10,6 +10,7 @@ use super::{
     put_with, rule, set_rules, unversioned, versioned,
 };
 use crate::jobs::{Expired, ExpiredItem, ExpiryScan};
+use crate::metadata::ExpiryTime;
 use crate::testing::World;
 
 const LOGS: &str = "<Prefix>logs/</Prefix>";
@@ -34,7 +35,7 @@ fn pages(world: &World, after: &'static str, now: u64) -> Vec<Vec<String>> {
         &tables,
         (id, &record),
         Bytes::from(after),
-        now,
+        ExpiryTime::assumed(now),
     );
     let mut pages = Vec::new();
     if let Some(mut scan) = scan.unwrap() {

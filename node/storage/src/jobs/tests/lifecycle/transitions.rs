@@ -16,6 +16,7 @@ use super::{
     versioned,
 };
 use crate::jobs::ExpiryScan;
+use crate::metadata::ExpiryTime;
 use crate::replicas::StoragePolicy;
 use crate::testing::World;
 
@@ -29,7 +30,13 @@ fn due(world: &World, day: u64) -> Vec<(u64, StorageClass)> {
     let view = world.metadata.local();
     let (id, record) = bucket(world);
     let settings = AutomationSettings::default();
-    let scan = ExpiryScan::new(&settings, &view, (id, &record), Bytes::new(), midnight(day));
+    let scan = ExpiryScan::new(
+        &settings,
+        &view,
+        (id, &record),
+        Bytes::new(),
+        ExpiryTime::assumed(midnight(day)),
+    );
     let mut scan = scan.unwrap().unwrap();
     let mut policy = StoragePolicy::clone(&world.attached.policy());
     for class in [StandardIa, Glacier] {
