@@ -20,3 +20,29 @@ pub fn is_current(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fa
     let lock = queries::bucket(tables, bucket)?.and_then(|record| record.lock);
     Ok(lock.is_some_and(|lock| lock.default.is_some() && Some(lock) == copied))
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_types::records::{DefaultRetention, RetentionMode};
+
+    use super::*;
+
+    #[test]
+    fn stored_bytes_are_pinned() {
+        let default = Some(DefaultRetention {
+            mode: RetentionMode::Compliance,
+            days: 30,
+            years: 0,
+        });
+        let command = record(
+            &raft_machine::MemoryTables::new(),
+            BucketId(1),
+            BucketLock { default },
+        );
+        let stored = bytes::Bytes::from_static(&[10, 4, 8, 2, 16, 30]);
+        assert_eq!(
+            command.unwrap(),
+            JobRow::CopiedLock(BucketId(1)).compare_and_set(bytes::Bytes::new(), stored)
+        );
+    }
+}
