@@ -164,7 +164,7 @@ fn deny_all(source: &str, why: &str) -> Result<Arc<AttachedPolicy>, Invalid> {
 }
 
 /// One statement for listings, and one for all else.
-fn grant_statements(grant: &PlaceGrant) -> [Value; 2] {
+pub(crate) fn grant_statements(grant: &PlaceGrant) -> [Value; 2] {
     let (bucket, prefix) = split_scope(&grant.place);
     let actions = |is_listing: bool| {
         let all = READ.iter().chain(WRITE.iter().filter(|_| grant.write));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use node_identity::narrowing::{RESTORED_DENIES, merge};
+use node_identity::narrowing::{RESTORED_DENIES, dropped_rights, merge};
 use raft_machine::apply::Revocation;
 use raft_machine::{queries, teams};
 use raft_types::current::{Feature, Table};
@@ -53,6 +53,11 @@ impl Comparison<'_> {
                     "users, groups and policies keep the Denies of both states, which needs feature level 8; check them, \
                      and any inline policy {RESTORED_DENIES}"
                 ));
+                let kept = merged.clone().unwrap_or_default();
+                for right in own.into_iter().flat_map(|own| dropped_rights(own, &kept)) {
+                    let what = format!("for {} {}, all or part of {right}", key.kind.name(), key.name);
+                    self.report.revoked.insert(what);
+                }
                 self.revoke(Revocation::Entity(key.clone(), merged))?;
             }
         }

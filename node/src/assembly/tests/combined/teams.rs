@@ -108,6 +108,10 @@ fn a_restore_keeps_common_allows_and_every_deny() {
     world.start();
 
     assert!(report.contains("the permissions of user ann"), "{report}");
+    assert!(
+        report.contains("for group staff, all or part of the write grant on team"),
+        "{report}"
+    );
     ann.expect(&world, "GET /team/kept", 200);
     ann.expect(&world, "PUT /team/kept", 403);
     ann.expect(&world, "GET /team/secret", 403);

@@ -1,12 +1,17 @@
 //! The narrower of two states' rights, for restores and for sites that have diverged.
 
+mod allows;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeSet;
 
-use api_s3::documents::Policy;
+use allows::{Allow, common_grants, is_granted};
+use api_s3::documents::{Policy, SessionPolicy};
 use raft_machine::teams::{self, Entities};
-use raft_types::MillisUtc;
 use raft_types::records::UserRecord;
-use raft_types::teams::{EntityKey, EntityKind, EntityRecord, NamedText};
+use raft_types::teams::{EntityKey, EntityKind, EntityRecord, MAX_ENTITY_BYTES, NamedText};
+use raft_types::{MillisUtc, Record};
 use serde_json::{Value, json};
 
 /// The inline policy for the Denies that a user or group would otherwise lose.
@@ -60,6 +65,69 @@ fn edit(document: &mut NamedText, change: impl FnOnce(&mut Vec<Value>)) {
 
 /// Keeps the Allows that both states give an entity, and the Denies of either.
 pub fn merge(key: &EntityKey, ours: &Entities, theirs: &Entities) -> EntityRecord {
+    let by_text = merge_with(key, ours, theirs, |_, _| Vec::new());
+    let by_parts = merge_with(key, ours, theirs, |statement, others| {
+        Allow::parse(statement).map_or_else(Vec::new, |allow| allow.within(others))
+    });
+    if is_within_limits(&by_parts, &by_text) {
+        by_parts
+    } else {
+        by_text
+    }
+}
+
+/// An intersection can be larger than either policy. A document that `fallback` has too is no reason to prefer that.
+fn is_within_limits(entity: &EntityRecord, fallback: &EntityRecord) -> bool {
+    let is_accepted = |document: &NamedText| {
+        fallback.documents.contains(document) || SessionPolicy::check_identity(&document.text).is_ok()
+    };
+    if entity.encoded_len() > MAX_ENTITY_BYTES || !entity.documents.iter().all(is_accepted) {
+        return false;
+    }
+    let policies: Vec<_> = entity
+        .active_documents()
+        .filter_map(|document| SessionPolicy::parse_identity(&document.text).ok())
+        .collect();
+    SessionPolicy::check_total_cost("", policies.iter()).is_ok()
+}
+
+/// Describes the links, grants and Allows of `before` that `after` lacks, wholly or in part.
+pub fn dropped_rights(before: &EntityRecord, after: &EntityRecord) -> Vec<String> {
+    let links = before
+        .links()
+        .filter(|link| !after.links().any(|kept| kept == *link));
+    let mut dropped = Vec::from_iter(links.map(|link| format!("{} {}", link.kind.name(), link.name)));
+    for grant in before
+        .grants
+        .iter()
+        .filter(|grant| !is_granted(grant, &after.grants))
+    {
+        let access = if grant.write { "write" } else { "read" };
+        dropped.push(format!("the {access} grant on {}", grant.place));
+    }
+    let kept = statements(after);
+    for statement in statements(before)
+        .iter()
+        .filter(|one| !is_deny(one) && !kept.contains(one))
+    {
+        let Some(allow) = Allow::parse(statement) else {
+            dropped.push(format!("the statement {statement}"));
+            continue;
+        };
+        for (action, resources) in allow.uncovered(&kept) {
+            dropped.push(format!("{action} on {}", resources.join(", ")));
+        }
+    }
+    dropped
+}
+
+/// `remainder` gives what stays of an Allow that the other state's statements do not contain.
+fn merge_with(
+    key: &EntityKey,
+    ours: &Entities,
+    theirs: &Entities,
+    remainder: impl Fn(&Value, &[Value]) -> Vec<Value>,
+) -> EntityRecord {
     let later = theirs.get(key).cloned().unwrap_or_default();
     let mut merged = ours.get(key).cloned().unwrap_or_else(|| EntityRecord {
         created: later.created,
@@ -76,18 +144,20 @@ pub fn merge(key: &EntityKey, ours: &Entities, theirs: &Entities) -> EntityRecor
     }
     merged.groups.retain(|name| later.groups.contains(name));
     merged.attached.retain(|name| later.attached.contains(name));
-    merged.grants.retain_mut(|grant| {
-        let same = later.grants.iter().find(|other| other.place == grant.place);
-        grant.write &= same.is_some_and(|same| same.write);
-        same.is_some()
-    });
+    merged.grants = common_grants(&merged.grants, &later.grants);
     merged.documents.retain_mut(|document| {
         let is_default = document.name == merged.default_version;
         if key.kind == EntityKind::Policy && !is_default {
             return later.documents.contains(document);
         }
         edit(document, |all| {
-            all.retain(|one| is_deny(one) || later_statements.contains(one));
+            for one in std::mem::take(all) {
+                if is_deny(&one) || later_statements.contains(&one) {
+                    all.push(one);
+                } else {
+                    all.extend(remainder(&one, &later_statements));
+                }
+            }
         });
         is_default || !Policy::json_statements(&document.text).is_empty()
     });
