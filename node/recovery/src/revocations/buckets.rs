@@ -1,17 +1,20 @@
-//! Carries over the owners, replication roles and website hosts of buckets, and the ACLs of their objects.
+//! Carries over the owners and website hosts of buckets, and the ACLs of their objects.
 
 use node_storage::rows;
 use raft_machine::apply::Revocation;
 use raft_machine::queries::{self, VersionStart};
-use raft_machine::{Fault, history, pair, replication};
+use raft_machine::{Fault, StorageFault, history};
 use raft_types::commands::{Acl, ChangeObject, ObjectChange};
-use raft_types::current::Feature;
-use raft_types::records::{AclGrant, BucketRecord, ObjectRecord, VersionEntry, Versioning};
-use raft_types::{BucketId, BucketName};
+use raft_types::current::Table;
+use raft_types::records::{AclGrant, BucketRecord, ObjectRecord, VersionEntry};
+use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
 use crate::rebuild::history::same_version;
+
+/// Owns a bucket whose owner is in doubt. Under `operator`, every member of a declared bucket would count as an owner.
+const NO_OWNER: &str = "/nobody";
 
 fn grants(object: &ObjectRecord) -> &[AclGrant] {
     object.attributes().map_or(&[], |attributes| &attributes.grants)
@@ -32,17 +35,31 @@ impl Comparison<'_> {
         let view = self.draft.view();
         for (bucket, mut record) in queries::live_and_deleted_buckets(&view)? {
             // Unlike a policy, an owner also applies under another name.
-            if let Some(later) = self.later_bucket(bucket, &record)?
-                && later.owner != record.owner
-            {
-                self.report.revoked.insert(format!(
-                    "the ownership of bucket {} by {}; its owner stays {}",
-                    record.name, record.owner, later.owner
-                ));
+            let later = self.later_bucket(bucket, &record)?;
+            let Some(later) = later.filter(|later| later.owner != record.owner) else {
+                continue;
+            };
+            let name = &record.name;
+            let what = format!("the ownership of bucket {name} by {}", record.owner);
+            // Owners have no revisions of their own.
+            if !self.has_unread_changes(Table::Buckets)? {
+                self.report
+                    .revoked
+                    .insert(format!("{what}; its owner stays {}", later.owner));
                 record.owner = later.owner;
-                let documents = queries::bucket_documents(&view, bucket)?;
-                self.revoke(Revocation::Documents(bucket, record, documents))?;
+            } else if self.may_have_changed(Table::Buckets, 0)? {
+                self.report.revoked.insert(format!("{what} or {}", later.owner));
+                self.report.warnings.insert(format!(
+                    "both histories may have changed the owner of bucket {name}, so it has none; name one with \
+                     `holdfast admin buckets set-owner`"
+                ));
+                record.owner = PrincipalName::new(NO_OWNER)
+                    .map_err(|error| Fault::from(StorageFault::new("name an owner", error)))?;
+            } else {
+                continue;
             }
+            let documents = queries::bucket_documents(&view, bucket)?;
+            self.revoke(Revocation::Documents(bucket, record, documents))?;
         }
         Ok(())
     }
@@ -53,38 +70,6 @@ impl Comparison<'_> {
                 let what = format!("the earlier assignment of website host {host}");
                 self.report.revoked.insert(what);
                 self.revoke(Revocation::Host(host))?;
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn replication_roles(&mut self) -> Result<(), RebuildError> {
-        let later_pair = pair::get(&self.later)?;
-        if pair::get(&self.draft.view())? != later_pair {
-            self.draft.enable(Feature::SitePairs)?;
-            self.revoke(Revocation::Pair(later_pair.map(Box::new)))?;
-            let what = "the earlier role and link key of this site";
-            self.report.revoked.insert(what.to_owned());
-        }
-        let view = self.draft.view();
-        for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
-            let name = &record.name;
-            let exists =
-                queries::bucket(&self.later, bucket)?.is_some_and(|later| later.created == record.created);
-            let ours = replication::site(&view, bucket)?.unwrap_or_default();
-            let theirs = replication::site(&self.later, bucket)?.unwrap_or_default();
-            if !exists || (ours.role == theirs.role && ours.user == theirs.user) {
-                continue;
-            }
-            let is_site = theirs.is_covered() || theirs.role.is_none();
-            let takes_role = is_site || record.versioning == Versioning::Enabled;
-            if takes_role && queries::has_feature(&view, Feature::Targets)? {
-                self.revoke(Revocation::Role(bucket, theirs.role, theirs.user))?;
-                let what = format!("the earlier replication role of bucket {name}");
-                self.report.revoked.insert(what);
-            } else {
-                let warning = format!("bucket {name} needs `replication setup` again");
-                self.report.warnings.insert(warning);
             }
         }
         Ok(())

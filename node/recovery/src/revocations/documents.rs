@@ -133,7 +133,7 @@ impl Comparison<'_> {
             // A recovery may have gone back to before our documents.
             is_ours_shared && !self.fork.was_recovered
         };
-        let kept = if is_newer {
+        let kept = if is_newer && !self.has_unread_changes(Table::Buckets)? {
             later_text
         } else if self.may_have_changed(Table::Buckets, later.documents_revision)? {
             self.stricter(bucket, kind)?

@@ -11,7 +11,9 @@ pub(crate) mod documents;
 mod entities;
 mod facts;
 mod marks;
+mod replication;
 mod settings;
+mod sources;
 mod taken_back;
 mod users;
 
@@ -29,6 +31,7 @@ use raft_machine::{Fault, RecoveryHold, queries};
 use raft_types::current::Table;
 use raft_types::rules::recovery::{Carried, OnRestore};
 use raft_types::{IncarnationCounter, MillisUtc};
+use sources::Sources;
 pub use taken_back::lost_without_backup;
 
 use crate::destination::replaced_folders;
@@ -58,15 +61,16 @@ pub struct AccessReport {
 /// What is known of the state that a recovery began with.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin {
-    /// Its last log index.
-    pub(crate) index: u64,
-    /// The first incarnation, from its own on, whose last state may be lost.
-    pub(crate) first_lost: IncarnationCounter,
+    /// Its incarnation and last log index.
+    pub(crate) position: (IncarnationCounter, u64),
+    /// Whether another history may have the same position, through a rollback or a copy.
+    pub(crate) is_split: bool,
 }
 
 /// A state to compare with.
 pub(crate) struct OtherState {
     pub(crate) view: View,
+    pub(crate) position: (IncarnationCounter, u64),
     /// Whether it and the recovered state may have parted within an incarnation, through a rollback or a copy.
     pub(crate) is_split: bool,
 }
@@ -85,6 +89,8 @@ struct Fork {
     has_lost_source: bool,
     /// Whether the recovered state has entries that the later one lacks, besides those of this recovery.
     has_diverged: bool,
+    /// Whether the draft began with, or has carried over from, a state that the later branch has never read.
+    is_ours_unread: bool,
 }
 
 impl Fork {
@@ -95,10 +101,17 @@ impl Fork {
         was_recovered: true,
         has_lost_source: true,
         has_diverged: true,
+        is_ours_unread: true,
     };
 
-    /// `None` if they share none, as after a rebuild without a backup.
-    fn between(draft: &View, later: &View, origin: Origin) -> Result<Option<Self>, Fault> {
+    /// `None` if they share none, as after a rebuild without a backup. `sources` are the draft's so far.
+    fn between(
+        draft: &View,
+        other: &OtherState,
+        origin: Origin,
+        sources: &Sources,
+    ) -> Result<Option<Self>, Fault> {
+        let later = &other.view;
         let ours = queries::incarnations(draft)?;
         let theirs = queries::incarnations(later)?;
         let start = |(counter, row): &(_, raft_types::records::IncarnationRecord)| {
@@ -114,10 +127,21 @@ impl Fork {
             return Ok(None);
         };
         // A rebuild applies entries of its own before it begins an incarnation.
-        let index = index.min(origin.index + 1);
-        let has_lost_source = theirs
-            .last()
-            .is_some_and(|&(counter, ..)| counter > origin.first_lost);
+        let (_, origin_index) = origin.position;
+        let index = index.min(origin_index + 1);
+        let has_diverged = origin_index >= index;
+
+        let read_by_us = sources.clone().with_recorded(draft)?;
+        let mut has_lost_source = false;
+        for &(counter, tag, ..) in theirs.difference(&ours) {
+            has_lost_source |= !read_by_us.includes(&Sources::of_recovery(later, counter, tag)?);
+        }
+        let mut read_by_them = Sources::default().with_recorded(later)?;
+        read_by_them.add(later, other.position)?;
+        if !has_diverged {
+            read_by_them.add(draft, origin.position)?;
+        }
+
         // The hold knows where the last recovery ended. Without it, every entry may be a change.
         let is_last_recovery = theirs.last().is_some_and(|&(_, _, first, _)| first == index);
         let hold = RecoveryHold::read(later)?.filter(|_| is_last_recovery && !has_lost_source);
@@ -126,7 +150,8 @@ impl Fork {
             later_changes_from: hold.map_or(index, |hold| hold.index + 1),
             was_recovered: !theirs.is_subset(&ours),
             has_lost_source,
-            has_diverged: origin.index >= index,
+            has_diverged,
+            is_ours_unread: !read_by_them.includes(sources),
         }))
     }
 }
@@ -134,6 +159,8 @@ impl Fork {
 /// The comparison with one later state.
 struct Comparison<'a> {
     draft: &'a mut Draft,
+    /// The draft before this comparison.
+    before: View,
     later: View,
     fork: Fork,
     secret: Option<&'a ClusterSecret>,
@@ -174,26 +201,6 @@ impl LaterStates {
         Ok(is_newest && own.conflict.is_none() && queries::nodes(&own.state.view())?.len() == 1)
     }
 
-    /// Finds the first incarnation for which an earlier recovery may have read a newer state than those at hand. A
-    /// recovery reads the metadata that it replaces and the automatic backups, and either can be ahead of the other.
-    fn origin(&self, position: (IncarnationCounter, u64)) -> Origin {
-        let survives = |counter: IncarnationCounter| {
-            let is_of_it = |state: &Fetched| state.position().0 == counter;
-            let has_metadata = self
-                .replaced
-                .iter()
-                .any(|state| is_of_it(state) && state.position() >= position);
-            has_metadata && (self.backups.is_empty() || self.backups.iter().any(is_of_it))
-        };
-        let (mut first_lost, index) = position;
-        while survives(first_lost)
-            && let Some(next) = first_lost.next()
-        {
-            first_lost = next;
-        }
-        Origin { index, first_lost }
-    }
-
     /// Repeats the revocations after `position`, which is the incarnation and index that `draft` began with.
     pub fn carry_revocations(
         &self,
@@ -219,9 +226,13 @@ impl LaterStates {
         states.sort_by_key(|state| (state.position().0, is_split(state), state.position().1));
         let views = states.iter().map(|state| OtherState {
             view: state.state.view(),
+            position: state.position(),
             is_split: is_split(state),
         });
-        let origin = self.origin(position);
+        let origin = Origin {
+            position,
+            is_split: is_draft_split,
+        };
         compare(config, draft, origin, views, secret, self.is_complete(position)?)
     }
 }
@@ -243,12 +254,15 @@ pub(crate) fn compare(
     let mut report = AccessReport::default();
     let mut newest = None;
     let mut unrelated = None;
-    for OtherState {
-        view: later,
-        is_split,
-    } in states
-    {
-        let Some(fork) = Fork::between(&draft.view(), &later, origin)? else {
+    let mut sources = Sources::default();
+    sources.add(&draft.view(), origin.position)?;
+    sources.has_unknown |= origin.is_split;
+    let mut has_skipped_settings = false;
+    for other in states {
+        let before = draft.view();
+        let fork = Fork::between(&before, &other, origin, &sources)?;
+        let later = other.view;
+        let Some(fork) = fork else {
             // Named keys pass through the keyring, so even unrelated states can share them.
             carry_named_keys(draft, &later, &mut report)?;
             unrelated = Some(later);
@@ -256,15 +270,28 @@ pub(crate) fn compare(
         };
         let mut comparison = Comparison {
             draft,
+            before,
             later,
-            fork: if is_split { Fork::UNKNOWN } else { fork },
+            fork: if other.is_split { Fork::UNKNOWN } else { fork },
             secret,
             config,
             report: &mut report,
         };
-        is_complete &= comparison.carry()?;
+        if !comparison.carry()? {
+            is_complete = false;
+            has_skipped_settings |= queries::settings(&comparison.later)?.is_some();
+        }
+        if other.is_split {
+            sources.has_unknown = true;
+        } else {
+            sources.add(&comparison.later, other.position)?;
+        }
         newest = Some(comparison.later);
         unrelated = None;
+    }
+    // The record would claim that the draft has the revocations in those settings.
+    if !has_skipped_settings {
+        sources.store(draft)?;
     }
     let view = draft.view();
     if let Some(later) = newest {
@@ -319,7 +346,10 @@ impl Comparison<'_> {
             match subject {
                 Carried::NamedKeys => self.named_keys()?,
                 Carried::WebsiteHosts => self.website_hosts()?,
-                Carried::ReplicationRoles => self.replication_roles()?,
+                Carried::ReplicationRoles => {
+                    self.site_pair()?;
+                    self.replication_roles()?;
+                }
                 Carried::Users => {
                     self.users()?;
                     self.entities()?;
@@ -344,9 +374,21 @@ impl Comparison<'_> {
             || (may_be_hidden && queries::revision(&self.later, table)? >= self.fork.later_changes_from))
     }
 
+    /// Whether `table` may have a change of ours that the later branch has never seen. Any row may then be the newer
+    /// one, whatever its revision, because a carried revocation keeps the old one.
+    fn has_unread_changes(&self, table: Table) -> Result<bool, Fault> {
+        Ok(self.fork.is_ours_unread && queries::revision(&self.before, table)? >= self.fork.index)
+    }
+
+    /// Whether the recovered branch may have changed a row of `table`, given its `revision` there.
+    fn may_be_ours(&self, table: Table, revision: u64) -> Result<bool, Fault> {
+        Ok((self.fork.has_diverged && revision >= self.fork.index) || self.has_unread_changes(table)?)
+    }
+
     /// Whether only the recovered branch has changed a row of `table`, given its revision on each.
     fn is_only_ours(&self, table: Table, ours: u64, theirs: u64) -> Result<bool, Fault> {
-        Ok(ours >= self.fork.index && !self.may_have_changed(table, theirs)?)
+        let is_ours = ours >= self.fork.index || self.has_unread_changes(table)?;
+        Ok(is_ours && !self.may_have_changed(table, theirs)?)
     }
 
     fn revoke(&mut self, revocation: Revocation) -> Result<(), RebuildError> {

@@ -47,7 +47,7 @@ impl Comparison<'_> {
             None => return Ok(false),
         };
         let invalid = |problems: Problems| RebuildError::Settings(problems.to_string());
-        let is_concurrent = self.fork.has_diverged && row.revision >= self.fork.index;
+        let is_concurrent = self.may_be_ours(Table::Settings, row.revision)?;
         let mut stamps = later_row.roles;
         if is_concurrent {
             let common = common_settings::access(&own, &later).map_err(invalid)?;

@@ -21,7 +21,7 @@ impl Comparison<'_> {
                     continue;
                 }
                 Some(mut later) => {
-                    if self.fork.has_diverged && user.revision >= self.fork.index {
+                    if self.may_be_ours(Table::Principals, user.revision)? {
                         // `narrow` takes a key's limits and sessions from `later`, but ours may be the newer ones.
                         later
                             .keys

@@ -1,5 +1,6 @@
 //! Rebuild tests: one test cluster writes, and another is rebuilt from its backends.
 
+mod branches;
 mod declarations;
 mod events;
 mod faults;
@@ -123,8 +124,8 @@ impl Site {
         };
         let (about, copy) = self.backup.as_ref().unwrap();
         let origin = Origin {
-            index: about.index,
-            first_lost: about.incarnation.counter,
+            position: (about.incarnation.counter, about.index),
+            is_split: false,
         };
         let (staging, _) = open_store(&self.folder)
             .stage_restore(&mut copy.as_slice(), &beginning)
@@ -136,7 +137,9 @@ impl Site {
             .load()
             .unwrap()
             .config;
+        let (counter, _) = queries::incarnations(&later).unwrap().pop().unwrap();
         let later = OtherState {
+            position: (counter, later.applied_index()),
             view: later,
             is_split: false,
         };

@@ -11,11 +11,11 @@ use super::*;
 
 const BUCKET: BucketId = BucketId(1);
 
-async fn execute(world: &World, command: Command) {
+pub(super) async fn execute(world: &World, command: Command) {
     assert_eq!(world.metadata.execute(command).await, Ok(Outcome::Done));
 }
 
-async fn demote(site: &Site) {
+pub(super) async fn demote(site: &Site) {
     site.old.set_versioning(api_s3::port::Versioning::Enabled).await;
     let demote = ReplicationChange::Demote(site.old.caller().user().parse().unwrap());
     execute(&site.old, Command::replication(BUCKET, demote)).await;
@@ -103,7 +103,7 @@ async fn a_restore_keeps_the_later_role_and_no_removed_rule() {
     site.old.shutdown().await;
 }
 
-async fn set_pair(world: &World, side: Option<(PairState, &str)>) -> Option<PairRecord> {
+pub(super) async fn set_pair(world: &World, side: Option<(PairState, &str)>) -> Option<PairRecord> {
     let stored = raft_machine::pair::get(world.view().await.tables()).unwrap();
     let revision = stored.map_or(0, |pair| pair.revision);
     let pair = side.map(|(state, key)| {

@@ -16,7 +16,7 @@ use crate::rebuild::named_keys::carry_concurrent;
 /// The year 2100.
 const FAST_CLOCK: MillisUtc = MillisUtc(4_102_444_800_000);
 
-async fn put_user(world: &World, name: &PrincipalName, user: Option<UserRecord>) {
+pub(super) async fn put_user(world: &World, name: &PrincipalName, user: Option<UserRecord>) {
     let present = queries::user(&world.metadata.local(), name).unwrap();
     let put = PutUser {
         name: name.clone(),

@@ -228,8 +228,8 @@ fn restore_from(world: &mut World, source: &str) -> String {
     report
 }
 
-/// Deletes the automatic backups of the first incarnation.
-fn lose_first_backups(world: &World) {
+/// Deletes the automatic backups of an incarnation.
+fn lose_backups(world: &World, incarnation: u32) {
     for file in ["disk1", "disk2"]
         .iter()
         .flat_map(|disk| files_under(&world.path(disk)))
@@ -238,7 +238,7 @@ fn lose_first_backups(world: &World) {
             .file_name()
             .unwrap()
             .to_string_lossy()
-            .starts_with("0000000001-")
+            .starts_with(&format!("{incarnation:010}-"))
         {
             std::fs::remove_file(file).unwrap();
         }
@@ -256,7 +256,7 @@ fn carried_revocations_outlast_their_source() {
     world.admin("users disable disabled");
     restore_from(&mut world, "first");
     std::fs::remove_dir_all(world.path("data/replaced-1")).unwrap();
-    lose_first_backups(&world);
+    lose_backups(&world, 1);
 
     let report = restore_from(&mut world, "backup");
     assert_eq!(
@@ -264,6 +264,62 @@ fn carried_revocations_outlast_their_source() {
         [false, true],
         "{report}"
     );
+}
+
+#[test]
+fn a_lagging_replaced_folder_does_not_stand_for_lost_backups() {
+    let mut world = World::new(2);
+    let [disabled, kept] = ["disabled", "kept"].map(|name| new_user(&mut world, name));
+    back_up_to_file(&mut world);
+    std::fs::rename(world.path("backup"), world.path("first")).unwrap();
+    new_key(&mut world, "disabled");
+    back_up_to_file(&mut world);
+    take_snapshot(&world.path("data"));
+    world.admin("users disable disabled");
+    world.node = None;
+    put_back(&world.path("data"));
+    restore_from(&mut world, "first");
+    assert!(!works(&world, &disabled));
+    world.node = None;
+    lose_backups(&world, 1);
+    lose_backups(&world, 2);
+
+    let report = restore_from(&mut world, "backup");
+    assert_eq!(
+        [disabled, kept].map(|key| works(&world, &key)),
+        [false, true],
+        "{report}"
+    );
+}
+
+#[test]
+fn carried_settings_count_as_a_change() {
+    let mut world = World::new(2);
+    let key = ("leaked".to_owned(), "secret-of-leaked".to_owned());
+    let user = json!({"access_key_id": key.0, "secret_access_key": key.1, "allowed_buckets": ["*"]});
+    world.config["users"].as_array_mut().unwrap().push(user.clone());
+    world.reload();
+    back_up_to_file(&mut world);
+    std::fs::rename(world.path("backup"), world.path("first")).unwrap();
+    world.config["users"].as_array_mut().unwrap().pop();
+    world.reload();
+    restore_from(&mut world, "first");
+    back_up_to_file(&mut world);
+
+    // The third incarnation reads no state that knows of the revocation.
+    world.lose_metadata();
+    lose_backups(&world, 1);
+    lose_backups(&world, 2);
+    world.config["users"].as_array_mut().unwrap().push(user);
+    restore_from(&mut world, "first");
+    assert!(works(&world, &key));
+
+    world.node = None;
+    let report = world
+        .offline(&format!("restore {}", world.path("backup").display()))
+        .unwrap();
+    assert!(report.contains("access key owner in the settings"), "{report}");
+    assert!(!report.contains("valid         access key leaked"), "{report}");
 }
 
 #[test]
