@@ -1,8 +1,9 @@
 """Plants the bugs of bugs.toml in a copy of the tree and demands that each is caught by its test.
 
-run.py check          every bug still fits the source
-run.py build          prints the paths of the test binaries that have all of them
-run.py judge BINARY   each test passes without its bug and fails with it
+run.py check                  every bug still fits the source
+run.py check-ci               every bug's test is among those that CI runs, which standard input lists
+run.py build [BUG...]         prints the paths of the test binaries for these bugs (default: all)
+run.py judge BINARY [BUG...]  each test passes without its bug and fails with it
 run.py build-simulator        prints the path of an optimized simulator that has all of them
 run.py hunt BINARY [BUG...]   random simulations find the bugs of simulated.toml
 """
@@ -45,21 +46,38 @@ def planted():
     return files
 
 
-def build(profile: str, selection: str, names: list[str]) -> None:
+def check_ci(tests: list[str]) -> None:
+    problems = []
+    for name, bug in BUGS.items():
+        count = sum(bug["test"] in test for test in tests)
+        if count == 0:
+            problems.append(f"{name}: CI runs no test `{bug['test']}`; list it under `guards` in deploy/test-tiers.toml")
+        elif count > 1:
+            problems.append(f"{name}: `{bug['test']}` matches {count} tests; name one in bugs.toml")
+    if problems:
+        sys.exit("\n".join(problems))
+
+
+def build(profile: str, selection: str, targets: set[str]) -> None:
     tree = Path(os.environ["CARGO_TARGET_DIR"]) / "mutants"
     shutil.rmtree(tree, ignore_errors=True)
     shutil.copytree(ROOT, tree, symlinks=True, ignore=shutil.ignore_patterns(".git", "target", "demo-data"))
     for path, text in planted().items():
         (tree / path).write_text(text)
-    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", f"--profile={profile}", selection, "--lib", "--no-run"]
+    command = [os.environ.get("CARGO", "cargo"), "test", "--locked", f"--profile={profile}", selection, "--no-run"]
+    command += ["--lib" if target == "lib" else f"--test={target}" for target in sorted(targets)]
     # A profile of its own gives the artifacts of all our packages other names than those of ordinary builds and of
     # deploy/test-upgrade. Under the same name even one without a bug does harm: cargo would watch the copy for changes.
-    command += [f'--config=profile.{profile}.debug="line-directives-only"']
-    command += ["--message-format=json-render-diagnostics"]
+    own_profile = f'--config=profile.{profile}.debug="line-directives-only"'
+    if targets != {"lib"}:
+        # These tests start the programs in target/debug. The next ordinary build puts its own back.
+        programs = [".ci/build-debug", "--bin=holdfast-powercut", own_profile]
+        subprocess.run(programs, cwd=tree, stdout=sys.stderr, check=True)
+    command += [own_profile, "--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True)
     messages = map(json.loads, built.stdout.splitlines())
-    tests = {message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}
-    print(os.pathsep.join(tests[name] for name in names))
+    tests = [message["executable"] for message in messages if message.get("executable") and message["profile"]["test"]]
+    print(os.pathsep.join(tests))
 
 
 def outcome(binaries, test, bug):
@@ -77,10 +95,11 @@ def outcome(binaries, test, bug):
     return "fails" if " 0 passed; 1 failed" in ran.stdout else "is not exactly one test"
 
 
-def judge(binary):
-    without = {test: outcome(binary, test, "") for test in {bug["test"] for bug in BUGS.values()}}
+def judge(binary: str, names: list[str]) -> None:
+    bugs = {name: BUGS[name] for name in names}
+    without = {test: outcome(binary, test, "") for test in {bug["test"] for bug in bugs.values()}}
     caught = 0
-    for name, bug in BUGS.items():
+    for name, bug in bugs.items():
         test = bug["test"]
         with_it = outcome(binary, test, name)
         if (without[test], with_it) == ("passes", "fails"):
@@ -88,8 +107,8 @@ def judge(binary):
             print(f"caught  {name}: {test}", flush=True)
         else:
             print(f"MISSED  {name}: {test} {without[test]} without it and {with_it} with it", flush=True)
-    print(f"{caught} of {len(BUGS)} planted bugs are caught")
-    sys.exit(caught != len(BUGS))
+    print(f"{caught} of {len(bugs)} planted bugs are caught")
+    sys.exit(caught != len(bugs))
 
 
 def simulate(binary: str, settings: dict[str, str]) -> list[tuple[str, str | None, float]]:
@@ -137,13 +156,15 @@ def hunt(binaries: str, bugs: list[str]) -> None:
 match sys.argv[1:]:
     case ["check"]:
         planted()
-    case ["build"]:
+    case ["check-ci"]:
+        check_ci(sys.stdin.read().splitlines())
+    case ["build", *bugs] if set(bugs) <= set(BUGS):
         # Without the rest of the workspace, dependencies have other features and are compiled once more.
-        build("dev", "--workspace", ["node_storage", "node", "node_cluster", "node_recovery", "raft_machine"])
+        build("dev", "--workspace", {BUGS[name].get("target", "lib") for name in bugs or BUGS})
     case ["build-simulator"]:
-        build("simulation", "--package=node", ["node"])
-    case ["judge", binary]:
-        judge(binary)
+        build("simulation", "--package=node", {"lib"})
+    case ["judge", binary, *bugs] if set(bugs) <= set(BUGS):
+        judge(binary, bugs or list(BUGS))
     case ["hunt", binary, *bugs] if set(bugs) <= set(SIMULATED):
         hunt(binary, bugs or list(SIMULATED))
     case _:

@@ -12,7 +12,28 @@ use std::time::Duration;
 
 use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed_within};
 use cluster_tests::trial::strike::POWER_CUT;
-use cluster_tests::{Cluster, Disk, Rng, Trial, console, cut};
+use cluster_tests::{Cluster, Disk, Node, Rng, Trial, console, cut};
+use cluster_tests_powercut::CutPolicy;
+
+/// The cut drops every unsynced byte, and no later write can hide the loss.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_put_is_synced_before_its_response() {
+    let test = "a_put_is_synced_before_its_response";
+    let Some(disk) = Disk::mount(test) else { return };
+    let mut node = Node::start(&disk.config()).await;
+    node.client().put("/power", "").await.expect(200);
+    let paths = ["/power/first", "/power/last"];
+    for path in paths {
+        node.client().put(path, path).await.expect(200);
+    }
+    disk.lose_power(&mut node, CutPolicy::nothing(1));
+    node.run();
+    node.ready().await;
+    for path in paths {
+        assert_eq!(node.client().get(path).await.expect(200).text(), path);
+    }
+    node.assert_no_orphans().await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_a_power_cut() {

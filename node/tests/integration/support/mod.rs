@@ -15,6 +15,8 @@ use tempfile::TempDir;
 pub(crate) fn holdfast(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
     command.args(arguments).stdin(Stdio::null()).env_clear();
+    // `make mutants` switches a bug on through this variable.
+    command.envs(std::env::vars_os().filter(|(name, _)| name == "HOLDFAST_PLANTED_BUG"));
     command
 }
 
