@@ -1,4 +1,4 @@
-# `make help` prints the ## comment of each target.
+# `make help` prints the ## comment of each target, under the ##@ heading above it.
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
 # only rustup's stable toolchain. With micromamba on PATH, RocksDB is downloaded instead of compiled.
@@ -31,28 +31,27 @@ IN_MEMORY = $(shell df --output=avail /dev/shm 2>/dev/null | awk 'NR == 2 && $$1
 
 .PHONY: help build-deps test-deps slow-deps bench-deps demo release optimized test test-all verify fix test-upgrade test-backends bench campaign crash-points mutants
 
+##@ Start
+
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+		/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' Makefile
 
-build-deps: ## Install the packages that a build needs
-	@deploy/install-build-deps build
+# Starts three nodes in ./demo-data. Ctrl-C stops them; the data is kept for the next run.
+# Debug builds have test hooks, which stay off.
+demo: build-deps ## Start three nodes with a web console (OPTIMIZED=1, DEMO_ARGS)
+ifeq ($(OPTIMIZED),1)
+	@echo "Building an optimized binary. The first build takes about half an hour on two cores." >&2
+	@$(MAKE) --no-print-directory optimized
+	@exec "$(CARGO_TARGET_DIR)/release/holdfast" demo $(DEMO_ARGS)
+else
+	@echo "Building a debug binary, which 'make test' reuses. Do not benchmark or deploy it." >&2
+	@echo "For an optimized binary, run 'make demo OPTIMIZED=1', or 'make release' for one to install." >&2
+	@$(PREBUILT) .ci/build-debug
+	@exec env -u HOLDFAST_TEST_HOOKS "$(CARGO_TARGET_DIR)/debug/holdfast" demo $(DEMO_ARGS)
+endif
 
-test-deps: build-deps ## Install the packages that `make test` needs
-	@deploy/install-build-deps test
-
-slow-deps: test-deps ## Install the Debian servers and clients of the slower tests
-	@deploy/install-build-deps slow
-
-client-deps: test-deps ## Install the data clients, Ansible and the OIDC provider of the slower tests
-	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
-	@PIP_COMPILE=0 deploy/install-venv "$(HOLDFAST_VENV)-ansible" deploy/ansible-clients.txt
-	@deploy/install-build-deps oidc
-
-broker-deps: ## Install NATS and Kafka
-	@deploy/install-build-deps brokers
-
-bench-deps: build-deps ## Install the packages that benchmarks need
-	@deploy/install-build-deps bench
+##@ Build
 
 release: build-deps ## Build a binary to ship, with RocksDB linked statically
 	@ROCKSDB_STATIC=1 $(BUILD_RELEASE)
@@ -69,24 +68,6 @@ deb: release ## Build the Debian package
 tarball: release ## Build a tarball with an install script
 	@deploy/package/build "$(CARGO_TARGET_DIR)/release/holdfast" "$(CARGO_TARGET_DIR)/dist" tarball
 
-# Installs, upgrades and purges packages of the debug binary in private namespaces, forms and restores a cluster of three
-# machines there, checks the Helm chart, and runs the Nomad job.
-test-deploy: build-deps ## Test the packages, the Helm chart and the Nomad job with a debug binary
-	@$(WITH_TOOLS) deploy/install-build-deps deb
-	@$(WITH_TOOLS) deploy/install-build-deps deploy
-	$(PREBUILT) .ci/build-debug
-	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
-	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
-	$(PREBUILT) deploy/nomad/check "$(CARGO_TARGET_DIR)/debug/holdfast"
-
-# Runs the release binary as it is shipped: the package and the image in an emulated machine, the chart on a Kubernetes API
-# server, and the Nomad job. The newest package is the one that `deb` has just written. See CONTRIBUTING.md.
-test-install: deb ## Test the release binary under systemd, Docker, Kubernetes and Nomad
-	@deploy/install-build-deps guest
-	$(PREBUILT) .ci/install/guest "$$(ls -t "$(CARGO_TARGET_DIR)"/dist/holdfast_*.deb | head -n 1)" "$(CARGO_TARGET_DIR)/release/holdfast"
-	.ci/install/kubernetes "$(CARGO_TARGET_DIR)/release/holdfast"
-	.ci/install/nomad "$(CARGO_TARGET_DIR)/release/holdfast"
-
 # A release build for this machine, which may load a prebuilt RocksDB. Silent, because `make demo` owns standard output.
 optimized: build-deps ## Build an optimized binary for this machine
 	@$(PREBUILT) $(BUILD_RELEASE)
@@ -96,25 +77,42 @@ optimized: build-deps ## Build an optimized binary for this machine
 trial: build-deps ## Build a less optimized binary in less time, as target/trial/holdfast
 	@$(PREBUILT) $(CARGO) build --profile trial --locked --package node --bin holdfast
 
-# Starts three nodes in ./demo-data. Ctrl-C stops them; the data is kept for the next run.
-# Debug builds have test hooks, which stay off.
-demo: build-deps ## Start three nodes with a web console (OPTIMIZED=1, DEMO_ARGS)
-ifeq ($(OPTIMIZED),1)
-	@echo "Building an optimized binary. The first build takes about half an hour on two cores." >&2
-	@$(MAKE) --no-print-directory optimized
-	@exec "$(CARGO_TARGET_DIR)/release/holdfast" demo $(DEMO_ARGS)
-else
-	@echo "Building a debug binary, which 'make test' reuses. Do not benchmark or deploy it." >&2
-	@echo "For an optimized binary, run 'make demo OPTIMIZED=1', or 'make release' for one to install." >&2
-	@$(PREBUILT) .ci/build-debug
-	@exec env -u HOLDFAST_TEST_HOOKS "$(CARGO_TARGET_DIR)/debug/holdfast" demo $(DEMO_ARGS)
-endif
+##@ Check and document
+
+verify: ## Check formatting, lints, docs and dependencies; never writes
+	@deploy/install-build-deps build lint
+	@$(MAKE) --no-print-directory book
+	@deploy/install-venv "$(HOLDFAST_VENV)-lint" deploy/lint-tools.txt
+	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
+	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
+	$(PREBUILT) .ci/check-dependencies licenses bans sources
+	$(CARGO) fmt --all --check
+	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets $(FUZZ_FEATURE) -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(PREBUILT) $(CARGO) doc --locked --workspace --no-deps --quiet
+	$(PREBUILT) $(CARGO) test --locked --workspace --test house --quiet
+
+fix: build-deps ## Apply formatting and lint fixes, and regenerate the reference pages
+	$(PREBUILT) $(CARGO) clippy --workspace --all-targets $(FUZZ_FEATURE) --fix --allow-dirty --allow-staged
+	$(CARGO) fmt --all
+	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
+
+.PHONY: check-api
+check-api: build-deps ## Compare the public Rust API with the releases, or with one commit (FROM)
+	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
+
+.PHONY: book
+book: ## Build the manual, and fail on warnings and dead links
+	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
+	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 deploy/build_book.py "$(CARGO_TARGET_DIR)/book"
 
 # Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
 .PHONY: screenshot
 screenshot: test-deps optimized ## Retake the README's screenshot
+	@deploy/install-build-deps browser
 	AWS_EC2_METADATA_DISABLED=true "$(HOLDFAST_VENV)/bin/python" -B cluster-tests/tests/clients/screenshot.py \
 		"$(CARGO_TARGET_DIR)/release/holdfast" docs/images/console.png
+
+##@ Test
 
 define run-tests
 	@mkdir -p "$(dir $(HOLDFAST_SKIP_REPORT))" && : > "$(HOLDFAST_SKIP_REPORT)"
@@ -126,6 +124,10 @@ test: test-deps ## Run the unit and in-process tests, and a smoke test of real p
 	"$(HOLDFAST_VENV)/bin/python" docs/reference/blob_reader.py --self-test node/crypto/tests/golden
 	$(MUTANTS) check
 	$(call run-tests,quick)
+
+.PHONY: test-guards
+test-guards: guard-deps ## Run the slow tests of durability, consistency, access and released data that CI requires
+	$(call run-tests,guards)
 
 TEST_PARTS = slow nodes features clients faults disks tools
 .PHONY: $(TEST_PARTS:%=test-%) client-deps broker-deps
@@ -150,9 +152,29 @@ $(TEST_PARTS:%=test-%): test-%: slow-deps
 test-upgrade: test-deps ## Test a cluster that mixes this checkout with an earlier commit (FROM)
 	@$(PREBUILT) sh -c 'LD_LIBRARY_PATH=$$ROCKSDB_LIB_DIR exec deploy/test-upgrade $(FROM)'
 
-.PHONY: check-api
-check-api: build-deps ## Compare the public Rust API with the releases, or with one commit (FROM)
-	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
+# Runs the conformance suite and a cluster against MinIO, Garage and moto, and updates the table in docs/reference/backends.md.
+test-backends: slow-deps ## Test against MinIO, Garage and moto, and update the compatibility tables
+	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
+
+# Installs, upgrades and purges packages of the debug binary in private namespaces, forms and restores a cluster of three
+# machines there, checks the Helm chart, and runs the Nomad job.
+test-deploy: build-deps ## Test the packages, the Helm chart and the Nomad job with a debug binary
+	@$(WITH_TOOLS) deploy/install-build-deps deb
+	@$(WITH_TOOLS) deploy/install-build-deps deploy
+	$(PREBUILT) .ci/build-debug
+	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(PREBUILT) deploy/nomad/check "$(CARGO_TARGET_DIR)/debug/holdfast"
+
+# Runs the release binary as it is shipped: the package and the image in an emulated machine, the chart on a Kubernetes API
+# server, and the Nomad job. The newest package is the one that `deb` has just written. See CONTRIBUTING.md.
+test-install: deb ## Test the release binary under systemd, Docker, Kubernetes and Nomad
+	@deploy/install-build-deps guest
+	$(PREBUILT) .ci/install/guest "$$(ls -t "$(CARGO_TARGET_DIR)"/dist/holdfast_*.deb | head -n 1)" "$(CARGO_TARGET_DIR)/release/holdfast"
+	.ci/install/kubernetes "$(CARGO_TARGET_DIR)/release/holdfast"
+	.ci/install/nomad "$(CARGO_TARGET_DIR)/release/holdfast"
+
+##@ Search for bugs
 
 # Runs the combined test on new seeds for MINUTES. SEED=N MINUTES=0 replays one, and HISTORY="put:1 restore" a history.
 # NODES=1 or NODES=3 selects the stepped worlds with that many nodes, and WORLDS=stepped, timed or sites one kind of world.
@@ -171,8 +193,8 @@ crash-points: test-deps ## Inject a failure at every crash point (POINTS)
 	$(PREBUILT) .ci/build-debug --bins
 	HOLDFAST_CRASH_POINTS="$(or $(POINTS),all)" $(PREBUILT) $(CARGO) test --locked --workspace --test crash_points
 
-mutants: test-deps ## Inject known bugs, which their tests must catch
-	binary=$$($(PREBUILT) $(MUTANTS) build) && $(MUTANTS) judge "$$binary"
+mutants: guard-deps ## Inject known bugs, which their tests must catch (BUGS)
+	binary=$$($(PREBUILT) $(MUTANTS) build $(BUGS)) && $(MUTANTS) judge "$$binary" $(BUGS)
 
 .PHONY: mutants-simulated
 mutants-simulated: test-deps ## Inject known bugs, which random simulations must find (BUGS)
@@ -195,35 +217,9 @@ fuzz: build-deps ## Fuzz the parsers (FUZZ_SECONDS, FUZZ_TARGETS)
 			-dict=cluster-tests/fuzz/tokens.dict -artifact_prefix="$$corpus-" "$$corpus" cluster-tests/fuzz/seeds/$$target; \
 	done
 
-# Runs the conformance suite and a cluster against MinIO, Garage and moto, and updates the table in docs/reference/backends.md.
-test-backends: slow-deps ## Test against MinIO, Garage and moto, and update the compatibility tables
-	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) deploy/test-backends
-
-.PHONY: book
-book: ## Build the manual, and fail on warnings and dead links
-	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
-	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 deploy/build_book.py "$(CARGO_TARGET_DIR)/book"
-
-verify: test-deps ## Check formatting, lints, docs and dependencies; never writes
-	@$(MAKE) --no-print-directory book
-	@deploy/install-venv "$(HOLDFAST_VENV)-lint" deploy/lint-tools.txt
-	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
-	@deploy/install-build-deps lint
-	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
-	$(PREBUILT) .ci/check-dependencies licenses bans sources
-	$(CARGO) fmt --all --check
-	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets $(FUZZ_FEATURE) -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(PREBUILT) $(CARGO) doc --locked --workspace --no-deps --quiet
-	$(PREBUILT) $(CARGO) test --locked --workspace --test house --quiet
-
-fix: build-deps ## Apply formatting and lint fixes, and regenerate the reference pages
-	$(PREBUILT) $(CARGO) clippy --workspace --all-targets $(FUZZ_FEATURE) --fix --allow-dirty --allow-staged
-	$(CARGO) fmt --all
-	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
-
 # Runs release-build clusters under all kinds of faults and checks every response. The report in target/campaign is
 # updated every minute. To rerun a failing seed: HOLDFAST_SEED=… make campaign.
-campaign: test-deps optimized ## Check every response under kills and power cuts (KILLS, CUTS, REQUESTS, BUDGET, NODE_DISKS=1)
+campaign: guard-deps optimized ## Check every response under kills and power cuts (KILLS, CUTS, REQUESTS, BUDGET, NODE_DISKS=1)
 	$(PREBUILT) .ci/build-debug --bins --examples
 	TMPDIR="$(or $(IN_MEMORY),$(TMPDIR),/tmp)" HOLDFAST_BINARY="$(CARGO_TARGET_DIR)/release/holdfast" \
 		HOLDFAST_KILLS=$(KILLS) HOLDFAST_POWER_CUTS=$(CUTS) HOLDFAST_REQUESTS=$(REQUESTS) HOLDFAST_BUDGET=$(BUDGET) \
@@ -236,17 +232,19 @@ campaign: test-deps optimized ## Check every response under kills and power cuts
 # HOLDFAST_BINARY names a binary to test instead of the optimized build.
 FAULTS ?= 100
 campaign-gray: ## Check a cluster under half-failed disks, links and machines, and wrong clocks and mounts (FAULTS)
-bench-stalls: ## Measure how long each kind of gray failure stalls clients
 campaign-gray: REPORTS = campaign
 campaign-gray: export HOLDFAST_REQUIRE_FUSE = 1
 bench-stalls: REPORTS = bench
 bench-stalls: FAULTS = 1
 .PHONY: campaign-gray bench-stalls
-campaign-gray bench-stalls: test-deps $(if $(HOLDFAST_BINARY),,optimized)
+campaign-gray bench-stalls: guard-deps $(if $(HOLDFAST_BINARY),,optimized)
+	@deploy/install-build-deps clocks
 	$(PREBUILT) .ci/build-debug --bins
 	HOLDFAST_BINARY="$(or $(abspath $(HOLDFAST_BINARY)),$(CARGO_TARGET_DIR)/release/holdfast)" HOLDFAST_FAULTS=$(FAULTS) \
 		HOLDFAST_REPORTS="$(CARGO_TARGET_DIR)/$(REPORTS)" \
 		$(PREBUILT) $(CARGO) test --locked --workspace --test gray_failures -- --nocapture --ignored campaign
+
+##@ Measure
 
 # Benchmarks Holdfast beside nginx, MinIO and SeaweedFS, and writes the reports to target/bench.
 bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls) ## Build and run the benchmarks (BENCH_ARGS)
@@ -258,3 +256,32 @@ bench: bench-deps optimized $(if $(BENCH_ARGS),,bench-stalls) ## Build and run t
 BENCH_BINARY ?= $(CARGO_TARGET_DIR)/release/holdfast
 bench-run: ## Run the benchmarks on the binaries that are already built
 	ulimit -n "$$(ulimit -Hn)"; $(PREBUILT) "$(CARGO_TARGET_DIR)/release/holdfast-bench" suite --holdfast "$(BENCH_BINARY)" --state-size "$(CARGO_TARGET_DIR)/release/raft-state-size" --out "$(CARGO_TARGET_DIR)/bench" $(BENCH_ARGS)
+
+# Shares the recipe of campaign-gray.
+bench-stalls: ## Measure how long each kind of gray failure stalls clients
+
+##@ Install dependencies (the other targets do this themselves)
+
+build-deps: ## Install the packages that a build needs
+	@deploy/install-build-deps build
+
+test-deps: ## Install the packages that `make test` needs
+	@deploy/install-build-deps build test
+
+.PHONY: guard-deps
+guard-deps: ## Install the packages that `make test-guards` needs
+	@deploy/install-build-deps build test fuse
+
+slow-deps: ## Install the servers, the clients and the browser of the slower tests
+	@deploy/install-build-deps build test fuse clocks browser slow
+
+client-deps: test-deps ## Install the data clients, Ansible and the OIDC provider of the slower tests
+	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
+	@PIP_COMPILE=0 deploy/install-venv "$(HOLDFAST_VENV)-ansible" deploy/ansible-clients.txt
+	@deploy/install-build-deps oidc
+
+broker-deps: ## Install NATS and Kafka
+	@deploy/install-build-deps brokers
+
+bench-deps: ## Install the packages that benchmarks need
+	@deploy/install-build-deps build fuse bench

@@ -1,6 +1,6 @@
 //! The data that earlier releases have stored opens in this one.
 //!
-//! `make test` skips the tests whose names start with `slow_`.
+//! `make test-guards` runs the tests whose names start with `slow_`.
 
 #![allow(
     clippy::unwrap_used,
