@@ -17,13 +17,22 @@ defaults:
   run:
     shell: bash
 
+env:
+  # Warnings are errors, so the lints of a newer toolchain could fail an unchanged commit.
+  RUSTUP_TOOLCHAIN: 1.95.0
+  # Incremental build data would not fit in the cache.
+  CARGO_INCREMENTAL: "0"
+  # A test whose program is missing fails instead of being skipped.
+  HOLDFAST_REQUIRE_CLIENTS: "1"
+  HOLDFAST_REQUIRE_FUSE: "1"
+
 jobs:
   test:
     runs-on: ubuntu-24.04
     # The tests install Debian packages, mount FUSE file systems and create namespaces.
     container:
       image: rust:1-bookworm
-      options: --privileged --init
+      options: --privileged --init --shm-size 6g
     steps:
       # The API check builds earlier commits.
       - uses: actions/checkout@v5
@@ -31,6 +40,13 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/holdfast
+            /usr/local/cargo/registry
+          key: test-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt --no-self-update
       - run: .ci/run
       - run: deploy/with-prebuilt .ci/check-dependencies advisories
       - name: Compare the Rust API with the releases
@@ -45,7 +61,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1-bookworm
-      options: --privileged --init
+      options: --privileged --init --shm-size 6g
     steps:
       # The upgrade test builds an earlier commit.
       - uses: actions/checkout@v5
@@ -53,6 +69,13 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
+      - uses: actions/cache/restore@v4
+        with:
+          path: |
+            ~/.cache/holdfast
+            /usr/local/cargo/registry
+          key: test-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
       - if: matrix.target == 'test-all'
         run: make test-all
       - name: Upgrade from the last release in the changelog
