@@ -68,6 +68,7 @@ mod snapshot;
 mod state;
 mod state_machine;
 mod store;
+mod symptoms;
 mod telemetry;
 mod timing;
 mod torn_tail;

@@ -94,4 +94,13 @@ mod tests {
         let failed = FatalCause::LogSync("EIO".to_owned());
         assert_eq!(failure(&failed), Failure::Passing(failed.to_string()));
     }
+
+    #[test]
+    fn only_a_restart_cause_restarts_the_process() {
+        let restart = FatalCause::Restart("its metadata is damaged".to_owned());
+        assert!(is_restart(&RunError::Failed(failure(&restart))));
+        assert!(is_restart(&RunError::Assemble(failure(&restart).into())));
+        let quoting = FatalCause::CoreStopped(restart.to_string());
+        assert!(!is_restart(&RunError::Failed(failure(&quoting))));
+    }
 }

@@ -13,6 +13,7 @@ use super::open::bounds;
 use super::record;
 use super::store::{Inner, LogStore, database_error};
 use crate::consensus::{Entry, TypeConfig, Vote};
+use crate::error::Damage;
 
 /// Payload of one replication request. Well under the 4 MiB that gRPC takes by default.
 const REPLICATION_BYTES: usize = 1 << 20;
@@ -83,11 +84,10 @@ impl Inner {
                 return Ok(entries);
             }
             bytes += value.len();
-            entries.push(
-                record::decode(index, value).map_err(|problem| {
-                    damaged(&format!("the log record {index} cannot be read: {problem}"))
-                })?,
-            );
+            entries.push(record::decode(index, value).map_err(|problem| {
+                let problem = problem.to_string();
+                damaged(&Damage::Record { index, problem }.to_string())
+            })?);
             expected += 1;
             iterator.next();
         }

@@ -17,21 +17,11 @@ use crate::log::batch::{batch_of, proposals_of};
 use crate::monitor::{DIVERGED, NEEDS_QUORUM, damaged};
 use crate::network::wire::{HealthReport, ProbeRequest, Stage};
 use crate::store::health_record::Record;
+use crate::symptoms::Symptoms;
 use crate::{Error, Fatal, FatalCause, OpenOptions, Peering, Store, View, network};
 
 /// How often the record is read again, for an operator's decision.
 const POLL: Duration = Duration::from_millis(500);
-
-/// Errors of the machine, which new files would not fix.
-const ENVIRONMENT_ERRORS: [&str; 7] = [
-    "No space left",
-    "quota exceeded",
-    "Permission denied",
-    "Operation not permitted",
-    "Read-only file system",
-    "Too many open files",
-    "Input/output error",
-];
 
 /// Responds to probes.
 pub(crate) struct OutOfService {
@@ -134,8 +124,10 @@ fn mark_damaged(path: &Path, reason: &str, found: Found) -> bool {
     if record.is_out_of_service() {
         return true;
     }
-    let is_of_the_machine = ENVIRONMENT_ERRORS.iter().any(|error| reason.contains(error));
-    if is_of_the_machine || record.watermarks.is_empty() || identity.membership().is_none() {
+    if Symptoms::decode(reason).has_environment_error
+        || record.watermarks.is_empty()
+        || identity.membership().is_none()
+    {
         return false;
     }
     record.retry_stage = (found == Found::Opening).then_some(record.stage);
@@ -148,9 +140,7 @@ fn mark_damaged(path: &Path, reason: &str, found: Found) -> bool {
 fn restart_on_damage(path: PathBuf, fatal: Fatal) -> Fatal {
     Fatal::with(move |cause| {
         let reason = damaged(cause);
-        // RocksDB's errors reach this point as text, some of them through openraft.
-        let is_damage = reason.contains("Corruption") || reason.contains("the log record");
-        if is_damage
+        if Symptoms::decode(&reason).has_damage
             && !matches!(cause, FatalCause::Restart(_))
             && mark_damaged(&path, &reason, Found::Running)
         {

@@ -17,6 +17,7 @@ use super::tables::Tables;
 use crate::consensus::LogId;
 use crate::directory::files;
 use crate::error::{Damage, Error};
+use crate::symptoms::is_corruption;
 use crate::torn_tail::{self, Syncs};
 
 /// Folder of the generations and the pointer, in the data directory.
@@ -163,7 +164,7 @@ impl Generation {
     /// Makes the node step down and heal if [`verify`](Self::verify) has found corruption. An I/O error may be transient.
     pub(crate) fn note_corruption(&self, damage: &Damage) {
         if let Damage::Database { message, .. } = damage
-            && message.starts_with("Corruption")
+            && is_corruption(message)
         {
             self.damage.get_or_init(|| message.clone());
         }
