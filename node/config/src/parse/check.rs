@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use figment::value::{Dict, Tag, Value as Raw};
 use figment::{Figment, Profile, Provider};
 
-use crate::parse::expand::{Environment, expand};
+use crate::parse::expand::{Environment, ExpandError, expand};
 use crate::parse::nearest::nearest;
 use crate::problem::{Problem, Warning};
 use crate::schema::tree::{Origin, Section, Value, expected, join, read};
@@ -19,6 +19,8 @@ pub(crate) struct Check<'a> {
     layers: &'a Figment,
     environment: Environment<'a>,
     pub(crate) problems: Vec<Problem>,
+    /// The indexes in `problems` of variables without a value, in ascending order.
+    unset: Vec<usize>,
     pub(crate) warnings: Vec<Warning>,
     /// The first secret that each layer holds in clear, by the layer's name.
     pub(crate) secrets: BTreeMap<String, String>,
@@ -37,6 +39,7 @@ impl<'a> Check<'a> {
             layers,
             environment,
             problems: Vec::new(),
+            unset: Vec::new(),
             warnings: Vec::new(),
             secrets: BTreeMap::new(),
         }
@@ -146,13 +149,15 @@ impl<'a> Check<'a> {
             }
             KeySupport::Works | KeySupport::GoesWith(_) | KeySupport::NotBuilt { .. } => {}
         }
-        let reported = self.problems.len();
+        let unset_before = self.unset.len();
         let value = self.value(key.form, raw, path, below);
         // A key without effect does not need its environment variable.
         if below == WarningScope::Muted || key.tolerates_unset {
-            let is_unset = |problem: &mut Problem| problem.message.contains("the environment variable");
-            let unset = self.problems.extract_if(reported.., is_unset).count();
-            if unset > 0 && key.tolerates_unset {
+            let unset = self.unset.split_off(unset_before);
+            for &index in unset.iter().rev() {
+                self.problems.remove(index);
+            }
+            if !unset.is_empty() && key.tolerates_unset {
                 self.warnings.push(Warning {
                     path: path.to_owned(),
                     message: "is ignored: its environment variable is not set".to_owned(),
@@ -299,7 +304,14 @@ impl<'a> Check<'a> {
             Ok(expanded) => Some(expanded),
             Err(problems) => {
                 for problem in problems {
-                    self.report(tag, path, problem);
+                    let message = match problem {
+                        ExpandError::Syntax(message) => message,
+                        ExpandError::NoValue(message) => {
+                            self.unset.push(self.problems.len());
+                            message
+                        }
+                    };
+                    self.report(tag, path, message);
                 }
                 None
             }

@@ -16,6 +16,14 @@ pub(crate) enum EnvironmentError {
     NotText,
 }
 
+/// Why a reference cannot be replaced, with the message for the user.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ExpandError {
+    Syntax(String),
+    /// The variable is unset, or is not text.
+    NoValue(String),
+}
+
 /// The process's environment.
 pub(crate) fn process_environment(name: &str) -> Result<String, EnvironmentError> {
     std::env::var(name).map_err(|error| match error {
@@ -27,7 +35,7 @@ pub(crate) fn process_environment(name: &str) -> Result<String, EnvironmentError
 /// Replaces every reference in `text`; `Ok(None)` when there was none.
 ///
 /// Returns every variable that could not be replaced, not just the first.
-pub(crate) fn expand(text: &str, environment: Environment<'_>) -> Result<Option<String>, Vec<String>> {
+pub(crate) fn expand(text: &str, environment: Environment<'_>) -> Result<Option<String>, Vec<ExpandError>> {
     if !text.contains('$') {
         return Ok(None);
     }
@@ -51,7 +59,9 @@ pub(crate) fn expand(text: &str, environment: Environment<'_>) -> Result<Option<
                     &from[end + 1..]
                 }
                 None => {
-                    problems.push("unclosed ${; write $$ for a literal dollar sign".to_owned());
+                    problems.push(ExpandError::Syntax(
+                        "unclosed ${; write $$ for a literal dollar sign".to_owned(),
+                    ));
                     ""
                 }
             },
@@ -69,7 +79,7 @@ pub(crate) fn expand(text: &str, environment: Environment<'_>) -> Result<Option<
     }
 }
 
-fn lookup(name: &str, environment: Environment<'_>) -> Result<String, String> {
+fn lookup(name: &str, environment: Environment<'_>) -> Result<String, ExpandError> {
     let starts_well = name
         .bytes()
         .next()
@@ -79,14 +89,16 @@ fn lookup(name: &str, environment: Environment<'_>) -> Result<String, String> {
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     {
-        return Err(format!(
+        return Err(ExpandError::Syntax(format!(
             "${{{name}}} is not a valid environment variable reference (letters, digits and _ only; no \
              defaults); write $$ for a literal dollar sign"
-        ));
+        )));
     }
-    environment(name).map_err(|error| match error {
-        EnvironmentError::Unset => format!("the environment variable {name} is not set"),
-        EnvironmentError::NotText => format!("the environment variable {name} is not UTF-8 text"),
+    environment(name).map_err(|error| {
+        ExpandError::NoValue(match error {
+            EnvironmentError::Unset => format!("the environment variable {name} is not set"),
+            EnvironmentError::NotText => format!("the environment variable {name} is not UTF-8 text"),
+        })
     })
 }
 
@@ -146,6 +158,7 @@ mod tests {
                 "the environment variable OTHER is not set",
                 "the environment variable BYTES is not UTF-8 text",
             ]
+            .map(|message| ExpandError::NoValue(message.to_owned()))
         );
     }
 
