@@ -22,6 +22,7 @@ mod conditions;
 mod configuration;
 mod copy;
 pub mod current;
+mod denial;
 mod error;
 #[doc(hidden)]
 pub mod feed;
@@ -59,6 +60,8 @@ pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
 pub use configuration::{ObjectDescription, ObjectDetails, Resource, StorageClasses};
 pub use copy::{Copied, CopyObject, CopyPart, CopySource};
+#[doc(hidden)]
+pub use denial::Denial;
 pub use error::{Condition, Error};
 pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};
 pub use intent::Intent;

@@ -9,6 +9,7 @@ use raft_machine::{queries, teams};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, NamedText, PutEntity};
 
+use crate::refusal::limit_exceeded;
 use crate::service::{AdminService, fault, no_outcome, require};
 
 /// Tries of a change that loses against changes on other nodes.
@@ -208,7 +209,5 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
 }
 
 fn over_limit(limit: usize, what: &str) -> Error {
-    Error::Refused(format!(
-        "there would be more than {limit} {what}, which is the limit; remove some"
-    ))
+    limit_exceeded(&format!("there would be more than {limit} {what}"), "remove some")
 }

@@ -208,3 +208,17 @@ fn describe(
     }
     Ok(sum)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The leader may run another release, and a different text would list the hold twice.
+    #[test]
+    fn released_text_marks_a_recovery_hold() {
+        assert_eq!(
+            HELD_AFTER_RECOVERY,
+            "held since a recovery; see `holdfast admin jobs held`"
+        );
+    }
+}

@@ -67,6 +67,7 @@ mod probe;
 mod quarantine;
 mod rebuild;
 mod reflection;
+mod refusal;
 mod replacement;
 mod replication;
 pub mod roles;

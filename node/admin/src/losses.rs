@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_admin::port::{Error, ListLosses, Loss, LossPage, Problem};
 use api_admin::proto::VersionLocks;
-use node_storage::jobs::LOST_ORIGINAL;
+use node_storage::jobs::is_lost_original;
 use raft_machine::queries::{self, Lookup, LostContent};
 use raft_machine::{Fault, ReadTables, history, public_ids};
 use raft_types::records::{BackendRecord, BackendState, VersionName, WorkKind};
@@ -203,7 +203,7 @@ fn lost_originals(tables: &impl ReadTables, gone: &[BackendId]) -> Result<Vec<Lo
             continue;
         };
         for skipped in queries::skipped(tables, transfer.bucket, transfer.transfer, 0, usize::MAX)? {
-            if skipped.reason == LOST_ORIGINAL
+            if is_lost_original(&skipped)
                 && let Ok(key) = skipped.key.parse()
                 && let Some(object) = queries::external_version(tables, transfer.bucket, &key)?
             {

@@ -3,7 +3,7 @@
 pub(crate) mod wording;
 
 use api_admin::port as admin;
-use api_s3::port::Error;
+use api_s3::port::{Denial, Error};
 use http::StatusCode;
 use node_admin::http_api::http_status;
 use node_admin::service::Seen;
@@ -14,6 +14,8 @@ use tonic::Status;
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
+    /// Whether access was denied without a stated cause.
+    is_plain_denial: bool,
 }
 
 impl Problem {
@@ -22,7 +24,11 @@ impl Problem {
         if let Some(first) = message.get_mut(..1) {
             first.make_ascii_uppercase();
         }
-        Self { status, message }
+        Self {
+            status,
+            message,
+            is_plain_denial: false,
+        }
     }
 
     pub(crate) fn invalid(message: impl ToString) -> Self {
@@ -49,10 +55,13 @@ impl From<admin::Error> for Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
-            Error::AccessDenied => Self::new(StatusCode::FORBIDDEN, wording::DENIED),
+            Error::AccessDenied => Self {
+                is_plain_denial: true,
+                ..Self::new(StatusCode::FORBIDDEN, wording::DENIED)
+            },
             // S3 also reports conflicts, such as with Object Lock, as AccessDenied.
-            Error::Refused(refusal) if refusal.message.starts_with("This rule needs s3:") => {
-                Self::new(StatusCode::FORBIDDEN, refusal.message)
+            _ if Denial::of(&error) == Some(Denial::RuleExceedsRights) => {
+                Self::new(StatusCode::FORBIDDEN, error)
             }
             Error::OperationAborted => Self::new(StatusCode::CONFLICT, Seen::STALE),
             Error::NoSuchBucket => Self::new(StatusCode::NOT_FOUND, "This bucket does not exist."),

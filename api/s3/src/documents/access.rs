@@ -37,6 +37,13 @@ impl PublicAccessBlock {
     #[doc(hidden)]
     pub const BY_ADMIN: &'static str = "<!-- set by an admin -->";
 
+    /// Whether only an admin may weaken the block in this stored document.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_by_admin(stored: &str) -> bool {
+        stored.ends_with(Self::BY_ADMIN)
+    }
+
     /// Whether it blocks at least what `other` does.
     #[doc(hidden)]
     #[must_use]
@@ -108,5 +115,19 @@ impl Ownership {
                 },
             },
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_text_marks_an_admins_block() {
+        let document = PublicAccessBlock::ALL.document();
+        assert!(!PublicAccessBlock::is_by_admin(&document));
+        let stored = document + "<!-- set by an admin -->";
+        assert!(PublicAccessBlock::is_by_admin(&stored));
+        assert_eq!(PublicAccessBlock::parse(&stored), Ok(PublicAccessBlock::ALL));
     }
 }

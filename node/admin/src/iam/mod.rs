@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 
 use self::call::Call;
 use crate::administrator::Administrator;
+use crate::refusal::Refusal;
 use crate::roles;
 use crate::service::require;
 
@@ -66,33 +67,54 @@ async fn admit(node: &Administrator, caller: &Caller) -> Result<AdminCaller, Sta
     Ok(roles::of_key(caller.user(), AdminRole::Admin, expires))
 }
 
-/// Clients branch on these codes. The admin services tell some of the causes apart only by their messages.
+/// Clients branch on these codes.
 fn iam_error(action: &str, error: &Status) -> IamError {
-    let message = error.message().to_owned();
-    let (status, code) = match error.code() {
+    let (status, code) = match Refusal::of(error) {
+        Some(Refusal::AlreadyExists) => (StatusCode::CONFLICT, "EntityAlreadyExists"),
+        Some(Refusal::LimitExceeded) => (StatusCode::CONFLICT, "LimitExceeded"),
+        Some(Refusal::MalformedPolicy) => (StatusCode::BAD_REQUEST, "MalformedPolicyDocument"),
+        None => general_code(action, error.code()),
+    };
+    IamError {
+        status,
+        code,
+        message: error.message().to_owned(),
+    }
+}
+
+fn general_code(action: &str, code: Code) -> (StatusCode, &'static str) {
+    match code {
         Code::NotFound => (StatusCode::NOT_FOUND, "NoSuchEntity"),
         Code::PermissionDenied => (StatusCode::FORBIDDEN, "AccessDenied"),
         // Clients would retry a 501.
         Code::Unimplemented => (StatusCode::BAD_REQUEST, "InvalidAction"),
         Code::Aborted => (StatusCode::CONFLICT, "ConcurrentModification"),
-        Code::AlreadyExists => (StatusCode::CONFLICT, "EntityAlreadyExists"),
-        Code::FailedPrecondition if message.ends_with("exists already") => {
-            (StatusCode::CONFLICT, "EntityAlreadyExists")
-        }
-        Code::FailedPrecondition if message.contains("which is the limit") => {
-            (StatusCode::CONFLICT, "LimitExceeded")
-        }
         Code::FailedPrecondition if action.starts_with("Delete") => (StatusCode::CONFLICT, "DeleteConflict"),
-        Code::InvalidArgument if message.starts_with("Invalid policy") => {
-            (StatusCode::BAD_REQUEST, "MalformedPolicyDocument")
-        }
         Code::InvalidArgument | Code::FailedPrecondition => (StatusCode::BAD_REQUEST, "InvalidInput"),
         Code::Unavailable | Code::DeadlineExceeded => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
         _ => (StatusCode::INTERNAL_SERVER_ERROR, "ServiceFailure"),
-    };
-    IamError {
-        status,
-        code,
-        message,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_admin::port::Error;
+    use api_s3::documents::SessionPolicy;
+
+    use super::iam_error;
+    use crate::refusal::already_exists;
+    use crate::users::user_too_large;
+
+    #[test]
+    fn refusals_have_their_iam_codes() {
+        let malformed = SessionPolicy::check_identity("{").unwrap_err();
+        for (error, code) in [
+            (already_exists("user ann"), "EntityAlreadyExists"),
+            (user_too_large(), "LimitExceeded"),
+            (Error::Invalid(malformed.message), "MalformedPolicyDocument"),
+            (Error::Refused("the name is reserved".to_owned()), "InvalidInput"),
+        ] {
+            assert_eq!(iam_error("CreateUser", &error.into()).code, code);
+        }
     }
 }

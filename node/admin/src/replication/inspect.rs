@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use node_common::human::{counted, moment, printable, span};
 use node_storage::jobs::JobId;
 use node_storage::objects::{Gateway, differing};
-use node_storage::replication::{Link, disabled_rule, last_comparison, status};
+use node_storage::replication::{BucketHold, Link, disabled_rule, last_comparison, status};
 use raft::{Clock, SystemClock, View};
 use raft_machine::{Fault, public_ids, queries, replication};
 use raft_types::replication::{Gaps, Kind, PeerCheck, PeerSite, PendingRecord, Role};
@@ -107,9 +107,9 @@ pub(crate) fn problems(gateway: &Gateway, view: &View) -> Result<Option<Problem>
 
 /// What holds up the job, each reason with its bucket, or with `None` if it concerns all.
 async fn holds(service: &AdminService) -> Result<Vec<(Option<String>, String)>, Error> {
-    let prefix = format!("{}: bucket ", JobId::ReplicateBuckets.name());
-    let parse = |text: &str| match text.strip_prefix(&prefix).and_then(|rest| rest.split_once(": ")) {
-        Some((bucket, reason)) => (Some(bucket.to_owned()), line(reason)),
+    let prefix = format!("{}: ", JobId::ReplicateBuckets.name());
+    let parse = |text: &str| match text.strip_prefix(&prefix).and_then(BucketHold::decode) {
+        Some(BucketHold { bucket, reason }) => (Some(bucket.to_owned()), line(reason)),
         None => (None, line(text)),
     };
     let held = service.held_jobs(&service.metadata.local())?;

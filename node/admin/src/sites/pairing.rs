@@ -235,3 +235,13 @@ fn sealed(service: &AdminService, token: &SiteToken) -> Result<AccessKeyRecord, 
         ..AccessKeyRecord::default()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_text_marks_a_converting_invitation() {
+        assert_eq!(CONVERT, "convert");
+    }
+}

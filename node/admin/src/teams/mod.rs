@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
 use crate::entities::label;
+use crate::refusal::{Refusal, already_exists};
 use crate::service::{AdminService, Seen};
 
 const PAGE: usize = 100;
@@ -60,18 +61,19 @@ impl Teams for Administrator {
         let seen = Seen::of(&request);
         let change = request.into_inner();
         let key = service.entity_key(&change.kind, &change.name).await?;
-        let exists = format!("{} exists already", label(&key));
         let _turn = self.entity_changes.lock().await;
         let edited = service.edit_entity(&key, |state| {
             if !change.create {
                 seen.check(editable_rights(&state.describe(&key)?))?;
             } else if state.all.contains_key(&key) {
-                return Err(Error::Refused(exists.clone()));
+                return Err(already_exists(&label(&key)));
             }
             change::apply(&change, key.kind, state.all.get(&key)).map(Some)
         });
-        let entity = match edited.await {
-            Err(Error::Refused(why)) if why == exists => return Err(Status::already_exists(why)),
+        let entity = match edited.await.map_err(Status::from) {
+            Err(status) if Refusal::of(&status) == Some(Refusal::AlreadyExists) => {
+                return Err(Status::already_exists(status.message()));
+            }
             other => other?,
         };
         audit!(INFO, "admin.entity_change", %admin, kind = entity.kind, entity = entity.name, ?change, "admin changed a user's rights, a group or a policy");

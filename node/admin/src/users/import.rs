@@ -219,9 +219,7 @@ impl AdminService {
         let mut managed = self.query(|tables| queries::users(tables).map_err(fault)).await?;
         managed.retain(|(other, _)| other != name);
         if managed.len() >= MAX_USERS {
-            return Err(Error::Refused(format!(
-                "there are {MAX_USERS} users, which is the limit; delete one"
-            )));
+            return Err(super::too_many_users());
         }
         let configured = configured
             .into_iter()

@@ -31,6 +31,7 @@ use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecor
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
+use crate::refusal::{already_exists, limit_exceeded};
 use crate::service::{AdminService, Seen, fault, no_outcome, require};
 use crate::tenants::name_refused;
 
@@ -39,6 +40,17 @@ const MAX_USERS: usize = 5_000;
 const MAX_KEYS: usize = 20;
 /// Tries of a change that loses against concurrent changes of the same user.
 const ATTEMPTS: usize = 10;
+
+fn too_many_users() -> Error {
+    limit_exceeded(&format!("there are {MAX_USERS} users"), "delete one")
+}
+
+pub(crate) fn user_too_large() -> Error {
+    limit_exceeded(
+        "the user and its keys would exceed 32 KiB",
+        "use fewer or shorter scopes",
+    )
+}
 
 #[tonic::async_trait]
 impl Users for Administrator {
@@ -56,7 +68,7 @@ impl Users for Administrator {
         let service = self.service()?;
         let change = request.into_inner();
         let name = validate::new_name(&change.name)?;
-        let exists = || Error::Refused(format!("user {name} exists already"));
+        let exists = || already_exists(&format!("user {name}"));
         if service
             .configured_users()
             .await?
@@ -71,10 +83,7 @@ impl Users for Administrator {
             .len()
             >= MAX_USERS
         {
-            return Err(Error::Refused(format!(
-                "there are {MAX_USERS} users, which is the limit; delete one"
-            ))
-            .into());
+            return Err(too_many_users().into());
         }
         let mut user = UserRecord {
             created: SystemClock.now(),
@@ -342,9 +351,7 @@ impl AdminService {
                 Outcome::Done => return Ok(result),
                 Outcome::Rejected(Rejection::Changed) => {}
                 Outcome::Rejected(Rejection::RecordTooLarge) => {
-                    return Err(Error::Refused(
-                        "the user and its keys would exceed 32 KiB; use fewer or shorter scopes".to_owned(),
-                    ));
+                    return Err(user_too_large());
                 }
                 other => return Err(Error::Internal(format!("unexpected outcome {other:?}"))),
             }
@@ -400,9 +407,10 @@ impl AdminService {
         template: AccessKeyRecord,
     ) -> Result<NewAccessKey, Error> {
         if user.keys.len() >= MAX_KEYS {
-            return Err(Error::Refused(format!(
-                "the user has {MAX_KEYS} keys, which is the limit; delete one"
-            )));
+            return Err(limit_exceeded(
+                &format!("the user has {MAX_KEYS} keys"),
+                "delete one",
+            ));
         }
         let mut random = zeroize::Zeroizing::new([0; 39]);
         getrandom::fill(&mut *random).map_err(|error| Error::Internal(error.to_string()))?;

@@ -9,6 +9,7 @@ use raft_types::records::{AccessKeyRecord, UserRecord};
 use super::import::key_problem;
 use crate::service::AdminService;
 
+/// Stored keys are recognized by this text. Never reword it.
 const DESCRIPTION: &str = "bucket replication";
 
 pub(crate) fn is_site_user(name: &PrincipalName, user: &UserRecord) -> bool {
@@ -51,5 +52,29 @@ impl AdminService {
             Box::pin(self.put_user(name, |row| Ok(row.take()))).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_text_marks_a_site_user() {
+        for (name, description, expected) in [
+            ("site-photos", "bucket replication", true),
+            ("site-photos", "backups", false),
+            ("ann", "bucket replication", false),
+        ] {
+            let key = AccessKeyRecord {
+                description: description.to_owned(),
+                ..AccessKeyRecord::default()
+            };
+            let user = UserRecord {
+                keys: vec![key],
+                ..UserRecord::default()
+            };
+            assert_eq!(is_site_user(&PrincipalName::new(name).unwrap(), &user), expected);
+        }
     }
 }

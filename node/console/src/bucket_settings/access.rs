@@ -44,7 +44,7 @@ pub(crate) fn block_card(view: &BucketView<'_>, settings: &BucketSettings) -> Ma
         } @else if block == PublicAccessBlock::default() {
             (not_set("A policy or an ACL can make objects public."))
         }
-        @if BLOCK.text(settings).ends_with(PublicAccessBlock::BY_ADMIN) { p.hint { "Only an admin can turn these off." } }
+        @if PublicAccessBlock::is_by_admin(BLOCK.text(settings)) { p.hint { "Only an admin can turn these off." } }
         @for (label, _, is_on) in flags { @if is_on { p { (badge("good", "On")) " " (label) } } }
     };
     let controls = dialog("Change block", &editor.target("bucket-block"), fields);

@@ -173,7 +173,7 @@ pub(super) async fn save(context: &ConsoleContext<'_>, bucket: &BucketName) -> R
 /// Within `Statement` the parser counts lines from that element, which would point at the wrong line of the editor.
 fn without_relative_position(problem: Problem) -> Problem {
     match problem.message.rsplit_once(" at line ") {
-        Some((cause, _)) if cause.contains("in Statement:") => {
+        Some((cause, _)) if cause.contains(Policy::IN_STATEMENT) => {
             Problem::new(problem.status, format!("{cause}."))
         }
         _ => problem,

@@ -164,7 +164,7 @@ async fn delete_source(context: &ConsoleContext<'_>, source: &ObjectRef, etag: E
     deleting::object(context, current, is_unchanged)
         .await
         .map_err(|error| {
-            let Problem { status, message } = Problem::from(error);
+            let Problem { status, message, .. } = Problem::from(error);
             Problem::new(
                 status,
                 format!("The object was copied, but deleting the original failed. {message}"),

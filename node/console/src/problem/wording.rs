@@ -1,6 +1,6 @@
 //! Error messages in the terms of the console instead of those of the S3 protocol.
 
-use api_s3::port::Error;
+use api_s3::port::{Denial, Error};
 use http::StatusCode;
 
 use super::Problem;
@@ -20,7 +20,7 @@ pub(crate) fn title(status: StatusCode) -> &'static str {
 
 /// Whether Object Lock caused the error. S3 has no error code of its own for that.
 pub(crate) fn is_locked(error: &Error) -> bool {
-    matches!(error, Error::Refused(refusal) if refusal.message.starts_with("Object Lock protects"))
+    Denial::of(error) == Some(Denial::ObjectLock)
 }
 
 /// The cause and remedy of a request that conflicts with the state of a bucket, an object or the cluster.
@@ -65,7 +65,7 @@ pub(crate) fn conflict(error: &Error) -> String {
 /// Makes a plain denial name what the user tried to do.
 pub(crate) fn name_attempt(action: &str, problem: Problem) -> Problem {
     let attempt = match action {
-        _ if problem.message != DENIED => return problem,
+        _ if !problem.is_plain_denial => return problem,
         "delete" => "delete this object",
         "delete-folder" | "delete-selected" => "list the objects to delete",
         "undelete" | "restore" => "restore this object",

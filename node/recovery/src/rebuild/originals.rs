@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use node_backend::plain::ScanQuery;
 use node_cluster::attachment::stores::{open_backend, open_remote};
 use node_config::Config;
-use node_storage::jobs::LOST_ORIGINAL;
+use node_storage::jobs::{LOST_ORIGINAL, is_lost_original};
 use node_storage::rows;
 use raft::View;
 use raft_machine::apply::RecoveryStep;
@@ -70,7 +70,7 @@ impl ListedTransfers {
             let skipped = queries::skipped(&view, transfer.bucket, transfer.transfer, 0, usize::MAX)?;
             let recorded: BTreeSet<_> = skipped
                 .into_iter()
-                .filter(|skipped| skipped.reason == LOST_ORIGINAL)
+                .filter(is_lost_original)
                 .map(|skipped| skipped.key)
                 .collect();
             for row in rows::origins(&view, transfer.bucket) {

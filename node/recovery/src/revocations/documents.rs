@@ -100,7 +100,7 @@ impl Comparison<'_> {
                 if ours
                     .iter()
                     .chain(&theirs)
-                    .any(|text| text.ends_with(PublicAccessBlock::BY_ADMIN))
+                    .any(|text| PublicAccessBlock::is_by_admin(text))
                 {
                     document.push_str(PublicAccessBlock::BY_ADMIN);
                 }

@@ -89,7 +89,7 @@ pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
 pub use steps::Steps;
 pub use tick::next_tick;
-pub use transfer::LOST_ORIGINAL;
+pub use transfer::{LOST_ORIGINAL, is_lost_original};
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -185,7 +185,7 @@ pub(super) fn check_deletable(
 pub(super) fn has_admin_block(documents: &BucketDocuments) -> bool {
     documents
         .text(DocumentKind::PublicAccessBlock)
-        .is_some_and(|text| text.ends_with(PublicAccessBlock::BY_ADMIN))
+        .is_some_and(PublicAccessBlock::is_by_admin)
 }
 
 fn blocked_by_admin() -> Error {

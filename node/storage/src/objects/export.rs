@@ -21,6 +21,7 @@ use super::{sealed, translate};
 use crate::metadata::RequestView;
 use crate::pace::Throttle;
 
+/// Replication stores and decodes this text. Never reword it.
 pub(crate) const CUSTOMER_KEY: &str = "it is encrypted with a key that only its client has (SSE-C)";
 /// S3's limit for a PUT or a part.
 const LARGEST_PART: u64 = 5 << 30;

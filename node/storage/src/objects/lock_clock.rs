@@ -6,8 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use api_s3::port::Error;
-use api_s3::s3::ErrorCode;
+use api_s3::port::{Denial, Error};
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::MillisUtc;
@@ -47,10 +46,7 @@ impl LockClockLead {
         if !self.forbids(object, new, bypasses_governance) {
             return Ok(());
         }
-        Err(Error::refused(
-            ErrorCode::AccessDenied,
-            "Object Lock protects a version in this request; HeadObject shows when its retention ends.",
-        ))
+        Err(Denial::ObjectLock.error("a version in this request; HeadObject shows when its retention ends."))
     }
 }
 

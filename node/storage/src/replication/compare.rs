@@ -5,9 +5,9 @@ use raft_types::MillisUtc;
 use raft_types::records::VersionName;
 use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revisions, Role};
 
+use super::failure::{Failure, SUPERSEDED};
 use super::listing::{Histories, Local, Remote, Walk};
-use super::plain::{SUPERSEDED, retention_change};
-use super::send::was_stored_without_id;
+use super::plain::retention_change;
 use super::{Error, Link};
 use crate::objects::export;
 
@@ -34,7 +34,7 @@ impl Link {
             .here
             .iter()
             .filter_map(|local| local.pending.as_ref()?.failure.as_deref())
-            .any(was_stored_without_id);
+            .any(|stored| Failure::decode(stored) == Failure::StoredWithoutId);
         let unknown_top = key
             .there
             .last()

@@ -4,10 +4,8 @@ use api_s3::port;
 use node_backend::ErrorKind;
 use node_common::chain;
 
+use super::failure::INVALID;
 use crate::objects::RewriteError;
-
-/// Begins the text of a failure that the same request would meet again. Pending rows store only the text.
-pub(super) const INVALID: &str = "not accepted";
 
 /// A failure with its cause, for operators. It can quote the destination.
 #[derive(Debug, thiserror::Error)]

@@ -6,6 +6,8 @@
 mod compare;
 mod covered;
 mod error;
+mod failure;
+mod hold;
 mod link;
 mod listing;
 mod matching;
@@ -17,10 +19,11 @@ mod verify;
 
 pub use error::Error;
 pub(crate) use error::Scope;
+pub(crate) use failure::Failure;
+pub use failure::is_retried;
+pub use hold::BucketHold;
 pub use link::Link;
-pub(crate) use plain::BEHIND;
 pub(crate) use send::Slots;
-pub use send::is_retried;
 pub use status::{Status, status};
 pub use verify::{Difference, Verification};
 

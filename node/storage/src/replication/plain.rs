@@ -13,26 +13,15 @@ use raft_types::records::{ObjectRecord, VersionEntry};
 use raft_types::replication::{MAX_AHEAD, MAX_TEXT, Progress};
 use raft_types::{BackendName, BucketId, MillisUtc, ObjectKey, VersionId, reserved};
 
-use super::error::INVALID;
+use super::failure::{BEHIND, RENAMED, SUPERSEDED, may_overtake};
 use super::listing::Remote;
-use super::send::{Item, is_final, new_version};
+use super::send::{Item, new_version};
 use super::{Error, Link, Scope};
 use crate::objects::{export, state_fault};
-
-pub(super) const SUPERSEDED: &str = "the destination has a newer version, which this one would hide; delete this \
-                                     version, after copying it onto its key if it should be current";
-pub(crate) const BEHIND: &str = "it waits for an older version of its key, which has failed";
-pub(super) const RENAMED: &str = "the destination may drop a leading or repeated slash, and replace another object; \
-                                  rename the key, or filter it out";
 
 /// Only AWS is known to keep empty segments. Stores that map keys to paths drop them.
 fn may_rename(destination: &str, key: &str) -> bool {
     (key.starts_with('/') || key.contains("//")) && !destination.contains("s3.amazonaws.com")
-}
-
-/// Whether later versions of a key are sent although this one has failed.
-fn may_overtake(failure: &str) -> bool {
-    is_final(failure) || failure.starts_with(INVALID)
 }
 
 /// MinIO keeps only the current version of a folder, as the null version.

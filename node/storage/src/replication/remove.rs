@@ -4,7 +4,8 @@ use raft_machine::{queries, replication};
 use raft_types::replication::{PeerRequest, PeerResponse, Progress, Removal};
 use raft_types::{MillisUtc, ObjectKey, VersionId};
 
-use super::{BEHIND, Error, Link, Scope};
+use super::failure::BEHIND;
+use super::{Error, Link, Scope};
 
 impl Link {
     /// `id` has no entry. Unless it is still pending, it was a version that has been deleted.

@@ -15,30 +15,12 @@ use raft_types::replication::{
 use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::plain::{RENAMED, SUPERSEDED, is_folder};
+use super::failure::{DESTROYED_KEY, UNVERSIONED_KEY};
+use super::plain::is_folder;
 use super::{Error, Link, Scope};
 use crate::keys::named::{self, NamedKeyError};
 use crate::metadata::RequestView;
 use crate::objects::{export, state_fault};
-
-const DESTROYED_KEY: &str = "its named key is destroyed";
-/// The destination has stored the version, so every retry would add a duplicate. Rows of 0.4.0 have only this text.
-const UNVERSIONED_KEY: &str =
-    "the destination keeps no versions of this key; enable that, or filter the key out";
-
-/// Whether a retry cannot change this failure. It does not hold up later versions of its key.
-pub(super) fn is_final(failure: &str) -> bool {
-    [export::CUSTOMER_KEY, DESTROYED_KEY, RENAMED, SUPERSEDED].contains(&failure)
-}
-
-/// A version without an id is not retried, but still holds up the later ones of its key, which could destroy it.
-pub fn is_retried(failure: &str) -> bool {
-    !is_final(failure) && !was_stored_without_id(failure)
-}
-
-pub(super) fn was_stored_without_id(failure: &str) -> bool {
-    failure.starts_with(UNVERSIONED_KEY)
-}
 
 /// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use raft_machine::{Fault, ReadTables, replication};
 use raft_types::replication::SiteRecord;
 use raft_types::{BucketId, MillisUtc};
 
-use crate::objects::export::CUSTOMER_KEY;
+use super::Failure;
 
 /// The rows at the head of the queue from which the lag is taken, and the failed rows that are passed over for it.
 const SAMPLE: u64 = 100;
@@ -63,7 +63,7 @@ fn count_sse_c(tables: &impl ReadTables, bucket: BucketId, mut failed: u64) -> R
         after = Some(*last);
         for failure in rows.iter().filter_map(|(_, row)| row.failure.as_deref()) {
             failed = failed.saturating_sub(1);
-            count += u64::from(failure == CUSTOMER_KEY);
+            count += u64::from(Failure::decode(failure) == Failure::CustomerKey);
         }
     }
     Ok(count)

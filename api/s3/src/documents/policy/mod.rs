@@ -156,10 +156,20 @@ fn strongest<'a>(applying: impl Iterator<Item = (usize, &'a Statement)>) -> Opti
 }
 
 fn malformed<T>(why: &str) -> Result<T, Invalid> {
-    invalid(ErrorCode::MalformedPolicy, format!("Invalid policy: {why:.400}."))
+    invalid(
+        ErrorCode::MalformedPolicy,
+        format!("{}: {why:.400}.", Policy::MALFORMED),
+    )
 }
 
 impl Policy {
+    /// Begins the message for a malformed policy, which marks it in errors that have no S3 code.
+    #[doc(hidden)]
+    pub const MALFORMED: &'static str = "Invalid policy";
+    /// Marks a syntax error whose line is counted from the `Statement` element.
+    #[doc(hidden)]
+    pub const IN_STATEMENT: &'static str = "in Statement:";
+
     /// Parses the policy of a bucket. A new policy must pass [`review`](Self::review) too.
     ///
     /// # Errors

@@ -351,7 +351,7 @@ pub(super) fn policy(text: &str, kind: Kind<'_>) -> Result<Policy, String> {
     } else {
         serde_json::from_str(list).map(|one| vec![one])
     };
-    let raw = raw.map_err(|error| format!("in Statement: {error}"))?;
+    let raw = raw.map_err(|error| format!("{} {error}", Policy::IN_STATEMENT))?;
     let statements = raw.into_iter().map(|raw| statement(raw, kind));
     Ok(Policy {
         statements: statements.collect::<Result<_, _>>()?,

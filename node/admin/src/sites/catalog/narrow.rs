@@ -123,7 +123,7 @@ fn document(kind: DocumentKind, own: &str, other: &str) -> String {
         DocumentKind::PublicAccessBlock if !parse(own).block.includes(parse(other).block) => {
             let is_by_admin = [own, other]
                 .iter()
-                .any(|text| text.ends_with(PublicAccessBlock::BY_ADMIN));
+                .any(|text| PublicAccessBlock::is_by_admin(text));
             PublicAccessBlock::ALL.document()
                 + if is_by_admin {
                     PublicAccessBlock::BY_ADMIN

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
-use crate::replication::{Status, status};
+use crate::replication::{BucketHold, Status, status};
 use worker::{State, TargetSlots, Worker};
 
 const JOB: JobId = JobId::ReplicateBuckets;
@@ -100,10 +100,11 @@ impl Job for ReplicateBuckets {
             if let Some(reason) =
                 blocked.or_else(|| (failed > 0).then(|| format!("failed versions: {failed}")))
             {
-                pass.hold(
-                    format_args!("bucket {name}: {reason}; {REMEDY}"),
-                    status.site.pending,
-                );
+                let hold = BucketHold {
+                    bucket: name.as_str(),
+                    reason: &reason,
+                };
+                pass.hold(format_args!("{hold}; {REMEDY}"), status.site.pending);
                 failing.push(name.as_str());
                 first_problem.get_or_insert_with(|| {
                     format!("bucket {name} is not fully replicated: {reason}; {REMEDY}")

@@ -11,7 +11,7 @@ use raft_types::replication::{PendingRecord, Progress, SiteRecord};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
 use super::retries::{Breadth, Retries};
-use crate::replication::{BEHIND, Error, is_retried};
+use crate::replication::{Error, Failure, is_retried};
 
 /// Rows in memory. So an earlier worker can have sent at most the first that many without recording it.
 const WINDOW: usize = 512;
@@ -188,7 +188,7 @@ impl Queue {
     pub(super) fn finish(&mut self, task: Task, progress: &Progress, added: Option<String>) {
         match (progress, task.failure.is_some()) {
             // This costs no request, and says nothing about the destination.
-            (Progress::Failed(reason), _) if reason == BEHIND => {}
+            (Progress::Failed(reason), _) if Failure::decode(reason) == Failure::Behind => {}
             (Progress::Failed(_), true) => self.retries.fail(raft_time::monotonic()),
             (Progress::Failed(_), false) => self.retries.latest = Some(task.version),
             (Progress::Sent(_) | Progress::Outdated(_), true) => self.retries.succeed(),

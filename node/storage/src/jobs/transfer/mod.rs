@@ -26,7 +26,7 @@ use super::progress::waited_since;
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::jobs::next_tick;
-pub use original_check::LOST_ORIGINAL;
+pub use original_check::{LOST_ORIGINAL, is_lost_original};
 use retry::Retries;
 use run::Run;
 

@@ -4,11 +4,16 @@ use std::collections::HashSet;
 
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::keys::TransferKey;
-use raft_types::records::{TransferPhase, TransferRecord};
+use raft_types::records::{SkippedRecord, TransferPhase, TransferRecord};
 
-/// Why an object is skipped whose original is gone. Stored records are selected by this text.
+/// Why an object is skipped whose original is gone. Rows store only this text, so never reword it.
 pub const LOST_ORIGINAL: &str = "its original is missing; put it back, or delete the object with an S3 client (in a \
      versioned bucket, delete the imported version)";
+
+/// Whether the object was skipped because its original is gone.
+pub fn is_lost_original(skipped: &SkippedRecord) -> bool {
+    skipped.reason == LOST_ORIGINAL
+}
 
 /// The check costs a request for each selected object that the run has not listed.
 pub(super) enum OriginalCheck {
@@ -38,7 +43,7 @@ impl OriginalCheck {
             return Ok(Self::All);
         }
         let skipped = queries::skipped_in_any_run(tables, key)?.into_iter();
-        let lost = skipped.filter(|skipped| skipped.reason == LOST_ORIGINAL);
+        let lost = skipped.filter(is_lost_original);
         Ok(Self::Only(lost.map(|skipped| skipped.key).collect()))
     }
 
@@ -51,5 +56,22 @@ impl OriginalCheck {
             Self::All => true,
             Self::Only(keys) => keys.contains(key),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_text_marks_a_lost_original() {
+        let skipped = |reason: &str| SkippedRecord {
+            key: "a".to_owned(),
+            reason: reason.to_owned(),
+        };
+        let stored = "its original is missing; put it back, or delete the object with an S3 client \
+                      (in a versioned bucket, delete the imported version)";
+        assert!(is_lost_original(&skipped(stored)));
+        assert!(!is_lost_original(&skipped("access denied")));
     }
 }
