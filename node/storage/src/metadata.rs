@@ -374,7 +374,7 @@ impl RequestView {
     /// Answers `query` from this view: at once if all that it reads is in memory, which is the rule,
     /// otherwise on a thread that may wait for the disk. It may run twice; `context`, what it needs
     /// beside the view, is handed back.
-    pub(crate) async fn decide<C, R>(
+    pub(crate) async fn query<C, R>(
         &self,
         context: C,
         query: impl FnOnce(&RequestView, &C) -> Result<R, Error> + Copy + Send + 'static,
@@ -393,12 +393,12 @@ impl RequestView {
         });
         match in_memory {
             Some(answer) => answer.map(|answer| (context, answer)),
-            None => self.decide_on_disk(context, query).await,
+            None => self.query_on_disk(context, query).await,
         }
     }
 
     /// Answers `query` on a thread that may wait for the disk: for what reads many rows.
-    pub(crate) async fn decide_on_disk<C, R>(
+    pub(crate) async fn query_on_disk<C, R>(
         &self,
         context: C,
         query: impl FnOnce(&RequestView, &C) -> Result<R, Error> + Send + 'static,

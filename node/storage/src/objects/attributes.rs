@@ -214,7 +214,7 @@ impl Gateway {
         {
             customer_key::unlock(record.attributes(), &caller)?;
             bodies = view
-                .decide_on_disk(record, |view, record| {
+                .query_on_disk(record, |view, record| {
                     StoredBody::all_of(view.tables(), record).map_err(state_fault)
                 })
                 .await?
@@ -285,11 +285,9 @@ impl Gateway {
             if is_unchanged {
                 return Ok(info.version);
             }
-            seen_on
-                .decide((), |view, ()| require_level(view.tables()))
-                .await?;
+            seen_on.query((), |view, ()| require_level(view.tables())).await?;
             if matches!(change, ObjectChange::LegalHold(true) | ObjectChange::Retention(_)) {
-                let checked = seen_on.decide(Box::new(record.clone()), |view, record| {
+                let checked = seen_on.query(Box::new(record.clone()), |view, record| {
                     check_lockable(view.tables(), record)
                 });
                 checked.await?;

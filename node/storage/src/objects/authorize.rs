@@ -122,7 +122,7 @@ impl Gateway {
     ) -> Result<Guarded, Error> {
         let context = (self.clone(), caller.clone(), bucket.clone());
         Ok(view
-            .decide(context, |view, (gateway, caller, bucket)| {
+            .query(context, |view, (gateway, caller, bucket)| {
                 gateway.guarded(view.tables(), caller, bucket)
             })
             .await?

@@ -359,7 +359,7 @@ impl Reading {
         };
         let view = self.source.local_view();
         let (_, record) = view
-            .decide(*blob, |view, blob| {
+            .query(*blob, |view, blob| {
                 queries::blob(view.tables(), *blob).map_err(state_fault)
             })
             .await?;
@@ -388,7 +388,7 @@ impl ContentSource {
             left,
         };
         let (_, found) = view
-            .decide(wanted, |view, wanted| wanted.pieces(view.tables()))
+            .query(wanted, |view, wanted| wanted.pieces(view.tables()))
             .await?;
         Ok(found)
     }

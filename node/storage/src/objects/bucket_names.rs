@@ -39,7 +39,7 @@ impl Gateway {
         if !is_shared && !has_destination {
             return Ok(());
         }
-        let former = view.decide(name.clone(), |view, name| {
+        let former = view.query(name.clone(), |view, name| {
             queries::former_name(view.tables(), NameKind::Bucket, name.as_str()).map_err(state_fault)
         });
         let may_take = match former.await?.1 {
@@ -76,11 +76,11 @@ impl Gateway {
         id: BucketId,
         bucket: &BucketRecord,
     ) -> Result<(), Error> {
-        let site = view.decide(id, |view, id| {
+        let site = view.query(id, |view, id| {
             replication::site(view.tables(), *id).map_err(state_fault)
         });
         let is_needed = site.await?.1.is_some() || !self.policy().grantees(bucket.name.as_str()).is_empty();
-        let has_level = view.decide((), |view, ()| {
+        let has_level = view.query((), |view, ()| {
             queries::has_feature(view.tables(), Feature::Tenants).map_err(state_fault)
         });
         if !has_level.await?.1 || !is_needed {

@@ -125,7 +125,7 @@ impl Gateway {
         // Before the right to create is asked for: clients make sure of a bucket in this way before they write
         // to it, also with a key that may do no more than that.
         let (name, found) = view
-            .decide(name, |view, name| {
+            .query(name, |view, name| {
                 queries::bucket_by_name(view.tables(), name).map_err(state_fault)
             })
             .await?;
@@ -219,7 +219,7 @@ impl Gateway {
             ));
         }
         let UsableBucket { id, record } = owned_bucket(&*self.policy(), &caller, usable)?;
-        let kept = view.decide(id, |view, id| {
+        let kept = view.query(id, |view, id| {
             history::record(view.tables(), *id).map_err(state_fault)
         });
         if kept.await?.1.newest_snapshot.is_some() {

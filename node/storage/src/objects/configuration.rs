@@ -79,7 +79,7 @@ pub(super) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
 }
 
 pub(super) async fn has_feature(view: &RequestView, feature: Feature) -> Result<bool, Error> {
-    let enabled = view.decide(feature, |view, feature| {
+    let enabled = view.query(feature, |view, feature| {
         queries::has_feature(view.tables(), *feature).map_err(state_fault)
     });
     Ok(enabled.await?.1)
@@ -87,7 +87,7 @@ pub(super) async fn has_feature(view: &RequestView, feature: Feature) -> Result<
 
 /// Explains the refusal of a change to what the settings declare. The state machine enforces it.
 pub(super) async fn unless_declared(view: &RequestView, command: Command) -> Result<Command, Error> {
-    let checked = view.decide(command, |view, command| {
+    let checked = view.query(command, |view, command| {
         queries::conflicts_with_declaration(view.tables(), command).map_err(state_fault)
     });
     let (command, overrides) = checked.await?;
@@ -111,7 +111,7 @@ pub(super) async fn unless_changed(
         (Some(seen), Command::ChangeObject(command)) => (seen, Edit::Object(command)),
         (_, command) => return Ok(command),
     };
-    let checked = view.decide(edit, |view, (seen, edit)| {
+    let checked = view.query(edit, |view, (seen, edit)| {
         queries::if_unchanged(view.tables(), *seen, edit.clone()).map_err(state_fault)
     });
     checked.await?.1.ok_or(Error::OperationAborted)
@@ -127,7 +127,7 @@ async fn match_declared_policy(
     let (DocumentKind::Policy, Some(stored)) = (new.kind, old.text(new.kind)) else {
         return Ok(());
     };
-    let declaration = view.decide(bucket, |view, bucket| {
+    let declaration = view.query(bucket, |view, bucket| {
         queries::declaration(view.tables(), *bucket).map_err(state_fault)
     });
     let is_declared = declaration.await?.1.kinds.contains(&new.kind);
@@ -217,7 +217,7 @@ impl Gateway {
         view: &RequestView,
         bucket: &BucketName,
     ) -> Result<Arc<BucketDocuments>, Error> {
-        let documents = view.decide(
+        let documents = view.query(
             (Arc::clone(&self.documents), bucket.clone()),
             |view, (cache, name)| {
                 let found = by_name_or_id(view.tables(), bucket_part(name)).map_err(state_fault)?;
@@ -417,7 +417,7 @@ impl Gateway {
         if documents.is_empty() && lock.is_none() {
             return Ok(None);
         }
-        view.decide((), |view, ()| require_level(view.tables())).await?;
+        view.query((), |view, ()| require_level(view.tables())).await?;
         Ok(Some(Command::ConfigureBucket(Box::new(ConfigureBucket {
             bucket,
             documents,

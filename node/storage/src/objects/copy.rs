@@ -94,7 +94,7 @@ impl Gateway {
                 && (request.source.bucket == request.bucket || guarded.documents.default_kms().is_none());
             let caller = with_inherited(&caller, source.as_ref().ok(), keeps_key);
             let context = (self.clone(), caller, guarded, request.key.clone());
-            let accepted = view.decide(context, |view, (gateway, caller, guarded, key)| {
+            let accepted = view.query(context, |view, (gateway, caller, guarded, key)| {
                 let attributes = gateway.authorize_write(view.tables(), caller, guarded, key.as_str())?;
                 Ok((attributes, gateway.choose_key(view.tables(), caller, guarded)?))
             });

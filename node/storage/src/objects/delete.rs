@@ -57,7 +57,7 @@ impl Gateway {
         let is_any_allowed = results.iter().any(Result::is_ok);
         if results.iter().flatten().any(|one| one.target.version.is_some()) {
             let id = guarded.bucket.id;
-            let located = view.decide_on_disk((), move |view, ()| {
+            let located = view.query_on_disk((), move |view, ()| {
                 Ok(results
                     .into_iter()
                     .map(|one| locate(view.tables(), id, one?))
@@ -241,7 +241,7 @@ async fn check_retentions(
         else {
             continue;
         };
-        let lookup = view.decide(key, move |view, key| {
+        let lookup = view.query(key, move |view, key| {
             queries::lookup(view.tables(), bucket, key, Some(&version)).map_err(state_fault)
         });
         if let (_, Lookup::Object(object)) = lookup.await? {

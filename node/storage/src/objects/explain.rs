@@ -90,7 +90,7 @@ impl Gateway {
             return self.explain_creation(view, &caller, &request.bucket).await;
         };
         let caller = with_intent(caller, permission, request.version.as_ref());
-        let explained = view.decide_on_disk(self.clone(), move |view, gateway| {
+        let explained = view.query_on_disk(self.clone(), move |view, gateway| {
             gateway.explain_permission(view.tables(), &caller, permission, &request)
         });
         Ok(explained.await?.1)
@@ -114,7 +114,7 @@ impl Gateway {
         let Some(name) = translate::bucket_name(bucket).filter(|_| !is_reserved) else {
             return Ok(taken());
         };
-        let lookup = view.decide(name, |view, name| {
+        let lookup = view.query(name, |view, name| {
             queries::bucket_by_name(view.tables(), name).map_err(state_fault)
         });
         let (name, existing) = lookup.await?;

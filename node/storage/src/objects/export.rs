@@ -102,7 +102,7 @@ pub(crate) fn details_of(object: &ObjectRecord) -> Result<Details, RewriteError>
 
 /// The parts that reproduce the ETag; none if a transfer has lost them.
 pub(crate) async fn parts_of(view: &RequestView, object: &ObjectRecord) -> Result<Vec<Part>, Error> {
-    let bodies = view.decide(object.clone(), |view, object| {
+    let bodies = view.query(object.clone(), |view, object| {
         StoredBody::all_of(view.tables(), object).map_err(state_fault)
     });
     let (_, bodies) = bodies.await?;

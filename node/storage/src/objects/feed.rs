@@ -48,7 +48,7 @@ impl Gateway {
     ) -> Result<Option<ChangePage>, Error> {
         let caller = caller.intending(Intent::List(None, request.limit));
         let (context, unleased) = view
-            .decide(
+            .query(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let bucket = gateway.listable(view.tables(), caller, request)?.bucket.id;
@@ -62,7 +62,7 @@ impl Gateway {
             view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
         }
         let (_, page) = view
-            .decide_on_disk(context, |view, (gateway, caller, request)| {
+            .query_on_disk(context, |view, (gateway, caller, request)| {
                 gateway.change_page(view.tables(), caller, request)
             })
             .await?;

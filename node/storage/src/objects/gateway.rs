@@ -179,7 +179,7 @@ impl ObjectGateway for Gateway {
         subdomain: Option<BucketName>,
     ) -> Result<Option<(BucketName, Arc<Website>)>, Error> {
         let context = (self.clone(), host, subdomain);
-        let found = view.decide(context, |view, (gateway, host, subdomain)| {
+        let found = view.query(context, |view, (gateway, host, subdomain)| {
             gateway.website_at(view.tables(), host, subdomain.as_ref())
         });
         Ok(found.await?.1)
@@ -210,7 +210,7 @@ impl ObjectGateway for Gateway {
             super::standby::check_not_fenced(&*gateway.policy(), view.tables(), caller, None)?;
             gateway.do_list_buckets(view, caller, request)
         };
-        Ok(view.decide_on_disk(context, query).await?.1)
+        Ok(view.query_on_disk(context, query).await?.1)
     }
 
     async fn create_bucket(
@@ -378,7 +378,7 @@ impl ObjectGateway for Gateway {
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListParts)| {
             gateway.do_list_parts(view, caller, request)
         };
-        Ok(view.decide_on_disk(context, query).await?.1)
+        Ok(view.query_on_disk(context, query).await?.1)
     }
 
     async fn list_uploads(
@@ -401,7 +401,7 @@ impl ObjectGateway for Gateway {
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {
             gateway.do_list_uploads(view, caller, request)
         };
-        Ok(view.decide_on_disk(context, query).await?.1)
+        Ok(view.query_on_disk(context, query).await?.1)
     }
 
     async fn complete_upload(
@@ -480,7 +480,7 @@ impl ObjectGateway for Gateway {
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListVersions)| {
             gateway.do_list_versions(view, caller, request)
         };
-        Ok(view.decide_on_disk(context, query).await?.1)
+        Ok(view.query_on_disk(context, query).await?.1)
     }
 
     async fn configure_bucket(

@@ -229,7 +229,7 @@ impl Gateway {
     ) -> Result<(), Error> {
         let kms = BucketDocuments::parse("", vec![rule.clone()])?.default_kms();
         let context = (self.clone(), caller.clone(), kms);
-        let checked = view.decide(context, move |view, (gateway, caller, kms)| {
+        let checked = view.query(context, move |view, (gateway, caller, kms)| {
             gateway.check_write_key(view.tables(), Some(caller), bucket, kms.as_ref())
         });
         checked.await.map(drop)

@@ -32,7 +32,7 @@ impl Gateway {
                 ))
             };
             let (page, classes, bucket);
-            (context, ((page, classes), bucket)) = view.decide_on_disk(context, query).await?;
+            (context, ((page, classes), bucket)) = view.query_on_disk(context, query).await?;
             if bucket.record.transfers == 0 || context.2.limit == 0 {
                 return Ok((page, classes));
             }

@@ -70,7 +70,7 @@ impl Gateway {
             return Ok(None);
         }
         let ((), stored) = view
-            .decide((), |view, ()| {
+            .query((), |view, ()| {
                 queries::lock_clock(view.tables()).map_err(state_fault)
             })
             .await?;

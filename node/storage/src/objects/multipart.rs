@@ -58,7 +58,7 @@ impl Gateway {
     ) -> Result<CreatedUpload, Error> {
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
         let ((_, caller, mut request), (bucket, class, route, attributes, kms)) = view
-            .decide(
+            .query(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     let guarded = gateway.guarded(view.tables(), caller, &request.bucket)?;
@@ -138,7 +138,7 @@ impl Gateway {
     ) -> Result<StoredPart, Error> {
         self.check_size(body.length())?;
         let ((_, caller, request, ..), (open, route, late)) = view
-            .decide(
+            .query(
                 (
                     self.clone(),
                     caller,
@@ -378,7 +378,7 @@ impl Gateway {
             .await?;
         // The list may name ten thousand parts.
         let ((_, caller, request), accepted) = view
-            .decide_on_disk(
+            .query_on_disk(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| gateway.accept_complete(view, caller, request),
             )
@@ -507,7 +507,7 @@ impl Gateway {
         request: UploadRef,
     ) -> Result<(), Error> {
         let (_, OpenUpload { target, .. }) = view
-            .decide(
+            .query(
                 (self.clone(), caller, request),
                 |view, (gateway, caller, request)| {
                     // A failed form upload aborts the multipart upload that it has created.

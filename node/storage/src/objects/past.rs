@@ -68,7 +68,7 @@ impl Gateway {
         name: &BucketName,
     ) -> Result<Guarded, Error> {
         let context = (self.clone(), caller.clone(), name.clone());
-        let found = view.decide(context, |view, (gateway, caller, name)| {
+        let found = view.query(context, |view, (gateway, caller, name)| {
             gateway.readable(view.tables(), caller, name)
         });
         let (guarded, _) = found.await?.1;

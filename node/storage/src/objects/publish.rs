@@ -120,7 +120,7 @@ impl Gateway {
             let message = "Give the error document's key without a leading slash, such as 404.html.";
             return Err(Error::refused(ErrorCode::InvalidArgument, message));
         }
-        let stored = view.decide(guarded, |view, guarded| {
+        let stored = view.query(guarded, |view, guarded| {
             let id = guarded.bucket.id;
             let document = queries::document(view.tables(), id, WEBSITE).map_err(state_fault)?;
             let declaration = queries::declaration(view.tables(), id).map_err(state_fault)?;
@@ -179,7 +179,7 @@ impl Gateway {
     ) -> Result<(), Error> {
         let permission = Permission::DeleteBucketWebsite;
         let guarded = self.authorized(&view, caller, bucket, permission, "").await?;
-        let stored = view.decide(guarded, |view, guarded| {
+        let stored = view.query(guarded, |view, guarded| {
             queries::document(view.tables(), guarded.bucket.id, WEBSITE).map_err(state_fault)
         });
         let (guarded, document) = stored.await?;

@@ -70,7 +70,7 @@ impl Gateway {
     ) -> Result<(StoredObject, UnixMillis), Error> {
         self.check_size(body.length())?;
         let ((_, caller, mut request, ..), (accepted, late)) = view
-            .decide(
+            .query(
                 (
                     self.clone(),
                     caller,

@@ -54,7 +54,7 @@ impl ObjectHandle {
 
     /// Whether some of its bytes are known to be unreadable.
     pub(super) async fn is_lost(&self, view: &RequestView) -> Result<bool, Error> {
-        let checked = view.decide(self.record.clone(), |view, record| {
+        let checked = view.query(self.record.clone(), |view, record| {
             super::lost_copies::is_lost(view.tables(), record).map_err(state_fault)
         });
         Ok(checked.await?.1)
@@ -97,7 +97,7 @@ impl ObjectHandle {
         let Some(key) = key else {
             return ObjectBody::open(source, &view, range.offset..end).await;
         };
-        let bodies = view.decide_on_disk(record, |view, record| {
+        let bodies = view.query_on_disk(record, |view, record| {
             StoredBody::all_of(view.tables(), record).map_err(state_fault)
         });
         let mut decryptor = Decryptor::new(key, &bodies.await?.1, range.offset);
@@ -182,7 +182,7 @@ impl Gateway {
         loop {
             let sought;
             (context, sought) = view
-                .decide(
+                .query(
                     context,
                     |view, (gateway, caller, request, version, permission)| {
                         gateway.find(view, caller, request, version.as_ref(), *permission)

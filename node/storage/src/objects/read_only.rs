@@ -22,7 +22,7 @@ impl Gateway {
         if self.parts.is_writable.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let asked = view.decide((), |view, ()| {
+        let asked = view.query((), |view, ()| {
             queries::rebuild_pending(view.tables()).map_err(state_fault)
         });
         let ((), is_pending) = asked.await?;
@@ -35,7 +35,7 @@ impl Gateway {
 
     async fn register_endpoints(&self, view: &RequestView) -> Result<(), Error> {
         let ((), cursors) = view
-            .decide((), |view, ()| {
+            .query((), |view, ()| {
                 EventCursors::read(view.tables()).map_err(state_fault)
             })
             .await?;

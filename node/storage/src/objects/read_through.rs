@@ -58,7 +58,7 @@ impl Gateway {
         let context = (bucket.id, key.clone());
         if sources.is_empty()
             || !view
-                .decide(context, |view, (bucket, key)| {
+                .query(context, |view, (bucket, key)| {
                     is_unknown(view.tables(), *bucket, key).map_err(state_fault)
                 })
                 .await?
@@ -83,7 +83,7 @@ impl Gateway {
         view: &RequestView,
         bucket: &UsableBucket,
     ) -> Result<Vec<(Source, TransferRecord)>, Error> {
-        let rows = view.decide(bucket.clone(), |view, bucket| {
+        let rows = view.query(bucket.clone(), |view, bucket| {
             queries::transfers_of(view.tables(), bucket.id, &bucket.record).map_err(state_fault)
         });
         let rows = rows
@@ -171,7 +171,7 @@ impl Gateway {
                     .iter()
                     .filter_map(|entry| Some((rolled_up(&entry.key)?, None))),
             );
-            let unknown = view.decide_on_disk((bucket.id, objects), |view, (bucket, objects)| {
+            let unknown = view.query_on_disk((bucket.id, objects), |view, (bucket, objects)| {
                 let entries = objects
                     .iter()
                     .map(|entry| list_entry(view.tables(), *bucket, entry).transpose());

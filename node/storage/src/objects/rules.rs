@@ -43,7 +43,7 @@ impl Gateway {
         let guarded = self
             .authorized(&view, &caller, &resource.bucket, resource.permission, "")
             .await?;
-        let stored = view.decide(guarded.bucket.id, move |view, bucket| {
+        let stored = view.query(guarded.bucket.id, move |view, bucket| {
             queries::document(view.tables(), *bucket, kind).map_err(state_fault)
         });
         Ok(stored.await?.1.map(|record| record.text))
@@ -70,7 +70,7 @@ impl Gateway {
         let gateway = self.clone();
         let reader = caller.clone().intending(Intent::Read(None));
         // Comparing many rules with a large policy would hold up other requests.
-        let checked = view.decide_on_disk(guarded, move |view, guarded| match kind {
+        let checked = view.query_on_disk(guarded, move |view, guarded| match kind {
             _ if removes => Ok(String::new()),
             DocumentKind::Notification => {
                 gateway.checked_notification(view.tables(), &reader, guarded, &text)

@@ -206,7 +206,7 @@ impl Gateway {
                 .map(PeerResponse::Sealed);
         }
         let context = (self.clone(), caller, bucket, request);
-        let accepted = view.decide_on_disk(context, |view, (gateway, caller, bucket, request)| {
+        let accepted = view.query_on_disk(context, |view, (gateway, caller, bucket, request)| {
             gateway.accept_peer(view.tables(), caller, bucket, request)
         });
         let (command, response) = match accepted.await?.1 {

@@ -97,7 +97,7 @@ impl Link {
         let version = item.entry.version();
         let mut previous = item.follows.clone();
         if previous.is_none() {
-            let found = item.view.decide_on_disk(item.key.clone(), move |view, key| {
+            let found = item.view.query_on_disk(item.key.clone(), move |view, key| {
                 predecessor(view.tables(), bucket, key, version).map_err(state_fault)
             });
             previous = found

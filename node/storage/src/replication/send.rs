@@ -79,7 +79,7 @@ impl Link {
         // Only a leader sends, and a change that this view lacks keeps the version pending.
         let view = self.gateway.parts.metadata.unconfirmed_view();
         let bucket = self.bucket;
-        let found = view.decide(key, move |view, key| {
+        let found = view.query(key, move |view, key| {
             let read = || -> Result<_, Fault> {
                 let Some(entry) = read_entry(view.tables(), bucket, key, version)? else {
                     return Ok(None);

@@ -27,7 +27,7 @@ impl Gateway {
         self.check_writable(&view).await?;
         let growth = page.growth();
         if growth > 0 {
-            let checked = view.decide((self.clone(), bucket.clone()), move |view, (gateway, bucket)| {
+            let checked = view.query((self.clone(), bucket.clone()), move |view, (gateway, bucket)| {
                 gateway.check_growth(view.tables(), bucket, growth)
             });
             let checked = checked.await;

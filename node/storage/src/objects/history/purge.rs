@@ -106,7 +106,7 @@ impl Gateway {
     pub async fn prepare_purge(&self) -> Result<(), Error> {
         let view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
         self.check_writable(&view).await?;
-        let stored = view.decide((), |view, ()| {
+        let stored = view.query((), |view, ()| {
             queries::lock_clock(view.tables()).map_err(state_fault)
         });
         let ((), stored) = stored.await?;
