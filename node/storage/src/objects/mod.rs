@@ -37,6 +37,7 @@ mod explain;
 pub(crate) mod export;
 mod external;
 mod feed;
+mod find;
 mod footer;
 mod gateway;
 mod granted;
@@ -81,6 +82,7 @@ mod upload_id;
 mod verify;
 mod versions;
 mod website;
+mod write_memory;
 
 pub use access::{AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucket, usable_bucket};
 pub use attached::{AttachedPolicy, granted_prefixes, may_see};

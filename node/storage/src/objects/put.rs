@@ -1,23 +1,22 @@
-//! PUT: place, write, commit.
+//! PUT: accept the request, store the body, commit the version.
 
 use std::sync::Arc;
 
 use api_s3::port::{
-    Caller, ChecksumAlgorithm, ChecksumType, ETag, Encryption, Error, KmsEncryption, PutObject, ReadVerdict,
-    StoredObject, UnixMillis, VerifiedBody, WriteConditions,
+    Caller, ChecksumAlgorithm, ChecksumType, Digests, ETag, Encryption, Error, KmsEncryption, ObjectChecksum,
+    PutObject, ReadVerdict, StoredObject, UnixMillis, VerifiedBody, WriteConditions,
 };
 use node_backend::Taken;
 use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::View;
 use raft_machine::{ReadTables, queries};
-use raft_types::commands::{CommitObject, NewObject, OrderStamp};
+use raft_types::commands::{CommitObject, NewObject, OrderStamp, Written};
 use raft_types::current::{Command, Outcome};
-use raft_types::records::{BucketRecord, ObjectAttributes, StorageClass};
-use raft_types::{BucketId, ETag as StateETag, ObjectKey};
+use raft_types::records::{BucketRecord, ObjectAttributes, StorageClass, SystemHeaders};
+use raft_types::{BucketId, Committed, ETag as StateETag, ObjectKey, PrincipalName};
 
 use super::access::UsableBucket;
 use super::attributes::check_algorithm;
-
 use super::buckets::writer;
 use super::compress::FramedBody;
 use super::customer_key::{self, Layered};
@@ -28,9 +27,9 @@ use super::footer::WriteFacts;
 use super::gateway::Gateway;
 use super::no_space::ClientWrite;
 use super::storage_class::ChosenClass;
-use super::translate;
+use super::{feed, standby, translate, write_memory};
 use crate::metadata::RequestView;
-use crate::replicas::{BodyFacts, Route, WriteMemory, WrittenBody};
+use crate::replicas::{BodyFacts, Route, WrittenBody};
 
 /// Whose bytes a body is.
 pub(super) struct BodyOf<'a> {
@@ -47,19 +46,42 @@ pub(super) struct BodyOf<'a> {
     pub(super) source_memory: u64,
 }
 
-/// What the state says to a PUT before its body is read.
+/// A PUT without its body. It owns its parts, because a query may move it to another thread.
+struct Put {
+    gateway: Gateway,
+    caller: Caller,
+    request: PutObject,
+    length: u64,
+    declared_checksum: Option<ChecksumAlgorithm>,
+}
+
+/// The result of the checks that precede the body.
 struct AcceptedPut {
-    bucket: UsableBucket,
-    key: ObjectKey,
-    class: ChosenClass,
+    target: Target,
     route: Route,
     attributes: ObjectAttributes,
     kms: Option<KmsEncryption>,
+}
+
+/// Where the new version goes.
+struct Target {
+    bucket: UsableBucket,
+    key: ObjectKey,
+    class: ChosenClass,
+    /// The order for the footer of a replicated version that arrives after a newer one.
+    late_order: Option<OrderStamp>,
     reports_copy: bool,
 }
 
+/// What both the commit and the blobs' footers record. A rebuild has only the footers.
+struct NewVersion {
+    order: OrderStamp,
+    headers: Option<SystemHeaders>,
+    owner: Option<PrincipalName>,
+}
+
 impl Gateway {
-    /// A copy passes the memory that reading its source needs.
+    /// Stores an object. A copy passes the memory that reading its source needs.
     pub(super) async fn do_put_object<B: VerifiedBody>(
         &self,
         mut view: RequestView,
@@ -68,158 +90,198 @@ impl Gateway {
         body: B,
         source_memory: u64,
     ) -> Result<(StoredObject, UnixMillis), Error> {
+        // Accept or refuse the request before reading any of its body.
         self.check_size(body.length())?;
-        let ((_, caller, mut request, ..), (accepted, late)) = view
-            .query(
-                (
-                    self.clone(),
-                    caller,
-                    request,
-                    body.length(),
-                    body.declared_checksum(),
-                ),
-                |view, (gateway, caller, request, length, algorithm)| {
-                    let accepted = gateway.accept_put(view, caller, request, *length)?;
-                    check_algorithm(view.tables(), *algorithm)?;
-                    let late =
-                        super::standby::late_order(view.tables(), caller, accepted.bucket.id, &accepted.key)?;
-                    Ok((accepted, late))
-                },
-            )
-            .await?;
+        let put = Put {
+            gateway: self.clone(),
+            caller,
+            request,
+            length: body.length(),
+            declared_checksum: body.declared_checksum(),
+        };
+        let (mut put, accepted) = view.query(put, |view, put| put.accept(view.tables())).await?;
         let AcceptedPut {
-            bucket,
-            key,
-            class,
+            target,
             route,
             attributes,
             kms,
-            reports_copy,
         } = accepted;
-        request.metadata.set_kms(kms.as_ref());
-        let body = Layered::new(body, customer_key::unlock(Some(&attributes), &caller)?.as_ref())?;
-        if self
-            .prepare_write(&view, &bucket, &request.key, &request.conditions)
-            .await?
-        {
+
+        // Apply the requested encryption: SSE-KMS selects the blobs' key, and SSE-C adds a layer of its own.
+        put.request.metadata.set_kms(kms.as_ref());
+        let body = Layered::new(
+            body,
+            customer_key::unlock(Some(&attributes), &put.caller)?.as_ref(),
+        )?;
+
+        // During a transfer, first import the object that this write replaces, if conditions or versioning need it.
+        let imported = self
+            .prepare_write(&view, &target.bucket, &put.request.key, &put.request.conditions)
+            .await?;
+        if imported {
             // A rebuild must order this write after the import.
             view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
         }
-        let UsableBucket { id, record } = bucket;
-        let order = self.order(view.read_index());
+        let version = NewVersion {
+            order: self.order(view.read_index()),
+            headers: translate::system_headers(&put.request.metadata, attributes),
+            owner: writer(&put.caller, &target.bucket.record)?,
+        };
         // A body may take hours; a snapshot that old would pin files of the store.
         drop(view);
-        let headers = translate::system_headers(&request.metadata, attributes);
-        let owner = writer(&caller, &record)?;
-        let write = WriteFacts {
-            headers: headers.clone().unwrap_or_default(),
-            storage_class: class.label.clone(),
-            owner: owner.clone(),
-            versioning: record.versioning,
-            lock: record.lock,
-            rewrite: None,
-        };
-        let facts = BodyOf {
-            bucket: id,
-            record: &record,
-            key: &key,
-            upload: None,
-            headers: write.entries(),
-            user_metadata: request.metadata.user.clone(),
-            order: late.unwrap_or(order),
-            computed: None,
-            source_memory,
-        };
-        let write = ClientWrite {
-            gateway: self,
-            user: caller.user(),
-            of: facts,
-            length: body.length(),
-            class: class.placement,
-            pinned: None,
-        };
-        let (written, encryption) = write.store(body, route).await?;
+
+        // Store the body. No version refers to its blobs yet, so a failure leaves the key unchanged.
+        let write = put.client_write(&target, &version, source_memory);
+        let (stored, encryption) = write.store(body, route).await?;
         let WrittenBody {
             written,
             digests,
             attempts,
-        } = written;
-        let etag = StateETag::of_whole(digests.md5);
-        let checksum = digests.checksum;
-        let command = Command::CommitObject(Box::new(CommitObject {
-            bucket: id,
-            key,
-            written,
-            object: NewObject {
-                size: digests.length,
-                etag,
-                headers,
-                metadata: translate::user_metadata(&request.metadata),
-                checksums: checksum
-                    .iter()
-                    .map(|c| translate::checksum(c, ChecksumType::FullObject))
-                    .collect(),
-                storage_class: class.label,
-                owner,
-                placement: class.placement,
-            },
-            conditions: translate::conditions(&request.conditions),
-            order,
-        }));
-        let command = match super::standby::commit_for(self, &caller, command) {
-            Command::CommitObject(commit) if reports_copy => Command::CommitCopy(commit),
-            other => other,
-        };
-        let committed = match attempts
-            .commit(&self.parts.metadata, command)
-            .await
-            .map_err(execute_failed)?
-        {
+        } = stored;
+
+        // Commit. One command checks the conditions again and adds the version, so no write can come in between.
+        let command = put.commit_command(target, version, written, &digests);
+        let outcome = attempts.commit(&self.parts.metadata, command).await;
+        let committed = match outcome.map_err(execute_failed)? {
             Outcome::Committed(committed) => committed,
-            Outcome::Rejected(other) => return Err(rejected("CommitObject", other, &request.conditions)),
+            Outcome::Rejected(why) => return Err(rejected("CommitObject", why, &put.request.conditions)),
             other => return Err(unexpected("CommitObject", &other)),
         };
-        caller.context().kms_report.set(request.metadata.kms());
-        let stored = StoredObject {
-            etag: ETag::from_md5(digests.md5),
-            version: translate::version(committed.version, committed.is_null, committed.versioning),
-            checksum: checksum.map(|checksum| api_s3::port::ObjectChecksum {
-                checksum,
-                kind: ChecksumType::FullObject,
-                parts: None,
-            }),
-            encryption,
-        };
-        Ok((stored, translate::millis(committed.modified)))
+        put.caller.context().kms_report.set(put.request.metadata.kms());
+        Ok(response(&committed, &digests, encryption))
     }
+}
 
-    fn accept_put(
-        &self,
-        view: &RequestView,
-        caller: &Caller,
-        request: &PutObject,
-        length: u64,
-    ) -> Result<AcceptedPut, Error> {
-        let guarded = self.guarded(view.tables(), caller, &request.bucket)?;
-        let attributes = self.authorize_write(view.tables(), caller, &guarded, request.key.as_str())?;
-        let kms = self.choose_key(view.tables(), caller, &guarded)?;
+impl Put {
+    /// Runs the checks that need the state. Authorization comes first, because the other errors reveal the bucket's
+    /// objects and settings.
+    fn accept(&self, tables: &View) -> Result<AcceptedPut, Error> {
+        let Self {
+            gateway,
+            caller,
+            request,
+            ..
+        } = self;
+        let guarded = gateway.guarded(tables, caller, &request.bucket)?;
+        let attributes = gateway.authorize_write(tables, caller, &guarded, request.key.as_str())?;
+        let kms = gateway.choose_key(tables, caller, &guarded)?;
+
         let bucket = guarded.bucket;
         let key = translate::object_key(&request.key).ok_or(Error::Internal)?;
-        decide_early(view.tables(), &bucket, &key, &request.conditions)?;
-        self.check_bucket_quota(view.tables(), caller, &bucket, Some(&key), length)?;
-        let class = self.choose_class(caller, &bucket.record.name)?;
-        let route = self.place(view.tables(), &bucket, class.placement, length)?;
+        decide_early(tables, &bucket, &key, &request.conditions)?;
+        gateway.check_bucket_quota(tables, caller, &bucket, Some(&key), self.length)?;
+
+        let class = gateway.choose_class(caller, &bucket.record.name)?;
+        let route = gateway.place(tables, &bucket, class.placement, self.length)?;
+
+        let reports_copy = feed::reports_copy(tables, caller, bucket.id)?;
+        check_algorithm(tables, self.declared_checksum)?;
+        let late_order = standby::late_order(tables, caller, bucket.id, &key)?;
         Ok(AcceptedPut {
-            reports_copy: super::feed::reports_copy(view.tables(), caller, bucket.id)?,
-            bucket,
-            key,
-            class,
+            target: Target {
+                bucket,
+                key,
+                class,
+                late_order,
+                reports_copy,
+            },
             route,
             attributes,
             kms,
         })
     }
 
+    /// Describes the write of the body, including its footer.
+    fn client_write<'a>(
+        &'a self,
+        target: &'a Target,
+        version: &NewVersion,
+        source_memory: u64,
+    ) -> ClientWrite<'a> {
+        let record = &target.bucket.record;
+        let facts = WriteFacts {
+            headers: version.headers.clone().unwrap_or_default(),
+            storage_class: target.class.label.clone(),
+            owner: version.owner.clone(),
+            versioning: record.versioning,
+            lock: record.lock,
+            rewrite: None,
+        };
+        ClientWrite {
+            gateway: &self.gateway,
+            user: self.caller.user(),
+            of: BodyOf {
+                bucket: target.bucket.id,
+                record,
+                key: &target.key,
+                upload: None,
+                headers: facts.entries(),
+                user_metadata: self.request.metadata.user.clone(),
+                order: target.late_order.unwrap_or(version.order),
+                computed: None,
+                source_memory,
+            },
+            length: self.length,
+            class: target.class.placement,
+            pinned: None,
+        }
+    }
+
+    /// The command that turns the written blobs into a version. Replicated writes and reported copies have their own.
+    fn commit_command(
+        &self,
+        target: Target,
+        version: NewVersion,
+        written: Written,
+        digests: &Digests,
+    ) -> Command {
+        let request = &self.request;
+        let object = NewObject {
+            size: digests.length,
+            etag: StateETag::of_whole(digests.md5),
+            headers: version.headers,
+            metadata: translate::user_metadata(&request.metadata),
+            checksums: digests
+                .checksum
+                .iter()
+                .map(|checksum| translate::checksum(checksum, ChecksumType::FullObject))
+                .collect(),
+            storage_class: target.class.label,
+            owner: version.owner,
+            placement: target.class.placement,
+        };
+        let command = Command::CommitObject(Box::new(CommitObject {
+            bucket: target.bucket.id,
+            key: target.key,
+            written,
+            object,
+            conditions: translate::conditions(&request.conditions),
+            order: version.order,
+        }));
+        match standby::commit_for(&self.gateway, &self.caller, command) {
+            Command::CommitObject(commit) if target.reports_copy => Command::CommitCopy(commit),
+            other => other,
+        }
+    }
+}
+
+/// The new version as the client sees it, and its time.
+fn response(committed: &Committed, digests: &Digests, encryption: Encryption) -> (StoredObject, UnixMillis) {
+    let stored = StoredObject {
+        etag: ETag::from_md5(digests.md5),
+        version: translate::version(committed.version, committed.is_null, committed.versioning),
+        checksum: digests.checksum.map(|checksum| ObjectChecksum {
+            checksum,
+            kind: ChecksumType::FullObject,
+            parts: None,
+        }),
+        encryption,
+    };
+    (stored, translate::millis(committed.modified))
+}
+
+/// The steps that PUT shares with uploaded parts, copies and rewrites.
+impl Gateway {
     /// Writes a user's body under its named key or the bucket's key. A buffered body brings its memory.
     pub(super) async fn write_body<B: VerifiedBody>(
         &self,
@@ -241,43 +303,10 @@ impl Gateway {
             frames: None,
         };
         // Reserve the body's memory before reading any of it.
-        let writer = &self.parts.writer;
         let length = body.length();
-        let budget = &self.parts.budget;
-        let needed = writer.memory_for(length, route.width()) + of.source_memory;
-        let plentiful = writer.retry_memory(length, &route);
-        let can_borrow = of.source_memory == 0 && route.compression.is_none();
-        let mut loan = None;
-        let reserved;
-        (reserved, route.replay_bytes) = if let Some(prepaid) = prepaid {
-            (prepaid, writer.prepaid_replay(length))
-        } else if can_borrow
-            && let Some(floor) = writer.floor(length)
-            && route.has_only_disks()
-        {
-            let replay = writer.replay_memory(length, &route);
-            // A lone replica can only fail over from the buffer.
-            route.is_replay_borrowed = route.width() > 1;
-            let floor = if route.is_replay_borrowed {
-                floor
-            } else {
-                floor + replay
-            };
-            let share = budget.of(user);
-            let taken = share.take(floor).await?;
-            loan = Some(share.loan(needed + replay - floor));
-            (Arc::new(taken), replay)
-        } else if let Some(replay) = plentiful
-            && let Some(taken) = budget.take_spare(user, needed + replay)
-        {
-            (Arc::new(taken), replay)
-        } else {
-            let replay = writer.replay_memory(length, &route);
-            (Arc::new(budget.of(user).take(needed + replay).await?), replay)
-        };
-        let memory = Arc::new(WriteMemory {
-            _reserved: reserved,
-            loan,
+        let memory = Arc::new(match prepaid {
+            Some(taken) => write_memory::prepaid(self, taken, length, &mut route),
+            None => write_memory::reserve(self, user, length, of.source_memory, &mut route).await?,
         });
         let mut body = FramedBody::new(body);
         if let Some(settings) = route.compression {
@@ -293,7 +322,7 @@ impl Gateway {
                 tracing::warn!("write aborted: this node's session is fenced");
                 return Err(unavailable());
             }
-            written = writer.write(facts, body, &encryption, route, memory) => written,
+            written = self.parts.writer.write(facts, body, &encryption, route, memory) => written,
         };
         Ok((written.map_err(write_failed)?, shown))
     }
