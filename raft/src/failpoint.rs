@@ -4,12 +4,16 @@
 //! which notifies the test, and waits until the test disconnects. Several failpoints may share one location; they
 //! differ in what the test does during the pause.
 //!
+//! A simulation, which runs all nodes on one thread, installs a hook instead.
+//!
 //! Failpoints exist only in builds with debug assertions. In other builds [`folder`] is always `None` and the rest is
 //! dead code.
 
+use std::cell::Cell;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use raft_types::current::Command;
 use raft_types::secrets::ChangeSecrets;
@@ -24,6 +28,25 @@ pub enum Verdict {
     Pass,
     /// It fails, where it is one that can.
     Fail,
+}
+
+/// Returns how long a task pauses at these points, of which there is at least one, and how its step ends.
+#[doc(hidden)]
+pub type Hook = fn(Points) -> (Duration, Verdict);
+
+thread_local! {
+    static HOOK: Cell<Option<Hook>> = const { Cell::new(None) };
+}
+
+/// Sets the calling thread's hook. Only builds with debug assertions call it.
+#[doc(hidden)]
+pub fn install(hook: Hook) {
+    HOOK.set(Some(hook));
+}
+
+#[inline]
+fn hook() -> Option<Hook> {
+    if cfg!(debug_assertions) { HOOK.get() } else { None }
 }
 
 /// The folder through which a test reaches into this process, if there is one.
@@ -42,6 +65,14 @@ pub fn folder() -> Option<&'static Path> {
 /// Waits as long as a test holds one of these points.
 #[inline]
 pub async fn reach(points: Points) -> Verdict {
+    if let Some(hook) = hook().filter(|_| !points.is_empty()) {
+        let (pause, verdict) = hook(points);
+        if !pause.is_zero() {
+            // Boxed, so that the timer does not enlarge the future of every caller.
+            Box::pin(tokio::time::sleep(pause)).await;
+        }
+        return verdict;
+    }
     let Some(socket) = armed(points) else {
         return Verdict::Pass;
     };
@@ -52,13 +83,18 @@ pub async fn reach(points: Points) -> Verdict {
 /// As [`reach`], on a thread that may block.
 #[inline]
 pub(crate) fn reach_blocking(points: Points) -> Verdict {
+    if let Some(hook) = hook() {
+        // A pause would stop every simulated node.
+        let (_, verdict) = hook(points);
+        return verdict;
+    }
     armed(points).map_or(Verdict::Pass, |socket| wait_at(&socket))
 }
 
 /// The failpoints before a command is sent, and those before its outcome is returned to the caller.
 #[inline]
 pub(crate) fn around(command: &Command) -> (Points, Points) {
-    if folder().is_none() {
+    if folder().is_none() && hook().is_none() {
         return (&[], &[]);
     }
     match command {
