@@ -5,7 +5,7 @@ run.py check-ci               every bug's test is among those that CI runs, whic
 run.py build [BUG...]         prints the paths of the test binaries for these bugs (default: all)
 run.py judge BINARY [BUG...]  each test passes without its bug and fails with it
 run.py build-simulator        prints the path of an optimized simulator that has all of them
-run.py hunt BINARY [BUG...]   random simulations find the bugs of simulated.toml
+run.py hunt BINARY [BUG...]   random simulations find the bugs of simulated.toml, or the named bugs of either file
 """
 
 import json
@@ -165,7 +165,7 @@ match sys.argv[1:]:
         build("simulation", "--package=node", {"lib"})
     case ["judge", binary, *bugs] if set(bugs) <= set(BUGS):
         judge(binary, bugs or list(BUGS))
-    case ["hunt", binary, *bugs] if set(bugs) <= set(SIMULATED):
+    case ["hunt", binary, *bugs] if set(bugs) <= set(BUGS | SIMULATED):
         hunt(binary, bugs or list(SIMULATED))
     case _:
         sys.exit(__doc__)
