@@ -150,6 +150,11 @@ const LOWER: &[&str] = &[
 /// What tests may import beyond that, and why.
 const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[
     ("node", "api", "a test imports every released path"),
+    (
+        "node",
+        "cluster-tests",
+        "the simulator uses the linearizability checker",
+    ),
     ("node", INTERPOSE, "the combined test is a simulation"),
     (
         "node",

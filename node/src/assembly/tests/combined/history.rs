@@ -1,6 +1,6 @@
 //! Generates, runs and shortens histories.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
@@ -44,6 +44,8 @@ pub(super) struct Report {
     /// The actions, jobs, faults and checks of this kind of world.
     pub(super) reachable: BTreeSet<String>,
     pub(super) reached: BTreeSet<String>,
+    /// How often each kind of failure was let pass.
+    pub(super) excused: BTreeMap<String, u64>,
     /// Equal for equal simulations.
     pub(super) digest: u64,
 }
@@ -60,6 +62,11 @@ pub(super) struct Failure {
 fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     let sites = if timed::has_second_site(seed) {
         timed::SITE_ACTIONS
+    } else {
+        &[]
+    };
+    let noisy = if timed::is_noisy(seed) {
+        timed::NOISY_ACTIONS
     } else {
         &[]
     };
@@ -87,6 +94,7 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
         .chain(clocks)
         .chain(rollbacks)
         .chain(sites)
+        .chain(noisy)
 }
 
 impl History {
@@ -197,6 +205,10 @@ impl History {
                 ..Report::default()
             }
         });
+        if let Some(failure) = &mut report.failure {
+            failure.message += &sim::last_log_lines();
+        }
+        report.excused = record.excused;
         report.reached = record.reached;
         report.digest = record.digest;
         if sim::is_active() {

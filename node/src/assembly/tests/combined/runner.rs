@@ -2,7 +2,7 @@
 //!
 //! `CONTRIBUTING.md` lists the environment variables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -22,7 +22,7 @@ use super::past::PAST;
 use super::rollbacks::ROLLBACKS;
 use super::sim;
 use super::standby::STANDBY;
-use super::timed::{TIMED, has_second_site};
+use super::timed::{NOISY, TIMED, has_second_site};
 
 const SEED: &str = "HOLDFAST_SEED";
 const HISTORY: &str = "HOLDFAST_HISTORY";
@@ -56,6 +56,11 @@ pub(super) fn shrink_time() -> Duration {
 
 pub(super) fn prints_journal() -> bool {
     is_on("HOLDFAST_SIM_JOURNAL")
+}
+
+/// Whether a `request`, `command` or `node` that fails without a cause is only counted.
+pub(super) fn tolerates(kind: &str) -> bool {
+    setting("HOLDFAST_SIM_TOLERATE").is_some_and(|kinds| kinds.split(',').any(|listed| listed == kind))
 }
 
 /// In a child, the parent removes this folder even after an abort.
@@ -126,9 +131,7 @@ fn history_of(seed: u64) -> History {
 #[ignore = "the child process of a simulation"]
 fn one_history() {
     let history = history_of(number(SEED).expect(SEED));
-    if let Some(filter) = setting(LOG) {
-        sim::print_logs(&filter);
-    }
+    sim::capture_logs(setting(LOG).as_deref());
     // Paths are part of the metadata, so a direct run needs paths as long as a child's.
     let own = setting(FOLDER).is_none().then(data::scratch_folder);
     PARENT.get_or_init(|| match &own {
@@ -165,13 +168,14 @@ fn variants(base: u64) -> Vec<u64> {
         let is_wanted = (base & THREE_NODES > 0) == (nodes == 3);
         return if is_wanted { stepped } else { Vec::new() };
     }
+    let timed = base | TIMED | NOISY;
     match setting("HOLDFAST_SIM_WORLDS").as_deref() {
         _ if is_on(REAL) => stepped,
         Some("stepped") => stepped,
-        Some("timed") => vec![base | TIMED],
-        Some("sites") if has_second_site(base | TIMED) => vec![base | TIMED],
+        Some("timed") => vec![timed],
+        Some("sites") if has_second_site(timed) => vec![timed],
         Some("sites") => Vec::new(),
-        None => vec![base | TIMED, stepped[(base % 3) as usize]],
+        None => vec![timed, stepped[(base % 3) as usize]],
         Some(other) => panic!("WORLDS must be stepped, timed or sites, not {other}"),
     }
 }
@@ -184,6 +188,7 @@ struct Totals {
     time: Duration,
     reachable: BTreeSet<String>,
     reached: BTreeSet<String>,
+    excused: BTreeMap<String, u64>,
 }
 
 impl Totals {
@@ -195,6 +200,9 @@ impl Totals {
             rate(elapsed),
             rate(self.time)
         );
+        for (reason, count) in &self.excused {
+            println!("excused {count} times: {reason}");
+        }
         for name in self.reachable.difference(&self.reached) {
             println!("never reached: {name}");
         }
@@ -212,6 +220,9 @@ fn check_seed(seed: u64, totals: &Mutex<Totals>) {
         totals.time += time;
         totals.reachable.extend(report.reachable);
         totals.reached.extend(report.reached);
+        for (reason, count) in report.excused {
+            *totals.excused.entry(reason).or_default() += count;
+        }
         totals.failed.extend(report.failure.is_some().then_some(seed));
     }
     match report.failure {
@@ -236,7 +247,7 @@ pub(super) fn explore() {
     let replayed = number(SEED).filter(|_| is_single);
     let seeds = replayed
         .into_iter()
-        .chain(((first & !TIMED)..).flat_map(variants));
+        .chain(((first & !(TIMED | NOISY))..).flat_map(variants));
     let seeds = Mutex::new(seeds.take(count as usize));
 
     let totals = Mutex::new(Totals::default());

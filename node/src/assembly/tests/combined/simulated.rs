@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::cluster::THREE_NODES;
 use super::history::History;
 use super::sim;
-use super::timed::{TIMED, seed_for_all_tasks, seed_for_pair};
+use super::timed::{TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair};
 use super::world::{OWNER, SECRET, World};
 
 fn check_replay(history: History) {
@@ -46,6 +46,28 @@ fn slow_a_stepped_history_replays_exactly() {
 fn a_timed_history_keeps_the_promises() {
     let steps = "put_and_read kill_node put_and_read end_faults pass_hours";
     History::parse(TIMED + 1, steps).simulate();
+}
+
+#[test]
+fn slow_timed_history_on_three_nodes() {
+    let steps =
+        "put_and_read crash_in_request put_and_read make_backend_flaky make_links_lossy race_without_faults";
+    let report = History::parse(seed_for_init_layout(), steps).simulate();
+    let snapshot_built = "failpoint cp_s1";
+    for name in [
+        "linearizability checked",
+        "digests compared",
+        "kill at a failpoint",
+        snapshot_built,
+    ] {
+        assert!(report.reached.contains(name), "{name}: {:?}", report.reached);
+    }
+}
+
+#[test]
+fn slow_a_noisy_history_replays_exactly() {
+    let steps = "crash_in_request put_and_read make_links_lossy make_backend_flaky";
+    check_replay(History::parse(seed_for_init_layout(), steps));
 }
 
 #[test]

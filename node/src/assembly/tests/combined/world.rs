@@ -140,7 +140,7 @@ impl World {
         });
         if seed & TIMED > 0 {
             sim::set_disks(timed::disks::space, timed::disks::access);
-            timed::configure(&mut world);
+            timed::configure(&mut world, seed);
             world.start();
             timed::after_action(&mut world);
             return world;

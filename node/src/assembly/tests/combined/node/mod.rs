@@ -240,6 +240,14 @@ impl Node {
         self.slots.iter().filter_map(Slot::member)
     }
 
+    /// The index of each member that is up, and the state that it has applied.
+    pub(super) fn local_views(&self) -> Vec<(usize, View)> {
+        let slots = self.slots.iter().enumerate();
+        slots
+            .filter_map(|(index, slot)| Some((index, slot.member()?.running.metadata.local())))
+            .collect()
+    }
+
     /// Adds the progress of each member to the digest of the run.
     pub(super) fn trace(&self) {
         for member in self.members() {

@@ -7,11 +7,12 @@ mod host;
 mod logs;
 mod machine;
 mod network;
+mod noise;
 mod scheduler;
 mod tests;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{self, resume_unwind};
 use std::pin::pin;
@@ -22,9 +23,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::task::JoinHandle;
 
 pub(crate) use host::Host;
-pub(crate) use logs::{print, print_logs};
+pub(crate) use logs::{capture_logs, last_log_lines, print};
 pub(crate) use machine::set_disks;
 pub(crate) use network::{Wire, own_address, set_wire};
+pub(crate) use noise::{Latency, chance, jitter, link_delay, set_latency};
 use scheduler::Scheduler;
 
 /// Unoptimized futures are large, and the hosts run on top of the test's frames.
@@ -43,6 +45,7 @@ thread_local! {
 #[derive(Default)]
 pub(crate) struct Record {
     pub(crate) reached: BTreeSet<String>,
+    pub(crate) excused: BTreeMap<String, u64>,
     pub(crate) digest: u64,
     /// The source location of the last panic in a simulation.
     pub(crate) panicked_at: String,
@@ -98,6 +101,11 @@ fn hash(value: impl Hash) -> u64 {
 
 pub(crate) fn is_active() -> bool {
     ACTIVE.get().is_some()
+}
+
+/// The name of the host whose code is running.
+pub(crate) fn current_host() -> String {
+    active().current().name.clone()
 }
 
 /// The true time, in milliseconds since 1970.
@@ -162,6 +170,11 @@ pub(crate) fn set_pool_delay(pool: &str, delay: Duration) {
 /// Counts an action, a fault or a check as covered.
 pub(crate) fn reach(name: &str) {
     RECORD.with_borrow_mut(|record| record.reached.insert(name.to_owned()));
+}
+
+/// Counts a failure that a check lets pass.
+pub(crate) fn excuse(reason: &str) {
+    RECORD.with_borrow_mut(|record| *record.excused.entry(reason.to_owned()).or_default() += 1);
 }
 
 /// Adds the time and `text` to the digest that a replay must reproduce.

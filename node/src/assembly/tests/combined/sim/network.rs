@@ -12,11 +12,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{sleep, timeout};
 
-use super::{Host, active};
+use super::{Host, active, chance, jitter, link_delay};
 
 const RELAY_HOST: &str = "network";
 /// Stands in for the TCP keepalive of peer connections.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+const MAX_RETRANSMISSION_MILLIS: u64 = 600;
 /// More than a socket holds, so that a slow wire delays all waiting bytes together.
 const BUFFER_SIZE: usize = 256 << 10;
 
@@ -25,6 +26,8 @@ const BUFFER_SIZE: usize = 256 << 10;
 pub(crate) enum Wire {
     Open,
     Slow(Duration),
+    /// Delays this percentage of the messages as a retransmission does, and closes the connection at as many.
+    Lossy(u8),
     /// Holds bytes back, and closes a connection after [`SILENCE_LIMIT`].
     Silent,
     Refused,
@@ -141,19 +144,27 @@ async fn forward(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, mut wire: Receiv
     loop {
         buffer.clear();
         let length = from.read_buf(&mut buffer).await.unwrap_or(0);
-        cross(&mut wire).await;
-        if length == 0 || to.write_all(&buffer).await.is_err() {
+        let crossed = cross(&mut wire).await;
+        let is_lost = matches!(crossed, Wire::Lossy(percent) if chance(percent));
+        if length == 0 || is_lost || to.write_all(&buffer).await.is_err() {
             let _ = to.shutdown().await;
             return;
         }
     }
 }
 
-/// Waits for as long as a packet takes.
-async fn cross(wire: &mut Receiver<Wire>) {
-    if let Wire::Slow(delay) = until(wire, |wire| matches!(wire, Wire::Open | Wire::Slow(_))).await {
+/// Waits for as long as a packet takes. Returns the state of the wire that carried it.
+async fn cross(wire: &mut Receiver<Wire>) -> Wire {
+    let state = until(wire, |wire| !matches!(wire, Wire::Silent | Wire::Refused)).await;
+    let delay = match state {
+        Wire::Slow(delay) => delay,
+        Wire::Lossy(percent) if chance(percent) => jitter(MAX_RETRANSMISSION_MILLIS),
+        _ => link_delay(),
+    };
+    if !delay.is_zero() {
         sleep(delay).await;
     }
+    state
 }
 
 /// Waits until the wire ends its connections.

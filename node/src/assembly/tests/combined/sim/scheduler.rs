@@ -20,6 +20,7 @@ use raft_time::host::Work;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::network::Network;
+use super::noise::disk_delay;
 use super::{active, hash};
 
 /// The virtual time for which the test waits for one future.
@@ -239,7 +240,7 @@ impl Scheduler {
 
     pub(super) fn add_deferred(&self, pool: &str, work: Work) {
         let process = self.current();
-        let delay = self.pool_delays.borrow().get(pool).copied().unwrap_or(0);
+        let delay = self.pool_delays.borrow().get(pool).copied().unwrap_or(0) + millis(disk_delay());
         let mut deferred = self.deferred.borrow_mut();
         let previous = deferred
             .iter()

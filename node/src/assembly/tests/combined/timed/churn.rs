@@ -6,10 +6,11 @@ use super::super::classes::{CLASS_HEADER, CODED};
 use super::super::node::elements;
 use super::super::sim;
 use super::super::world::{DAY, World};
-use super::faults::can_write;
-use super::requests::{Pending, compare, insist, write, write_line};
+use super::faults::{can_write, end_faults, interrupt};
+use super::requests::{Pending, compare, fail, insist, read, write, write_line};
 use super::time::{after, timestamp};
-use super::worlds::{KEPT_DAYS, LOCKED, PLAIN};
+use super::worlds::{BULK, KEPT_DAYS, LOCKED, PLAIN};
+use super::{MIB, races};
 
 const KEYS: usize = 6;
 const WRITERS: usize = 4;
@@ -30,13 +31,17 @@ pub(super) fn during_requests(world: &mut World, event: impl FnOnce(&mut World))
     world.rng.shuffle(&mut targets);
     let mut requests = Vec::new();
     for target in targets.into_iter().take(WRITERS) {
-        let writing = begin_write(world, &target);
+        let mut writing = Some(begin_write(world, &target));
         sim::sleep(Duration::from_millis(world.rng.u64(..4)));
+        // The read must see a write that was acknowledged before it began.
+        if let Some(finished) = writing.take_if(|writing| writing.is_finished()) {
+            finish_write(world, &target, finished);
+        }
         let node = world.rng.usize(..world.timed.shape.nodes);
         let reading = Pending::begin(world, node, &format!("GET {target}"), &[], b"");
         requests.push((target, writing, reading));
     }
-    event(world);
+    races::run(world, event);
     for (target, writing, reading) in requests {
         // The read goes first, because it may have seen either side of the write.
         if let Some(response) = reading
@@ -45,14 +50,20 @@ pub(super) fn during_requests(world: &mut World, event: impl FnOnce(&mut World))
         {
             compare(world, 1, &target, &response);
         }
-        if writing
-            .finish(world)
-            .is_some_and(|response| response.status < 300)
-        {
-            world.timed.oracle.acknowledge(&target);
-        } else {
-            sim::reach("unknown outcome");
+        if let Some(writing) = writing {
+            finish_write(world, &target, writing);
         }
+    }
+}
+
+fn finish_write(world: &mut World, target: &str, writing: Pending) {
+    if writing
+        .finish(world)
+        .is_some_and(|response| response.status < 300)
+    {
+        world.timed.oracle.acknowledge(target);
+    } else {
+        sim::reach("unknown outcome");
     }
 }
 
@@ -106,6 +117,61 @@ pub(super) fn upload_parts(world: &mut World) -> Option<()> {
     );
     // A slow completion reports its error after the status.
     (!completed.text().contains("<Error>")).then(|| world.timed.oracle.acknowledge(&target))
+}
+
+/// Uploads two parts with a fault after each, and reads a copy across their boundary.
+pub(super) fn upload_and_copy_large(world: &mut World) -> Option<()> {
+    const PART: usize = 5 * MIB as usize;
+    world.timed.shape.is_roomy().then_some(())?;
+    end_faults(world);
+    let source = format!("/{BULK}/parts");
+    let copy = format!("/{BULK}/copy");
+    let body = node_storage::testing::bytes(world.rng.u64(..), PART + 70_000);
+    let created = insist(world, &format!("POST {source}?uploads"), &[], b"");
+    let id = elements(created.text(), "UploadId").remove(0);
+    let mut list = String::new();
+    for (number, bytes) in (1..).zip(body.chunks(PART)) {
+        let part = insist(
+            world,
+            &format!("PUT {source}?partNumber={number}&uploadId={id}"),
+            &[],
+            bytes,
+        );
+        let etag = part.header("etag").unwrap();
+        list += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+        interrupt(world);
+    }
+    let list = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
+    insist(
+        world,
+        &format!("POST {source}?uploadId={id}"),
+        &[],
+        list.as_bytes(),
+    );
+    insist(
+        world,
+        &format!("PUT {copy}"),
+        &[("x-amz-copy-source", source.as_str())],
+        b"",
+    );
+    world.timed.oracle.set(&copy, Some(&body[..]));
+    write(world, &source, &[], None);
+    read(world, 1, &copy);
+
+    let first = world.rng.usize(..PART);
+    let last = world.rng.usize(PART..body.len());
+    let range = format!("bytes={first}-{last}");
+    let response = insist(world, &format!("GET {copy}"), &[("range", range.as_str())], b"");
+    if response.body[..] != body[first..=last] {
+        fail(
+            world,
+            1,
+            "a range has the wrong content",
+            &format!("{copy}: {range}"),
+        );
+    }
+    write(world, &copy, &[], None);
+    Some(())
 }
 
 /// Hides a retained version under a delete marker. The checks of promise 1 try to destroy it.

@@ -24,6 +24,8 @@ pub(super) enum Mode {
     /// Another program has taken the free space.
     Full,
     Broken,
+    /// This percentage of the accesses fails.
+    Flaky(u8),
 }
 
 struct Disk {
@@ -57,6 +59,7 @@ impl Disk {
         match access {
             Access::Written => self.measured = None,
             _ if self.mode == Mode::Broken => return Err(Errno::IO),
+            _ if matches!(self.mode, Mode::Flaky(percent) if sim::chance(percent)) => return Err(Errno::IO),
             Access::Allocate(bytes) | Access::Write(bytes) if bytes > self.free() => {
                 return Err(Errno::NOSPC);
             }
@@ -67,7 +70,7 @@ impl Disk {
 }
 
 /// Counts blocks, because packs have holes.
-fn allocated(folder: &Path) -> u64 {
+pub(super) fn allocated(folder: &Path) -> u64 {
     let files = files_under(folder).into_iter();
     files
         .filter_map(|file| file.metadata().ok())

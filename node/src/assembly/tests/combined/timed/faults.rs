@@ -11,15 +11,21 @@ use super::churn::{during_requests, put_and_read};
 use super::disks::{self, Mode};
 use super::promises::{read_everything, survivable};
 use super::requests::{PATIENCE, Pending, fail, problems, retry, send, status_at};
+use super::time::pass;
 use super::worlds::PLAIN;
-use super::{MIB, SECOND};
+use super::{MIB, SECOND, excuses, failpoints};
 
 /// The number is the index of a node or of a store.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     Down(usize),
     CutOff(usize, Cut),
-    WrongClock { node: usize, minutes: i64 },
+    WrongClock {
+        node: usize,
+        minutes: i64,
+    },
+    /// The commands of a node commit, but it misses this percentage of the replies.
+    LostReplies(usize, u8),
     Backend(usize, Impairment),
 }
 
@@ -31,6 +37,8 @@ pub(super) enum Cut {
     Incoming,
     OneLink,
     Slow,
+    /// See [`Wire::Lossy`].
+    Lossy(u8),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,12 +47,17 @@ pub(super) enum Impairment {
     Full,
     Slow,
     KeyRefused,
+    /// This percentage of the requests fails.
+    Flaky(u8),
 }
 
 impl Fault {
     pub(super) fn node(&self) -> Option<usize> {
         match *self {
-            Self::Down(node) | Self::CutOff(node, _) | Self::WrongClock { node, .. } => Some(node),
+            Self::Down(node)
+            | Self::CutOff(node, _)
+            | Self::LostReplies(node, _)
+            | Self::WrongClock { node, .. } => Some(node),
             Self::Backend(..) => None,
         }
     }
@@ -91,11 +104,21 @@ pub(super) fn can_write(world: &World) -> bool {
             .any(|store| timed.stores[*store].capacity >= needed)
 }
 
-/// Restarts the nodes that have exited, as systemd does.
+/// Restarts the nodes that have exited, as systemd does. Each exit needs a cause.
 pub(super) fn supervise(world: &mut World) {
     for (node, cause) in world.node.as_mut().unwrap().poll_members() {
-        world.note(&format!("{} exited: {cause}", NAMES[node]));
+        let text = format!("{} exited: {cause}", NAMES[node]);
+        announce(world, &text);
+        excuses::exited(world, node, &text);
         boot(world, node);
+    }
+}
+
+/// Adds an event to the journal, and to the history from which counterexamples are cut.
+fn announce(world: &mut World, text: &str) {
+    world.note(text);
+    if let Some(races) = &world.timed.races {
+        races.recorder.mark(text);
     }
 }
 
@@ -105,13 +128,14 @@ fn boot(world: &mut World, node: usize) {
 }
 
 pub(super) fn inject(world: &mut World, fault: Fault) {
-    world.note(&format!("{fault:?}"));
+    announce(world, &format!("{fault:?}"));
     world.timed.faults.push(fault);
     world.timed.oracle.calm_since = u64::MAX;
     match fault {
         Fault::Down(node) => world.node.as_mut().unwrap().kill(node),
         Fault::CutOff(node, cut) => set_wires(world, node, Some(cut)),
         Fault::WrongClock { node, minutes } => sim::set_clock_offset(NAMES[node], minutes * 60_000),
+        Fault::LostReplies(node, percent) => failpoints::set_lost_replies(node, percent),
         Fault::Backend(store, impairment) => set_backend(world, store, Some(impairment)),
     }
 }
@@ -119,12 +143,13 @@ pub(super) fn inject(world: &mut World, fault: Fault) {
 /// Ends all faults, and waits until every node serves.
 pub(super) fn end_faults(world: &mut World) -> Option<()> {
     (!world.timed.faults.is_empty()).then_some(())?;
-    world.note("the faults end");
+    announce(world, "the faults end");
     while let Some(fault) = world.timed.faults.pop() {
         match fault {
             Fault::Down(node) => boot(world, node),
             Fault::CutOff(node, _) => set_wires(world, node, None),
             Fault::WrongClock { node, .. } => sim::set_clock_offset(NAMES[node], 0),
+            Fault::LostReplies(node, _) => failpoints::set_lost_replies(node, 0),
             Fault::Backend(store, _) => set_backend(world, store, None),
         }
     }
@@ -166,6 +191,7 @@ fn set_wires(world: &World, node: usize, cut: Option<Cut>) {
             Some(Cut::Outgoing) => (Wire::Silent, Wire::Open),
             Some(Cut::Incoming) => (Wire::Open, Wire::Silent),
             Some(Cut::Slow) => (Wire::Slow(SECOND / 5), Wire::Slow(SECOND / 5)),
+            Some(Cut::Lossy(percent)) => (Wire::Lossy(percent), Wire::Lossy(percent)),
             Some(Cut::OneLink) if distance == 1 => (Wire::Silent, Wire::Silent),
             Some(Cut::OneLink) => continue,
             None => (Wire::Open, Wire::Open),
@@ -187,6 +213,10 @@ fn set_backend(world: &World, store: usize, impairment: Option<Impairment>) {
         let mut account = provider.account.lock();
         let used = account.used();
         account.delay = delay;
+        account.failure_percent = match impairment {
+            Some(Impairment::Flaky(percent)) => percent,
+            _ => 0,
+        };
         account.cap = (impairment == Some(Impairment::Full)).then_some(used);
         account.refusal = match impairment {
             Some(Impairment::Broken) => Some((500, "InternalError")),
@@ -199,6 +229,7 @@ fn set_backend(world: &World, store: usize, impairment: Option<Impairment>) {
         let mode = match impairment {
             Some(Impairment::Broken) => Mode::Broken,
             Some(Impairment::Full) => Mode::Full,
+            Some(Impairment::Flaky(percent)) => Mode::Flaky(percent),
             _ => Mode::Working,
         };
         disks::set_mode(&world.path(&store.name), mode);
@@ -206,7 +237,7 @@ fn set_backend(world: &World, store: usize, impairment: Option<Impairment>) {
 }
 
 /// Five nodes can have two faults at once, and fewer nodes one.
-fn allow_another_fault(world: &mut World) {
+pub(super) fn allow_another_fault(world: &mut World) {
     if world.timed.faults.len() >= (world.timed.shape.nodes / 2).max(1) {
         end_faults(world);
     }
@@ -235,6 +266,7 @@ pub(super) fn kill_node(world: &mut World) -> Option<()> {
 
 pub(super) fn stop_node(world: &mut World) -> Option<()> {
     let node = pick_node(world)?;
+    world.timed.oracle.calm_since = u64::MAX;
     world.node.as_mut().unwrap().stop(node);
     inject_under_load(world, Fault::Down(node))
 }
@@ -270,6 +302,51 @@ pub(super) fn impair_backend(world: &mut World) -> Option<()> {
         .rng
         .choice([Impairment::Broken, Impairment::Full, Impairment::Slow])?;
     inject_under_load(world, Fault::Backend(store, impairment))
+}
+
+pub(super) fn make_links_lossy(world: &mut World) -> Option<()> {
+    world.is_cluster().then_some(())?;
+    let node = pick_node(world)?;
+    let percent = world.rng.u8(1..5);
+    inject_under_load(world, Fault::CutOff(node, Cut::Lossy(percent)))
+}
+
+pub(super) fn lose_replies(world: &mut World) -> Option<()> {
+    let node = pick_node(world)?;
+    let percent = world.rng.choice([30, 80, 100])?;
+    inject_under_load(world, Fault::LostReplies(node, percent))
+}
+
+pub(super) fn make_backend_flaky(world: &mut World) -> Option<()> {
+    allow_another_fault(world);
+    let stores = sound_stores(world);
+    let store = world.rng.choice(stores)?;
+    let percent = world.rng.choice([5, 20, 50])?;
+    inject_under_load(world, Fault::Backend(store, Impairment::Flaky(percent)))
+}
+
+/// In a noisy world, a fault comes and goes. Tasks call this between their start and their final check.
+pub(super) fn interrupt(world: &mut World) {
+    interrupt_for(world, Duration::ZERO);
+}
+
+pub(super) fn interrupt_for(world: &mut World, time: Duration) {
+    if world.timed.shape.noise.is_none() {
+        return;
+    }
+    match world.rng.u8(..8) {
+        0 => kill_node(world),
+        1 => cut_off_node(world),
+        2 => make_links_lossy(world),
+        3 => impair_backend(world),
+        4 => make_backend_flaky(world),
+        _ => failpoints::crash_in_running_job(world),
+    };
+    if !time.is_zero() {
+        pass(world, time);
+        sim::sleep(SECOND * 3);
+    }
+    end_faults(world);
 }
 
 /// Status must name a provider that has refused several requests.
@@ -330,6 +407,7 @@ pub(super) fn roll_back_node(world: &mut World) -> Option<()> {
     await_service(world);
     retry(world, SECOND * 30, |world| survivable(world, "node"))?;
     inject(world, Fault::Down(node));
+    world.timed.excuses.allow_exit(node);
     world.note(&format!("roll back {} folders", folders.len()));
     for folder in &folders {
         fs::remove_dir_all(folder).unwrap();

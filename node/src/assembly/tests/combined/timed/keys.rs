@@ -4,7 +4,7 @@ use super::super::named_keys::{KEY_ID, KMS};
 use super::super::operators::{configure_new_master_key, drop_master_keys_if_safe};
 use super::super::world::{DAY, World};
 use super::churn::put_and_read;
-use super::faults::{await_service, can_write, end_faults};
+use super::faults::{await_service, can_write, end_faults, interrupt};
 use super::promises::read_everything;
 use super::requests::{PATIENCE, admin, attempt, fail, read, require, retry, send, write};
 use super::tasks::new_bucket;
@@ -57,6 +57,7 @@ pub(super) fn rotate_master_key(world: &mut World) -> Option<()> {
     let before = require(world, "keys list");
     let replaced = before["master_keys"].as_array()?.len().checked_sub(1)?;
     configure_new_master_key(world);
+    interrupt(world);
     put_and_read(world);
     let is_retired = |world: &mut World| {
         let keys = admin(world, "keys list").ok()?;

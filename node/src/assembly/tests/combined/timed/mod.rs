@@ -5,7 +5,11 @@
 
 mod access;
 mod churn;
+mod corruption;
+mod digests;
 pub(super) mod disks;
+mod excuses;
+mod failpoints;
 mod faults;
 mod keys;
 mod lifecycle;
@@ -13,6 +17,7 @@ mod oracle;
 mod pressure;
 mod promises;
 mod provider;
+mod races;
 mod requests;
 mod site_clients;
 mod site_oracle;
@@ -31,6 +36,8 @@ use super::world::World;
 
 /// The bit of a seed that selects these histories.
 pub(super) const TIMED: u64 = 1 << 48;
+/// With [`TIMED`], the bit that adds latency, small thresholds, racing clients and faults inside the work.
+pub(super) const NOISY: u64 = 1 << 50;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MIB: u64 = 1 << 20;
@@ -84,6 +91,18 @@ pub(super) const SITE_ACTIONS: &[Action] = actions! {
     2 sites::fail_over_and_back,
 };
 
+/// Further actions for seeds with the bit [`NOISY`].
+pub(super) const NOISY_ACTIONS: &[Action] = actions! {
+    3 races::race_without_faults,
+    1 churn::upload_and_copy_large,
+    4 failpoints::crash_in_request,
+    3 failpoints::crash_in_due_job,
+    3 faults::make_links_lossy,
+    3 faults::lose_replies,
+    5 faults::make_backend_flaky,
+    3 corruption::corrupt_replica,
+};
+
 /// The checks and rare states that a long run should reach.
 pub(super) const REACHABLE: &[&str] = &[
     "unknown outcome",
@@ -104,6 +123,13 @@ pub(super) const REACHABLE: &[&str] = &[
     "writes resumed",
     "expiry during a fail-over",
     "quiet",
+    "linearizability checked",
+    "condition failed",
+    "digests compared",
+    "kill at a failpoint",
+    // A snapshot was built, and one was installed.
+    "failpoint cp_s1",
+    "failpoint cp_s1_install",
 ];
 
 #[derive(Default)]
@@ -112,6 +138,9 @@ pub(super) struct Timed {
     stores: Vec<worlds::Store>,
     faults: Vec<faults::Fault>,
     oracle: oracle::Oracle,
+    excuses: excuses::Excuses,
+    /// Only in noisy worlds.
+    races: Option<races::Races>,
     revoked: Vec<access::User>,
     /// The targets that a lifecycle rule must delete.
     expiring: Vec<String>,
@@ -125,7 +154,11 @@ pub(super) struct Timed {
 }
 
 fn shape_of(seed: u64) -> worlds::Shape {
-    worlds::Shape::pick(&mut fastrand::Rng::with_seed(seed))
+    worlds::Shape::pick(&mut fastrand::Rng::with_seed(seed), is_noisy(seed))
+}
+
+pub(super) fn is_noisy(seed: u64) -> bool {
+    seed & TIMED > 0 && seed & NOISY > 0
 }
 
 pub(super) fn has_second_site(seed: u64) -> bool {
@@ -154,14 +187,36 @@ pub(super) fn seed_for_all_tasks(nodes: usize) -> u64 {
     (TIMED..2 * TIMED).find(fits).unwrap()
 }
 
+/// The first noisy seed with the three nodes and disks of `init`, small bodies and the shortest log.
+pub(super) fn seed_for_init_layout() -> u64 {
+    let fits = |seed: &u64| {
+        let shape = shape_of(*seed);
+        let noise = shape.noise.unwrap();
+        (shape.nodes, shape.disks, shape.providers) == (3, 3, 0)
+            && shape.encrypts
+            && shape.is_roomy()
+            && !shape.packs
+            && !shape.has_coding
+            && !shape.has_second_site
+            && !noise.has_large_bodies
+            && noise.latency.link > 0
+            && noise.log_entries == worlds::SHORTEST_LOG
+    };
+    (TIMED + NOISY..2 * TIMED + NOISY).find(fits).unwrap()
+}
+
 /// Turns the base configuration into the world of the seed.
-pub(super) fn configure(world: &mut World) {
-    worlds::configure(world);
+pub(super) fn configure(world: &mut World, seed: u64) {
+    worlds::configure(world, is_noisy(seed));
 }
 
 /// Also runs once before the first action.
 pub(super) fn after_action(world: &mut World) {
     if world.timed.guarded.is_none() {
+        world
+            .timed
+            .excuses
+            .allow_failures("the first start", excuses::RECOVERY);
         worlds::create_buckets(world);
     }
     faults::supervise(world);
@@ -169,6 +224,7 @@ pub(super) fn after_action(world: &mut World) {
     promises::check_sample(world);
     access::check_revoked(world);
     promises::check_budgets(world);
+    digests::compare(world);
     if world.timed.faults.is_empty() {
         // A restart or a new leader resets the counts.
         world.record_jobs();
@@ -178,4 +234,5 @@ pub(super) fn after_action(world: &mut World) {
 pub(super) fn finish(world: &mut World) {
     world.log("end");
     promises::check_recovery(world);
+    digests::compare(world);
 }

@@ -58,6 +58,18 @@ impl Oracle {
             .retain(|(at, _)| began.saturating_sub(calm_since.max(*at)) < LANDS_WITHIN_MILLIS);
     }
 
+    /// A read decides the unknown outcomes, if it began when none of them could take effect any more.
+    pub(super) fn observe(&mut self, target: &str, began: u64, body: Option<&[u8]>) {
+        let calm_since = self.calm_since;
+        let expected = self.targets.get_mut(target).unwrap();
+        if let Some((latest, _)) = expected.unknown.last()
+            && began.saturating_sub(calm_since.max(*latest)) >= LANDS_WITHIN_MILLIS
+        {
+            expected.acknowledged = body.map(digest);
+            expected.unknown.clear();
+        }
+    }
+
     /// Records the result of a command or an upload.
     pub(super) fn set(&mut self, target: &str, body: Option<&[u8]>) {
         self.begin_write(target, body);

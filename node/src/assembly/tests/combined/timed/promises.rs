@@ -20,7 +20,7 @@ use super::requests::{
 use super::sites::check_both_sites;
 use super::time::pass;
 use super::worlds::{EGRESS_BUDGET, PLAIN, REQUEST_BUDGET, STRANGER};
-use super::{MIB, SECOND};
+use super::{MIB, SECOND, races};
 
 /// The commands that an operator runs when status names them, and their further arguments.
 const REMEDIES: [(&str, &str); 5] = [
@@ -40,6 +40,7 @@ pub(super) fn read_everything(world: &mut World, promise: u8) {
     for target in world.timed.oracle.current_targets() {
         read(world, promise, &target);
     }
+    races::read_all(world, promise);
 }
 
 /// Promise 1, for a few objects.
@@ -191,6 +192,10 @@ pub(super) fn check_recovery(world: &mut World) {
         run_remedies(world);
         pass(world, DAY);
         sim::sleep(SECOND * 3);
+        if day == 0 {
+            // Every write with an unknown outcome has landed, so these sizes are final.
+            races::read_all(world, 1);
+        }
         if day >= 2
             && has_expired_all(world)
             && storage_defect(world).is_none()
@@ -225,6 +230,7 @@ pub(super) fn check_recovery(world: &mut World) {
     for target in world.timed.oracle.current_targets() {
         check_object(world, &target);
     }
+    races::read_all(world, 1);
     check_both_sites(world);
     check_budgets(world);
     check_invariants(world);
@@ -255,7 +261,8 @@ fn storage_defect(world: &World) -> Option<(&'static str, String)> {
         .any(|(target, expected)| target.ends_with("/large") && expected.acknowledged.is_some());
     // The churned keys take less than a large object, and footers less than the small bodies.
     let live = 2 * timed.oracle.lasting_bytes + MIB * 3 / 4 + u64::from(has_large) * MIB;
-    let limit = live * timed.shape.factor() as u64;
+    let raced = timed.races.as_ref().map_or(0, races::Races::live_bytes);
+    let limit = (live + raced) * timed.shape.factor() as u64;
     (stored > limit).then(|| {
         (
             "space has leaked",

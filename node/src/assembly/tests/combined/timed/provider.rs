@@ -1,16 +1,19 @@
 //! An S3 provider in memory, with one unversioned bucket. It verifies checksums, but no signatures.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use futures_util::stream;
 use http::request::Parts;
 use http::{Request, Response};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -24,7 +27,8 @@ use super::time::timestamp;
 pub(super) const BUCKET: &str = "store";
 const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
-type Reply = Response<Full<Bytes>>;
+type Reply = Response<Bytes>;
+type Body = UnsyncBoxBody<Bytes, io::Error>;
 type Query = BTreeMap<String, String>;
 
 pub(super) struct Provider {
@@ -41,6 +45,8 @@ pub(super) struct Account {
     /// The status and code of every response.
     pub(super) refusal: Option<(u16, &'static str)>,
     pub(super) delay: Duration,
+    /// The percentage of requests that are refused, applied without a response, or cut in mid-body.
+    pub(super) failure_percent: u8,
     pub(super) requests: u64,
     egress_by_month: BTreeMap<String, u64>,
 }
@@ -74,17 +80,46 @@ async fn handle(
     request: Request<Incoming>,
     account: Arc<Mutex<Account>>,
     latency: Duration,
-) -> hyper::Result<Reply> {
+) -> io::Result<Response<Body>> {
     let (head, body) = request.into_parts();
-    let body = body.collect().await?.to_bytes();
+    let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let delay = account.lock().delay;
-    tokio::time::sleep(latency + delay).await;
-    let response = account.lock().respond(&head, body);
+    tokio::time::sleep(latency + delay + sim::link_delay()).await;
+    let fails = sim::chance(account.lock().failure_percent);
+    let is_refused = fails && sim::chance(40);
+    let response = if is_refused {
+        error(500, "InternalError")
+    } else {
+        account.lock().respond(&head, body)
+    };
     // hyper caches its date per thread, so it could be that of a node with a wrong clock.
     let date = timestamp(sim::now())
         .strftime("%a, %d %b %Y %H:%M:%S GMT")
         .to_string();
-    Ok(with_header(response, "date", &date))
+    let response = with_header(response, "date", &date);
+    if !fails || is_refused {
+        return Ok(response.map(whole_body));
+    }
+    if head.method != http::Method::GET || response.body().is_empty() {
+        return Err(io::ErrorKind::ConnectionReset.into());
+    }
+    let length = response.body().len().to_string();
+    Ok(with_header(response, "content-length", &length).map(half_body))
+}
+
+fn whole_body(bytes: Bytes) -> Body {
+    Full::new(bytes).map_err(io::Error::other).boxed_unsync()
+}
+
+fn half_body(mut bytes: Bytes) -> Body {
+    bytes.truncate(bytes.len() / 2);
+    let half = stream::iter([Ok::<_, io::Error>(Frame::data(bytes))]);
+    let reset = stream::once(async {
+        // hyper sends what it has buffered only while the body is pending.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        Err::<Frame<Bytes>, _>(io::Error::from(io::ErrorKind::ConnectionReset))
+    });
+    StreamBody::new(stream::StreamExt::chain(half, reset)).boxed_unsync()
 }
 
 impl Account {
@@ -233,7 +268,7 @@ fn with_header(mut response: Reply, name: &'static str, value: &str) -> Reply {
 
 fn reply(status: u16, body: impl Into<Bytes>) -> Reply {
     let body: Bytes = body.into();
-    Response::builder().status(status).body(Full::new(body)).unwrap()
+    Response::builder().status(status).body(body).unwrap()
 }
 
 fn error(status: u16, code: &str) -> Reply {

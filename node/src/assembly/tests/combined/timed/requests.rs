@@ -11,19 +11,21 @@ use super::super::model::digest;
 use super::super::node::Response;
 use super::super::sim;
 use super::super::world::{OWNER, SECRET, World};
-use super::SECOND;
 use super::faults::{serving_nodes, supervise};
 use super::time::{after, timestamp};
+use super::{SECOND, excuses};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a client retries.
 pub(super) const PATIENCE: Duration = Duration::from_mins(3);
-const REPORTED_RESPONSES: usize = 20;
+const REPORTED_RESPONSES: usize = 40;
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
 pub(super) struct Pending {
     pub(super) label: String,
+    pub(super) began: u64,
+    is_write: bool,
     /// `None` if the node is down.
     task: Option<JoinHandle<Response>>,
 }
@@ -32,11 +34,17 @@ impl Pending {
     pub(super) fn begin(world: &World, node: usize, line: &str, headers: Headers<'_>, body: &[u8]) -> Self {
         Self {
             label: format!("{line} ({} bytes) at {}", body.len(), NAMES[node]),
+            began: sim::now(),
+            is_write: is_write(line),
             task: world.node().begin(node, (OWNER, SECRET), line, headers, body),
         }
     }
 
-    /// `None` after a timeout or a kill.
+    pub(super) fn is_finished(&self) -> bool {
+        self.task.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    /// `None` after a timeout or a kill. Those and server errors need an excuse.
     pub(super) fn finish(self, world: &mut World) -> Option<Response> {
         let response = self.task.and_then(|task| {
             let ends = |limit, poll| sim::wait(limit, poll, || task.is_finished().then_some(())).is_some();
@@ -53,6 +61,10 @@ impl Pending {
         if let Some(refusal) = response.as_ref().filter(|response| response.status >= 300) {
             text += &format!(" {}", String::from_utf8_lossy(&refusal.body).replace('\n', ""));
         }
+        if status.is_none_or(|status| status >= 500) {
+            let detail = format!("{text}, sent at {}", timestamp(self.began));
+            excuses::failed_request(world, self.began, self.is_write, &detail);
+        }
         let responses = &mut world.timed.responses;
         responses.push_back(text);
         if responses.len() > REPORTED_RESPONSES {
@@ -60,6 +72,10 @@ impl Pending {
         }
         response
     }
+}
+
+fn is_write(line: &str) -> bool {
+    !line.starts_with("GET ") && !line.starts_with("HEAD ")
 }
 
 /// Probes with backoff, and restarts the nodes that exit meanwhile.
@@ -81,7 +97,7 @@ pub(super) fn retry<T>(
     }
 }
 
-fn any_node(world: &mut World) -> Option<usize> {
+pub(super) fn any_node(world: &mut World) -> Option<usize> {
     let nodes = serving_nodes(world);
     world.rng.choice(nodes)
 }
@@ -98,6 +114,8 @@ pub(super) fn status_for(world: &mut World, key: (&str, &str), line: &str) -> Op
     let node = any_node(world)?;
     let pending = Pending {
         label: format!("{line} by {} at {}", key.0, NAMES[node]),
+        began: sim::now(),
+        is_write: is_write(line),
         task: world.node().begin(node, key, line, &[], b""),
     };
     Some(pending.finish(world)?.status)
@@ -108,6 +126,8 @@ pub(super) fn anonymous_status(world: &mut World, target: &str) -> Option<u16> {
     let node = any_node(world)?;
     let pending = Pending {
         label: format!("anonymous GET {target} at {}", NAMES[node]),
+        began: sim::now(),
+        is_write: false,
         task: world.node().begin_anonymous_get(node, target),
     };
     Some(pending.finish(world)?.status)
@@ -161,10 +181,13 @@ pub(super) fn write_small(world: &mut World, target: &str) -> Vec<u8> {
 /// Retries a read, which must return what the oracle allows.
 pub(super) fn read(world: &mut World, promise: u8, target: &str) {
     let line = format!("GET {target}");
-    match retry(world, PATIENCE, |world| send(world, &line, &[], b"")) {
-        Some(response) => compare(world, promise, target, &response),
-        None => fail(world, promise, "an object is unreadable", target),
-    }
+    let began = sim::now();
+    let Some(response) = retry(world, PATIENCE, |world| send(world, &line, &[], b"")) else {
+        fail(world, promise, "an object is unreadable", target);
+    };
+    compare(world, promise, target, &response);
+    let body = (response.status == 200).then_some(&response.body[..]);
+    world.timed.oracle.observe(target, began, body);
 }
 
 pub(super) fn compare(world: &mut World, promise: u8, target: &str, response: &Response) {
@@ -195,9 +218,13 @@ pub(super) fn require(world: &mut World, words: &str) -> Value {
         .unwrap_or_else(|| fail(world, 3, "a command is refused without cause", words))
 }
 
-/// Runs a command that may not be repeatable. Only a fault excuses a refusal that lasts.
+/// Runs a command that may not be repeatable. A refusal needs an excuse, and one that lasts needs a fault.
 pub(super) fn attempt(world: &mut World, words: &str) -> Option<Value> {
+    let began = sim::now();
     let first = admin(world, words);
+    if let Err(error) = &first {
+        excuses::failed_command(world, began, &format!("{words}: {error}"));
+    }
     if first.is_ok() || !world.timed.faults.is_empty() {
         return first.ok();
     }

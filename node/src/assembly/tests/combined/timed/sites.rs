@@ -7,6 +7,7 @@ use super::super::world::{DAY, World};
 use super::super::{clients, sim, standby};
 use super::SECOND;
 use super::churn::{during_requests, put_and_read};
+use super::excuses::RECOVERY;
 use super::faults::{Fault, inject};
 use super::requests::{PATIENCE, fail, retry};
 use super::site_clients::{
@@ -78,6 +79,7 @@ fn role_command(world: &World, verb: &str) -> String {
 fn change_role(world: &mut World, site: Site, verb: &str) {
     let words = role_command(world, verb);
     site.require(world, &words);
+    world.timed.excuses.allow_failures("a site switch", RECOVERY);
 }
 
 /// The link stays cut until an action needs it, or the end.
@@ -122,6 +124,7 @@ fn switch_to(world: &mut World, site: Site) {
 }
 
 fn accepts_writes(world: &mut World, site: Site) -> bool {
+    world.timed.excuses.allow_failures("a site switch", RECOVERY);
     let bucket = any_bucket(world);
     let response = site.send(world, &format!("PUT /{bucket}/unchecked"), b"body");
     response.is_some_and(|response| response.status < 300)

@@ -7,16 +7,17 @@ use raft_types::records::{BackendState, ReplicaState};
 use serde_json::Value;
 
 use super::super::node::elements;
+use super::super::sim;
 use super::super::world::{DAY, World};
-use super::SECOND;
 use super::churn::put_and_read;
-use super::faults::{await_service, can_write, end_faults};
+use super::faults::{await_service, can_write, end_faults, interrupt};
 use super::promises::{is_public, read_everything, run_remedies};
 use super::requests::{
     PATIENCE, admin, attempt, fail, insist, read, require, retry, send, write, write_small,
 };
 use super::time::{after, mark, timestamp};
 use super::worlds::{GUARDED, KEPT_DAYS};
+use super::{SECOND, excuses};
 
 pub(super) const VERSIONING: &[u8] =
     b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -36,11 +37,13 @@ fn restore(world: &mut World, bucket: &str, words: &str) -> Option<Value> {
     if world.timed.faults.is_empty() && !world.timed.shape.is_tight {
         return Some(require(world, words));
     }
-    let report = admin(world, words).ok();
-    if report.is_none() {
+    let began = sim::now();
+    let report = admin(world, words);
+    if let Err(error) = &report {
+        excuses::failed_command(world, began, &format!("{words}: {error}"));
         world.timed.oracle.forget_bucket(bucket);
     }
-    report
+    report.ok()
 }
 
 fn expect(world: &mut World, target: &str, body: Option<&[u8]>) {
@@ -177,6 +180,7 @@ pub(super) fn drain_backend(world: &mut World) -> Option<()> {
     let store = world.rng.usize(..world.timed.stores.len());
     let name = world.timed.stores[store].name.clone();
     attempt(world, &format!("backends drain {name} --detach"))?;
+    interrupt(world);
     put_and_read(world);
     let is_empty = |world: &mut World| {
         let rows = Rows::read(&world.node().view()).unwrap();
@@ -217,6 +221,7 @@ pub(super) fn restore_backup(world: &mut World) -> Option<()> {
         panic!("promise 1: the backup cannot be restored\nin {shape:?}\n{report}");
     }
     world.start();
+    world.timed.excuses.allow_failures("a restore", excuses::RECOVERY);
     await_service(world);
     read_everything(world, 3);
     require(world, "jobs held --resume --yes");

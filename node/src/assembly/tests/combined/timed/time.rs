@@ -28,13 +28,19 @@ pub(super) fn mark() -> u64 {
     time
 }
 
+/// A jump fires every timeout, so an election may follow.
+pub(super) fn jump(world: &mut World, time: Duration) {
+    sim::jump(time);
+    world.timed.excuses.allow_failures("a jump in time", SECOND * 10);
+}
+
 /// Jumps at most a day at once, because scrubbing makes up no more. The jobs run after each jump.
 pub(super) fn pass(world: &mut World, mut time: Duration) {
     world.note(&format!("{} minutes pass", time.as_secs() / 60));
     while !time.is_zero() {
         let step = time.min(DAY);
         time -= step;
-        sim::jump(step);
+        jump(world, step);
         sim::sleep(SECOND);
         await_service(world);
     }

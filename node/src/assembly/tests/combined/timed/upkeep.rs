@@ -6,9 +6,11 @@ use raft_machine::invariants::World as Rows;
 use raft_types::records::BackendState;
 
 use super::super::cluster::NAMES;
+use super::super::sim;
 use super::super::world::World;
 use super::churn::{during_requests, put_and_read};
-use super::faults::{Fault, await_service, end_faults, inject};
+use super::excuses;
+use super::faults::{Fault, await_service, end_faults, inject, interrupt};
 use super::promises::{read_everything, run_remedies, survivable};
 use super::requests::{PATIENCE, admin, fail, require, retry, status};
 
@@ -31,6 +33,7 @@ pub(super) fn replace_node(world: &mut World) -> Option<()> {
     require(world, &format!("cluster nodes remove {}", NAMES[node]));
     put_and_read(world);
     end_faults(world);
+    interrupt(world);
     await_voters(world);
     for disk in &disks {
         require(
@@ -99,8 +102,8 @@ pub(super) fn run_maintenance(world: &mut World) -> Option<()> {
     during_requests(world, |world| {
         if world.timed.faults.is_empty() {
             require(world, command);
-        } else {
-            let _ = admin(world, command);
+        } else if let Err(error) = admin(world, command) {
+            excuses::failed_command(world, sim::now(), &error);
         }
     });
     put_and_read(world)

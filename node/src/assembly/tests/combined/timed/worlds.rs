@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use cluster_tests_kit::replica;
 use fastrand::Rng;
+use node_crypto::Crc64Nvme;
 use raft_types::BlobId;
 use serde_json::{Value, json};
 
@@ -13,8 +15,9 @@ use super::super::sim;
 use super::super::standby::Standby;
 use super::super::world::World;
 use super::provider::{self, Provider};
+use super::races::Races;
 use super::requests::{insist, require};
-use super::{MIB, disks, sites, tasks};
+use super::{MIB, disks, failpoints, sites, tasks};
 
 /// Unversioned, with the default history window.
 pub(super) const PLAIN: &str = "plain";
@@ -31,6 +34,7 @@ pub(super) const KEPT_DAYS: u32 = 10;
 pub(super) const STRANGER: (&str, &str) = ("stranger", "secret-of-the-stranger");
 pub(super) const EGRESS_BUDGET: u64 = 16 * MIB;
 pub(super) const REQUEST_BUDGET: u64 = 1_000_000;
+pub(super) const SHORTEST_LOG: u64 = 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shape {
@@ -47,7 +51,20 @@ pub(super) struct Shape {
     pub(super) has_site_pair: bool,
     pub(super) encrypts: bool,
     compresses: bool,
-    packs: bool,
+    pub(super) packs: bool,
+    pub(super) noise: Option<Noise>,
+}
+
+/// The further choices of a noisy world.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Noise {
+    pub(super) latency: sim::Latency,
+    /// The log entries that are kept behind a snapshot. Three times as many trigger the next one.
+    pub(super) log_entries: u64,
+    /// Of repair and rebalance.
+    batch_size: u64,
+    /// Whether racing clients write bodies of over 1 MiB.
+    pub(super) has_large_bodies: bool,
 }
 
 /// The truth about a backend.
@@ -61,7 +78,8 @@ pub(super) struct Store {
 }
 
 impl Shape {
-    pub(super) fn pick(rng: &mut Rng) -> Self {
+    /// The numbers of nodes, disks and providers.
+    fn pick_layout(rng: &mut Rng) -> (usize, usize, usize) {
         let nodes: usize = rng.choice([1, 1, 1, 3, 3, 3, 3, 5]).unwrap();
         let layouts = [
             (nodes, 0),
@@ -73,6 +91,17 @@ impl Shape {
             (nodes, 0),
         ];
         let (disks, providers): (usize, usize) = rng.choice(layouts).unwrap();
+        (nodes, disks, providers)
+    }
+
+    /// Recorded seeds depend on the order of the draws.
+    pub(super) fn pick(rng: &mut Rng, is_noisy: bool) -> Self {
+        let has_init_layout = is_noisy && rng.bool();
+        let (nodes, disks, providers) = if has_init_layout {
+            (3, 3, 0)
+        } else {
+            Self::pick_layout(rng)
+        };
         let is_tight = rng.u8(..5) < 2;
         let mut shape = Self {
             nodes,
@@ -85,11 +114,28 @@ impl Shape {
             has_site_pair: false,
             encrypts: rng.u8(..4) > 0,
             compresses: rng.bool(),
-            packs: rng.u8(..4) == 0,
+            packs: !has_init_layout && rng.u8(..4) == 0,
+            noise: None,
         };
         // A demotion protects the history of every bucket, which would fill tight backends.
         shape.has_site_pair = shape.has_second_site && !is_tight && rng.u8(..4) < 3;
+        if is_noisy {
+            shape.noise = Some(Noise {
+                latency: sim::Latency {
+                    link: rng.choice([0, 2, 8]).unwrap(),
+                    disk: rng.choice([0, 1, 4]).unwrap(),
+                },
+                log_entries: rng.choice([SHORTEST_LOG, 50, 300]).unwrap(),
+                batch_size: rng.choice([2, 10, 50]).unwrap(),
+                has_large_bodies: shape.is_roomy() && rng.bool(),
+            });
+        }
         shape
+    }
+
+    /// Whether neither space nor egress is scarce.
+    pub(super) fn is_roomy(&self) -> bool {
+        !self.is_tight && !self.has_budget
     }
 
     pub(super) fn factor(&self) -> usize {
@@ -108,13 +154,54 @@ impl Store {
             }
         } else {
             for (blob, path) in stored_attempts(&world.path(&self.name)) {
-                found.push((
-                    blob,
-                    cluster_tests_kit::replica::read(&path).unwrap().len() as u64,
-                ));
+                found.push((blob, replica::read(&path).unwrap().len() as u64));
             }
         }
         found
+    }
+
+    /// The bytes of replicas, backups and all else.
+    pub(super) fn used(&self, world: &World) -> u64 {
+        match &self.provider {
+            Some(provider) => provider.account.lock().used(),
+            None => disks::allocated(&world.path(&self.name)),
+        }
+    }
+
+    /// The checksum of each attempt to store a blob here.
+    pub(super) fn checksums(&self, world: &World, blob: BlobId) -> Vec<u64> {
+        if let Some(provider) = &self.provider {
+            let account = provider.account.lock();
+            let attempts = account
+                .objects
+                .iter()
+                .filter(|(key, _)| blob_of(key) == Some(blob));
+            return attempts.map(|(_, body)| Crc64Nvme::of(body)).collect();
+        }
+        stored_attempts(&world.path(&self.name))
+            .into_iter()
+            .filter(|(found, _)| *found == blob)
+            .map(|(_, path)| Crc64Nvme::of(&replica::read(&path).unwrap()))
+            .collect()
+    }
+
+    /// Flips a bit of a blob's replica.
+    pub(super) fn damage(&self, world: &World, blob: BlobId, position: usize) {
+        if let Some(provider) = &self.provider {
+            for (key, body) in &mut provider.account.lock().objects {
+                if blob_of(key) == Some(blob) {
+                    let mut bytes = body.to_vec();
+                    bytes[position] ^= 1;
+                    *body = bytes.into();
+                }
+            }
+            return;
+        }
+        for (found, path) in stored_attempts(&world.path(&self.name)) {
+            if found == blob {
+                replica::damage(&path, position);
+            }
+        }
     }
 }
 
@@ -122,8 +209,8 @@ fn blob_of(key: &str) -> Option<BlobId> {
     key.rsplit('/').next()?.split_once('-')?.0.parse().ok()
 }
 
-pub(super) fn configure(world: &mut World) {
-    let shape = Shape::pick(&mut world.rng);
+pub(super) fn configure(world: &mut World, is_noisy: bool) {
+    let shape = Shape::pick(&mut world.rng, is_noisy);
     world.timed.shape = shape;
     world.note(&format!("{shape:?}"));
     let mut backends: Vec<_> = (0..shape.disks).map(|index| new_disk(world, index)).collect();
@@ -151,12 +238,28 @@ pub(super) fn configure(world: &mut World) {
             {"name": CODED, "erasure": "2+1", "erasure_min_size": 4096},
         ]);
     }
+    if let Some(noise) = shape.noise {
+        add_noise(world, noise);
+    }
     if shape.nodes > 1 {
         connect_nodes(world);
     }
     if shape.has_second_site {
         world.standby = Some(Standby::start(world));
     }
+}
+
+fn add_noise(world: &mut World, noise: Noise) {
+    sim::set_latency(noise.latency);
+    raft::failpoint::install(failpoints::hook);
+    world.timed.races = Some(Races::default());
+    world.config["metadata"] = json!({
+        "snapshot_entries": 3 * noise.log_entries,
+        "snapshot_interval": "1s",
+        "log_entries": noise.log_entries,
+    });
+    world.config["replication"]["batch_size"] = json!(noise.batch_size);
+    world.config["rebalance"] = json!({"batch_size": noise.batch_size});
 }
 
 fn pick_size(world: &mut World) -> u64 {
