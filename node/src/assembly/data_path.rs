@@ -7,6 +7,7 @@ use node_backend::space::Reserve;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::settings::agreement::Agreement;
+use node_cluster::settings::validator::InvalidSettings;
 use node_config::{CacheConfig, ClusterSettings, EncryptionMode, NodeConfig};
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
@@ -50,6 +51,9 @@ impl Context<'_> {
         let keys = Arc::new(keys);
         Box::pin(keys.fetch_shares()).await?;
         if keys.locked() > 0 {
+            if self.own.file.is_standalone {
+                return Err(InvalidSettings::EncryptedFolder.into());
+            }
             tracing::error!(
                 keys = keys.locked(),
                 "some buckets are encrypted with a master key that this node does not have: it cannot \

@@ -162,7 +162,8 @@ struct ServeArgs {
     /// Run a single node in this directory, without a configuration file.
     ///
     /// Set HOLDFAST_ACCESS_KEY and HOLDFAST_SECRET_KEY, or MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. They also log in to
-    /// the console at /ui/. HOLDFAST_BUCKETS names buckets to create, separated by commas.
+    /// the console at /ui/. HOLDFAST_BUCKETS names buckets to create, separated by commas. Objects are encrypted only if
+    /// HOLDFAST_MASTER_KEY_FILE names a file with a key from `openssl rand -base64 32`.
     #[arg(conflicts_with_all = NOT_WITH_DIR)]
     dir: Option<PathBuf>,
     /// Address that the node in DIR listens on.

@@ -230,6 +230,12 @@ pub(super) fn finish(
     local: &NodeConfig,
     begun: &NewLife,
 ) -> Result<(), CommandError> {
+    if let Err(error) = super::standalone::restore_secret(local) {
+        warn(format!(
+            "cannot copy cluster.secret into {}: {error}; copy it there before you run `serve DIR`",
+            local.data_dir.display()
+        ));
+    }
     if let Some(folder) = destination.finish()? {
         print_line(&format!("old metadata  {}", folder.display()))?;
         eprintln!(

@@ -17,4 +17,5 @@ mod pki;
 mod released_paths;
 mod serving;
 mod standalone;
+mod standalone_protection;
 mod support;

@@ -209,6 +209,8 @@ fn errors_name_the_variable() {
 fn a_foreign_directory_is_untouched() {
     let folder = TempDir::new().unwrap();
     fs::create_dir(folder.path().join(".minio.sys")).unwrap();
+    assert!(refusal(&folder, &[KEY, SECRET]).contains("docs/guides/switching.md"));
+    fs::rename(folder.path().join(".minio.sys"), folder.path().join("other")).unwrap();
     assert!(refusal(&folder, &[KEY, SECRET]).contains("empty directory"));
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
 }

@@ -27,7 +27,7 @@ pub const OBJECTS: &str = "objects";
 pub const DISK: &str = "disk";
 
 /// The `serve DIR` folder in which `path` is the entry `name`.
-fn folder_of<'a>(path: &'a Path, name: &str) -> Option<&'a Path> {
+pub fn folder_of<'a>(path: &'a Path, name: &str) -> Option<&'a Path> {
     path.parent()
         .filter(|folder| path.ends_with(name) && folder.join(MARKER).exists())
 }

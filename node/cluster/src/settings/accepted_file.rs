@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use super::agreement::{Agreement, SettingsError};
 
 impl Agreement {
-    /// Whether the cluster keeps the accepted version of such a file.
+    /// Whether an edit of such a file is merged into the settings.
     pub(super) fn tracks(&self, own: &ClusterSettings) -> Result<bool, Fault> {
         let is_whole = !own.file.is_managed() && !own.file.is_standalone;
         Ok(is_whole && queries::has_feature(&self.metadata.local(), Feature::Secrets)?)
@@ -85,6 +85,9 @@ impl Agreement {
 
     /// Accepts a first file, once it equals the settings or every node has it. The settings stay as they are.
     pub(super) async fn seed(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
+        if own.file.is_standalone {
+            return Box::pin(self.accept_generated(own)).await;
+        }
         if !self.tracks(own)? || settings_file(&self.metadata.local())?.is_some() {
             return Ok(());
         }
@@ -94,6 +97,31 @@ impl Agreement {
         if settings == fingerprint || nodes.iter().all(|(_, node)| node.seen == fingerprint) {
             // It is rejected if another node's file came first.
             let command = ChangeSecrets::ReportFile(self.report(own, true)?).command();
+            self.metadata.execute(command).await?;
+        }
+        Ok(())
+    }
+
+    /// Records what `serve DIR` has generated as the accepted file, so that a file that replaces it counts as an edit.
+    /// The node is alone, so no other node's file can be newer.
+    async fn accept_generated(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
+        let is_recorded = self.is_accepted(own)? && self.was_shown(self.fingerprint(own))?;
+        if is_recorded || !queries::has_feature(&self.metadata.local(), Feature::Secrets)? {
+            return Ok(());
+        }
+        // Only a node that last reported the accepted file may replace it, and an offer has reported `own` since.
+        let previous = settings_file(&self.metadata.local())?.map(|file| {
+            Box::new(ReportFile {
+                node: self.node,
+                fingerprint: file.fingerprint,
+                content: None,
+                settings: None,
+            })
+        });
+        let current = self.report(own, true)?;
+        for report in previous.into_iter().chain([current]) {
+            // A rejection must not keep the node from starting. The next call tries again.
+            let command = ChangeSecrets::ReportFile(report).command();
             self.metadata.execute(command).await?;
         }
         Ok(())

@@ -129,6 +129,12 @@ impl Agreement {
         if own.file.is_managed() {
             return Box::pin(self.reach_managed(own)).await;
         }
+        if own.file.is_standalone {
+            self.check_folder_key(own)?;
+            if self.has_restored_settings()? && self.would_be_taken()? {
+                return Box::pin(self.reach_standalone(own)).await;
+            }
+        }
         let fingerprint = self.fingerprint(own);
         let is_new = !self.was_shown(fingerprint)?;
         if is_new && self.tracks(own)? && self.present().is_ok() {
@@ -149,7 +155,7 @@ impl Agreement {
             return Ok(Agreed::Own);
         }
         if own.file.is_standalone {
-            return Box::pin(self.reach_standalone(&own.file)).await;
+            return Box::pin(self.reach_standalone(own)).await;
         }
         tracing::warn!(
             file = %fingerprint,
@@ -271,7 +277,7 @@ impl Agreement {
     }
 
     /// Whether the cluster has settings and has seen this version of the node's file.
-    fn was_shown(&self, fingerprint: Digest) -> Result<bool, Fault> {
+    pub(super) fn was_shown(&self, fingerprint: Digest) -> Result<bool, Fault> {
         let view = self.metadata.local();
         let seen = queries::node(&view, self.node)?.and_then(|node| node.seen);
         Ok(seen == Some(fingerprint) && queries::settings(&view)?.is_some())

@@ -1,13 +1,32 @@
-//! The settings of `holdfast serve DIR`: the environment's key pair and buckets apply on top of what an admin has set.
+//! The settings of `holdfast serve DIR`: the environment's key pair, buckets and encryption apply on top of what an
+//! admin has set.
 
-use node_config::{ClusterSettings, FileSource};
+use node_config::{ClusterSettings, EncryptionMode, FileSource};
+use raft_machine::{Fault, queries};
 use serde_json::Value as Json;
 
 use super::agreement::{Agreed, Agreement, SettingsError};
+use super::validator::InvalidSettings;
 
 impl Agreement {
+    /// Without this check, a forgotten variable would turn encryption off.
+    pub(super) fn check_folder_key(&self, own: &ClusterSettings) -> Result<(), InvalidSettings> {
+        if !encrypts(own) && self.present().is_ok_and(|(_, present)| encrypts(&present)) {
+            return Err(InvalidSettings::EncryptedFolder);
+        }
+        Ok(())
+    }
+
+    /// Whether the settings are from an earlier incarnation. A start with a kit's configuration reports them as its own
+    /// file, so an offer of the generated settings would replace them.
+    pub(super) fn has_restored_settings(&self) -> Result<bool, Fault> {
+        let row = queries::settings(&self.metadata.local())?;
+        Ok(row.is_some_and(|row| row.node != self.node && self.open(&row).is_ok()))
+    }
+
     /// Brings the environment into settings that an admin has replaced.
-    pub(super) async fn reach_standalone(&self, source: &FileSource) -> Result<Agreed, SettingsError> {
+    pub(super) async fn reach_standalone(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        let source = &own.file;
         let (_, present) = self.present()?;
         let wanted = present.edited(|json| overlay(json, source))?;
         if wanted.document() != present.document() {
@@ -15,12 +34,21 @@ impl Agreement {
             tracing::info!("updated the cluster settings from the environment");
         }
         self.check_backends(&wanted)?;
+        Box::pin(self.seed(own)).await?;
         Ok(Agreed::Others(Box::new(wanted)))
     }
 }
 
-/// Sets the root user's key pair and adds the missing buckets.
+fn encrypts(settings: &ClusterSettings) -> bool {
+    settings.encryption.mode == EncryptionMode::On
+}
+
+/// Sets the root user's key pair, adds the missing buckets, and turns encryption on if there is a master key.
 pub(super) fn overlay(settings: &mut Json, source: &FileSource) {
+    if source.cluster_keys["encryption"]["enabled"].as_bool() == Some(true) {
+        settings["encryption"]["enabled"] = true.into();
+    }
+
     let root = &source.cluster_keys["users"][0];
     let mut users = items(settings, "users");
     // Restored settings may have the key under another name.
@@ -49,12 +77,18 @@ fn items(settings: &Json, key: &str) -> Vec<Json> {
     settings[key].as_array().cloned().unwrap_or_default()
 }
 
-/// Refuses a change of the root user's key pair, which the next start would undo, and of its name, by which a rotation
-/// finds the old pair. `own` are the settings that this node has loaded.
+/// Refuses a change of the root user's key pair or of encryption, which the next start would undo, and of that user's
+/// name, by which a rotation finds the old pair. `own` are the settings that this node has loaded.
 pub fn check_root(own: &ClusterSettings, new: &ClusterSettings) -> Result<(), &'static str> {
     let Some(root) = own.users.first().filter(|_| own.file.is_standalone) else {
         return Ok(());
     };
+    if encrypts(own) && !encrypts(new) {
+        return Err(
+            "`serve DIR` encrypts while HOLDFAST_MASTER_KEY_FILE is set; keep `encryption.enabled: true`, or \
+                    move to a configuration file",
+        );
+    }
     let is_kept = new.users.iter().any(|user| {
         user.name == root.name
             && user.credential.access_key_id == root.credential.access_key_id

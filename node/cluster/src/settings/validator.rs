@@ -31,6 +31,12 @@ pub enum InvalidSettings {
     /// Encryption needs a master key, and none is configured.
     #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,
+    /// `serve DIR` was started without the key of its folder.
+    #[error(
+        "this folder is encrypted: set HOLDFAST_MASTER_KEY_FILE to the file with its master key, which the recovery \
+         kit also holds. To rotate the key, or if it is lost, start with --config"
+    )]
+    EncryptedFolder,
     /// Nodes of the earlier release could not read them.
     #[error(
         "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin cluster upgrade finalize`"

@@ -369,6 +369,25 @@ async fn standalone_rotates_after_an_apply() {
     }
 }
 
+#[tokio::test]
+async fn a_file_replaces_standalone_after_an_apply() {
+    let world = World::new().await;
+    let node = agreement(&world, first(&world));
+    node.reach(&environment("eve", "old-secret", "one"))
+        .await
+        .unwrap();
+    let apply = node.edit(|json| json["garbage"]["min_age"] = "7s".into());
+    Box::pin(apply).await.unwrap();
+    node.reach(&environment("eve", "new-secret", "one"))
+        .await
+        .unwrap();
+    node.reach(&ann()).await.unwrap();
+    let (_, present) = node.present().unwrap();
+    assert_eq!(present.users.len(), 1);
+    assert_eq!(present.users[0].credential.access_key_id, "ann");
+    assert_eq!(present.garbage.min_age.as_secs(), 7);
+}
+
 #[test]
 fn standalone_keeps_its_root_user() {
     let own = environment("ann", "secret-of-ann", "one");

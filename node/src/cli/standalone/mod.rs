@@ -1,13 +1,17 @@
 //! `holdfast serve DIR`: builds the configuration of a single node from a directory and the environment.
 
-use std::fs::{self, File};
+mod folder;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
-use node_cluster::attachment::standalone_disk::{DISK, MARKER, METADATA, OBJECTS};
-use node_config::{Loader, Problem, Secret};
+use folder::Folder;
+pub(super) use folder::restore_secret;
+use node_cluster::attachment::standalone_disk::{DISK, METADATA, OBJECTS};
+use node_config::protection::Protection;
+use node_config::{Loader, Problem, Secret, merge};
 use node_server::lifecycle::AssembleError as Error;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 /// The variables of the access key and of its secret. The first pair with any value is used.
 const KEY_PAIRS: [[&str; 2]; 3] = [
@@ -19,6 +23,7 @@ const KEY_PAIRS: [[&str; 2]; 3] = [
 const DOCKER_SECRETS: &str = "/run/secrets";
 const MAX_KEY_FILE_BYTES: u64 = 4096;
 const BUCKET_LISTS: [&str; 2] = ["HOLDFAST_BUCKETS", "MINIO_DEFAULT_BUCKETS"];
+const MASTER_KEY_FILE: &str = "HOLDFAST_MASTER_KEY_FILE";
 
 pub(super) struct Standalone {
     /// Refers to the key pair as `${VAR}`, so it holds no secret.
@@ -37,8 +42,8 @@ impl Standalone {
     /// Checks the environment, and sets up the directory at the first start.
     pub(super) fn prepare(dir: &Path, address: &str) -> Result<Self, Error> {
         let pair = key_pair()?;
-        let root = set_up(dir).map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
-        let root = literal(root.to_str().ok_or("the directory's path must be UTF-8")?);
+        let folder = Folder::open(dir)?;
+        let root = literal(folder.path.to_str().ok_or("the directory's path must be UTF-8")?);
         let (list, names) = BUCKET_LISTS
             .into_iter()
             .find_map(|list| Some((list, variable(list)?)))
@@ -55,7 +60,7 @@ impl Standalone {
             .map(|name| json!({"name": literal(name)}))
             .collect();
         let [key, secret] = pair.each_ref().map(|part| format!("${{{}}}", part.name));
-        let config = json!({
+        let mut config = json!({
             "server": {"listen_addr": address},
             "data_dir": format!("{root}/{METADATA}"),
             "backends": [{"name": DISK, "path": format!("{root}/{OBJECTS}")}],
@@ -64,6 +69,10 @@ impl Standalone {
             "ui": {"enabled": true, "admin_key": key, "admin_secret": secret},
             "backup": {"enabled": true},
         });
+        if folder.is_protected {
+            merge(&mut config, &Protection::recommended().into_file());
+        }
+        config["encryption"] = encryption()?;
         let node = Self {
             config: config.to_string(),
             pair,
@@ -91,10 +100,20 @@ impl Standalone {
     }
 }
 
+/// A key is never generated: it would be lost with the folder, or be missing from the user's backups of it.
+fn encryption() -> Result<Json, Error> {
+    let Some(path) = variable(MASTER_KEY_FILE) else {
+        return Ok(json!({"enabled": false}));
+    };
+    let path = std::path::absolute(find_secret(Path::new(&path)))?;
+    Ok(json!({"enabled": true, "master_key_file": literal(&path.to_string_lossy())}))
+}
+
 /// Names the variable or flag behind a problem, instead of the generated key.
 fn describe(problem: &Problem, [key, secret]: &[KeyVariable; 2], bucket_list: &str) -> String {
     let source = match problem.path.as_str() {
         "server.listen_addr" => "--address".to_owned(),
+        "encryption.master_key_file" => MASTER_KEY_FILE.to_owned(),
         "users[0].access_key_id" => key.name.clone(),
         "users[0].secret_access_key" => secret.name.clone(),
         path if path.starts_with("buckets[") => {
@@ -152,65 +171,19 @@ fn key_variable(name: &str) -> Result<KeyVariable, Error> {
     })
 }
 
-fn read_key_file(path: &Path) -> io::Result<Secret> {
+fn find_secret(path: &Path) -> PathBuf {
     let mounted = Path::new(DOCKER_SECRETS).join(path);
-    let path = if mounted.is_file() { &mounted } else { path };
-    let text = node_config::read_text(path, MAX_KEY_FILE_BYTES)?;
+    if mounted.is_file() {
+        mounted
+    } else {
+        path.to_owned()
+    }
+}
+
+fn read_key_file(path: &Path) -> io::Result<Secret> {
+    let text = node_config::read_text(&find_secret(path), MAX_KEY_FILE_BYTES)?;
     if text.trim().lines().count() != 1 {
         return Err(io::Error::other("it must hold one line of at most 4 KiB"));
     }
     Ok(Secret::new(text.trim().to_owned()))
-}
-
-/// Creates the layout in a new or empty directory, and returns the directory's absolute path.
-fn set_up(dir: &Path) -> io::Result<PathBuf> {
-    if dir.is_file() {
-        return Err(io::Error::other(
-            "it is a file; pass a configuration with --config",
-        ));
-    }
-    let absolute = std::path::absolute(dir)?;
-    let missing = absolute.ancestors().take_while(|path| !path.exists()).count();
-    fs::create_dir_all(dir)?;
-    let root = dir.canonicalize()?;
-    if !root.join(MARKER).try_exists()? {
-        require_empty(&root)?;
-        File::create(root.join(MARKER))?.sync_all()?;
-        for changed in root.ancestors().take(missing + 1) {
-            File::open(changed)?.sync_all()?;
-        }
-    }
-    // After the first start, a missing directory means lost objects, which the node must report.
-    if !root.join(METADATA).try_exists()? {
-        fs::create_dir_all(root.join(OBJECTS))?;
-        File::open(&root)?.sync_all()?;
-    }
-    Ok(root)
-}
-
-/// What file systems and NAS devices put on a new volume.
-const OF_THE_VOLUME: [&str; 9] = [
-    "lost+found",
-    ".snapshot",
-    ".snapshots",
-    ".zfs",
-    "#recycle",
-    "#snapshot",
-    "@eaDir",
-    "@Recently-Snapshot",
-    "@Recycle",
-];
-
-fn require_empty(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let name = entry?.file_name();
-        if !OF_THE_VOLUME.iter().any(|known| name == *known) {
-            return Err(io::Error::other(format!(
-                "it holds files that `serve DIR` did not create, such as {:?}. Choose an empty directory, or use --config for \
-         a node that has a configuration. Copy the data of another program through S3",
-                name.to_string_lossy()
-            )));
-        }
-    }
-    Ok(())
 }
