@@ -59,6 +59,9 @@ impl Demo {
         let endpoint = format!("http://{}", ports[0].address());
         let settings = serde_json::json!({
             "garbage": {"min_age": "0s", "interval": "300ms"},
+            // Both would keep deleted bytes for a day.
+            "history": {"window": "0s"},
+            "backup": {"enabled": false},
             // For the rules of the bucket `archive`, which stays empty.
             "targets": [
                 {"name": "hook", "type": "webhook", "endpoint": endpoint, "grants": [{"bucket": "archive"}]},

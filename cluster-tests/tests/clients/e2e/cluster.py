@@ -60,7 +60,8 @@ class Cluster:
     @contextlib.contextmanager
     def running(self, config):
         overlay = self.folder / "overlay.yaml"
-        overlay.write_text(json.dumps({"logging": {"level": "info"}, **config}))
+        # Tests of history turn it on for their own buckets.
+        overlay.write_text(json.dumps({"logging": {"level": "info"}, "history": {"window": "0s"}, **config}))
         command = [self.binary, "demo", f"--nodes={len(self.nodes)}", f"--port={self.port}", f"--config={overlay}",
                    f"--data={self.folder / 'data'}", f"--access-key={self.root.id}", f"--secret-key={self.root.secret}"]
         with serving(command, self.log, "Open the console"):

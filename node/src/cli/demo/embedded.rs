@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use node_config::protection::Protection;
+
 use super::folder::{Credentials, DemoFolder, name};
 use super::{BUCKET, COPIES, PORT_STEP, USER};
 
@@ -50,6 +52,14 @@ impl Embedded<'_> {
         // An S3 port that is random or near the end of the range leaves none for websites.
         if self.port != 0 && address.parse::<std::net::SocketAddr>().is_ok() {
             let _ = writeln!(text, "website: {{listen_addr: '{address}', domain: localhost}}");
+        }
+        if self.folder.is_protected() {
+            let keys = Protection::recommended().into_file();
+            let sections = keys.as_object().into_iter().flatten();
+            // Every demo has `encryption`, with its key.
+            for (name, section) in sections.filter(|(name, _)| name.as_str() != "encryption") {
+                let _ = writeln!(text, "{name}: {section}");
+            }
         }
         if self.nodes > 1 {
             self.cluster(number, &mut text);

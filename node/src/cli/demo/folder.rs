@@ -29,6 +29,8 @@ const MASTER_KEY: &str = "master.key";
 const NODES: &str = "nodes";
 /// The file that says how many backends it has.
 const BACKENDS: &str = "backends";
+/// Marks a demo that gets the recommended protection. Absent in demos of releases up to 0.5.0.
+const PROTECTED: &str = "protected";
 /// The folder of the certificate authority.
 const PKI: &str = "pki";
 /// Certificate lifetime: half that of the CA, long enough that a demo never needs renewal.
@@ -95,6 +97,15 @@ impl DemoFolder {
     pub(super) fn keep_nodes(&self, nodes: u32) -> Result<(), DemoError> {
         let path = self.0.join(NODES);
         keep(&path, &format!("{nodes}\n")).map_err(io_error("write", &path))
+    }
+
+    pub(super) fn mark_protected(&self) -> Result<(), DemoError> {
+        let path = self.0.join(PROTECTED);
+        keep(&path, "").map_err(io_error("write", &path))
+    }
+
+    pub(super) fn is_protected(&self) -> bool {
+        self.0.join(PROTECTED).exists()
     }
 
     /// The folders of the backends: as many as are asked for, else as many as there were.

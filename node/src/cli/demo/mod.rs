@@ -265,6 +265,8 @@ fn nodes_of(folder: &DemoFolder, asked: Option<u32>) -> Result<u32, DemoError> {
         (Some(found), _) => Ok(found),
         (None, asked) => {
             let nodes = asked.unwrap_or(NODES);
+            // First, because the node count marks the demo as existing.
+            folder.mark_protected()?;
             folder.keep_nodes(nodes)?;
             Ok(nodes)
         }
@@ -388,6 +390,22 @@ mod tests {
         assert_eq!((cluster.buckets.len(), cluster.users.len()), (1, 1));
         assert_eq!(cluster.buckets[0].credentials.len(), 1);
         assert!(words(&demo, "127.0.0.1:1").contains("AWS_SECRET_ACCESS_KEY=secret-of-mine"));
+    }
+
+    #[test]
+    fn only_a_new_demo_gets_history_backups_and_scrubbing() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir_all(folder.path().join("old/node-1")).unwrap();
+        for (name, expected) in [("new", true), ("new", true), ("old", false)] {
+            let demo = Demo::prepare(&args(&folder.path().join(name))).unwrap();
+            let config = demo.loader(1).load().unwrap().config;
+            let protections = [
+                !config.cluster.history_window.is_zero(),
+                config.node.backup.enabled,
+                config.cluster.maintenance.scrub.interval.is_some(),
+            ];
+            assert_eq!(protections, [expected; 3], "{name}");
+        }
     }
 
     #[test]
