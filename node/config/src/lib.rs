@@ -4,7 +4,7 @@
 //!
 //! | Layer | Purpose |
 //! |---|---|
-//! | `protection` | The keys that protect a new installation |
+//! | `protection` | The keys that protect a new installation, and what a configuration lacks of them |
 //! | `load` | Runs `parse` and then `build`, on files or on the settings that the cluster stores |
 //! | `build`, `places` | Builds the settings from a tree; checks rules over several keys, and directories |
 //! | `settings` | The typed result |

@@ -5,6 +5,8 @@
 
 use serde_json::{Value as Json, json};
 
+use crate::{Config, EncryptionMode, Warning};
+
 /// Configuration keys, by scope.
 #[derive(Debug)]
 pub struct Protection {
@@ -34,5 +36,115 @@ impl Protection {
     pub fn into_file(mut self) -> Json {
         crate::merge(&mut self.cluster_keys, &self.node_keys);
         self.cluster_keys
+    }
+}
+
+/// One line that names each protection that is off, and the key that turns it on.
+pub fn note(Config { node, cluster }: &Config) -> Option<String> {
+    // Pass-through mode has no backends. Nor has a managed node that has yet to fetch the cluster settings.
+    let has_settings = !cluster.backends.is_empty();
+    if !has_settings && !cluster.file.is_managed() {
+        return None;
+    }
+    let checks = [
+        (
+            has_settings && cluster.encryption.mode == EncryptionMode::Off,
+            "encryption (set encryption.enabled and a master key)",
+        ),
+        (
+            has_settings && cluster.history_window.is_zero(),
+            "history (set history.window)",
+        ),
+        (
+            !node.backup.enabled,
+            "metadata backups (set backup.enabled on every node)",
+        ),
+        (
+            node.backup.enabled && node.backup.restore_window.is_zero(),
+            "the restore window (set backup.restore_window on every node)",
+        ),
+        (
+            has_settings && cluster.maintenance.scrub.interval.is_none(),
+            "scrubbing (set integrity.enabled)",
+        ),
+    ];
+    let off: Vec<_> = checks
+        .into_iter()
+        .filter_map(|(is_off, what)| is_off.then_some(what))
+        .collect();
+    (!off.is_empty()).then(|| format!("off in this configuration: {}", off.join(", ")))
+}
+
+/// Reports an `encryption` section that has keys but no `enabled`. Its author probably expects encryption.
+pub fn undecided_encryption(config: &Config) -> Option<Warning> {
+    let settings = &config.cluster;
+    let shared = &settings.file.cluster_keys["encryption"];
+    let has_keys = shared.is_object() || settings.file.node_keys["encryption"].is_object();
+    let stores_plaintext = !settings.backends.is_empty() && settings.encryption.mode == EncryptionMode::Off;
+    (has_keys && shared["enabled"].is_null() && stores_plaintext).then(|| Warning {
+        path: "encryption.enabled".to_owned(),
+        message:
+            "is not set, so the other keys of `encryption` do not turn encryption on; set it to true with a \
+                  master key, or to false"
+                .to_owned(),
+    })
+}
+
+/// Why this configuration must not create a cluster. A file without `data_dir` may be that of a program that Holdfast
+/// replaces, which must start unchanged.
+pub fn founding_refusal(config: &Config) -> Option<String> {
+    let has_data_dir = config.cluster.file.node_keys.get("data_dir").is_some();
+    let warning = undecided_encryption(config).filter(|_| has_data_dir)?;
+    Some(format!("no cluster was created: {warning}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Loader;
+
+    fn load(keys: &str) -> Config {
+        let loader = Loader::new().text("base", "backends: [{name: disk, path: /srv/objects}]");
+        loader.text("test", keys).load().unwrap().config
+    }
+
+    #[test]
+    fn the_recommended_keys_leave_nothing_off() {
+        let mut keys = Protection::recommended().into_file();
+        keys["encryption"]["master_key_seed"] = "a-seed-0123456789".into();
+        assert_eq!(note(&load(&keys.to_string())), None);
+        keys["backup"]["restore_window"] = "0s".into();
+        assert!(
+            note(&load(&keys.to_string()))
+                .unwrap()
+                .contains("backup.restore_window")
+        );
+    }
+
+    #[test]
+    fn encryption_keys_need_a_decision() {
+        for (keys, warns, refuses) in [
+            ("{data_dir: /srv/metadata}", false, false),
+            (
+                "{data_dir: /srv/metadata, encryption: {rotate_every: 1h}}",
+                true,
+                true,
+            ),
+            (
+                "{data_dir: /srv/metadata, encryption: {chunk_size: 64KiB}}",
+                true,
+                true,
+            ),
+            (
+                "{data_dir: /srv/metadata, encryption: {rotate_every: 1h, enabled: false}}",
+                false,
+                false,
+            ),
+            ("{encryption: {rotate_every: 1h}}", true, false),
+        ] {
+            let config = load(keys);
+            assert_eq!(undecided_encryption(&config).is_some(), warns, "{keys}");
+            assert_eq!(founding_refusal(&config).is_some(), refuses, "{keys}");
+        }
     }
 }

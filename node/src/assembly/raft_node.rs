@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::existing_cluster::ExistingClusterCheck;
 use node_cluster::joining;
-use node_config::{Config, MetadataConfig, NodeConfig};
+use node_config::{Config, MetadataConfig, NodeConfig, protection};
 use node_server::lifecycle::{AssembleError, Failure};
 use node_storage::metadata::Metadata;
 use node_storage::replicas::Backends;
@@ -61,6 +62,19 @@ pub(super) async fn open_store(
     Ok(store)
 }
 
+/// The checks that run only when this node is about to create a cluster.
+struct FoundingCheck {
+    existing: ExistingClusterCheck,
+    /// Why the configuration is unfit for a new cluster.
+    refusal: Option<String>,
+}
+
+impl Witness for FoundingCheck {
+    fn objection(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async move { self.existing.objection().await.or_else(|| self.refusal.clone()) })
+    }
+}
+
 /// Creates a cluster if there is none, and replays the log. With peers, waits until a majority is reachable.
 pub(super) async fn enter_cluster(
     config: &Config,
@@ -71,7 +85,10 @@ pub(super) async fn enter_cluster(
     administrator: &Administrator,
 ) -> Result<raft::Node, AssembleError> {
     let local = &config.node;
-    let cluster_check = ExistingClusterCheck::on_backends_of(config, access, backends);
+    let cluster_check = FoundingCheck {
+        existing: ExistingClusterCheck::on_backends_of(config, access, backends),
+        refusal: protection::founding_refusal(config),
+    };
     let running = NodeOptions {
         compaction: compaction(&local.metadata),
         leader_wait: local
@@ -83,7 +100,7 @@ pub(super) async fn enter_cluster(
     let recovery = if peers.is_some() { NO_LIMIT } else { RECOVERY_LIMIT };
     let node = match (peers, store.condition()) {
         (Some(mut peering), _) => {
-            peering.join = joining::request(config, &store, &cluster_check).await?;
+            peering.join = joining::request(config, &store, &cluster_check.existing).await?;
             peering.witness = Some(Arc::new(cluster_check));
             store.join_peers(peering, running).await?
         }

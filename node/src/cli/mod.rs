@@ -25,6 +25,7 @@ mod serve;
 mod setup;
 mod standalone;
 mod tools;
+mod variables;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -38,7 +39,7 @@ use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
 use node_cli::output::write_line;
 use node_cli::{AdminArgs, AdminError};
 use node_common::human::printable;
-use node_config::{Loaded, Loader, Places, Problems};
+use node_config::{Loaded, Loader, Places, Problems, protection};
 use node_server::pki::PkiError;
 use node_server::supervisor::RunError;
 use pki::PkiCommand;
@@ -276,23 +277,28 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Admin(arguments) => return Ok(node_cli::admin(arguments)?),
         Command::Serve(ServeArgs {
             config: Some(file), ..
-        }) => serve::serve(move || Loader::new().file(&file))?,
+        }) => serve::serve(&[], move || Loader::new().file(&file))?,
         Command::Serve(ServeArgs {
             dir: Some(dir),
             address,
             ..
         }) => {
             let node = Standalone::prepare(&dir, &address)?;
-            serve::serve(move || node.loader())?;
+            let used = node.copied_variables;
+            serve::serve(&used, move || node.loader())?;
         }
-        Command::Serve(ServeArgs { s3proxy, .. }) => serve::serve(move || s3proxy.loader())?,
+        Command::Serve(ServeArgs { s3proxy, .. }) => serve::serve(&[], move || s3proxy.loader())?,
         Command::Demo(arguments) => demo(&arguments)?,
         Command::DemoNode(DemoNodeArgs { demo, number, parent }) => {
             serve::demo_node(Demo::prepare(&demo)?, number, parent)?;
         }
         Command::Config(ConfigCommand::Check(looked_at)) => {
             let file = looked_at.path();
-            ownership::check(&file, &load(&file)?.config)?;
+            let config = load(&file)?.config;
+            ownership::check(&file, &config)?;
+            if let Some(note) = protection::note(&config) {
+                eprintln!("holdfast: note: {note}");
+            }
             print_line("ok")?;
         }
         Command::Config(ConfigCommand::Print(looked_at)) => {
@@ -350,7 +356,8 @@ fn is_serve_flag(argument: &OsString) -> bool {
 fn load(file: &Path) -> Result<Loaded, CommandError> {
     let loaded = Loader::new().file(file).load()?;
     let places = Places::of(&loaded.config.cluster).as_warnings();
-    for warning in loaded.warnings.iter().chain(&places) {
+    let encryption = protection::undecided_encryption(&loaded.config);
+    for warning in loaded.warnings.iter().chain(&places).chain(&encryption) {
         eprintln!("holdfast: warning: {warning}");
     }
     Ok(loaded)

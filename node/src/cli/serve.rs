@@ -6,14 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node_config::{Loaded, Loader, NodeConfig, Problem, Problems};
+use node_config::{Loaded, Loader, NodeConfig, Problem, Problems, protection};
 use node_server::http::{BindError, try_bind};
 use node_server::supervisor::{Process, Reload, RunError, raise_descriptor_limit, run};
 use node_server::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, report_panics};
 
 use super::demo::nodes::live_no_longer_than;
 use super::demo::{Demo, Place};
-use super::print_line;
+use super::{print_line, variables};
 use crate::assembly::{NodeAssembly, PassThroughAssembly};
 
 /// How long process exit waits for blocked threads.
@@ -43,9 +43,18 @@ pub(super) enum StartError {
     Parent(io::Error),
 }
 
-/// Runs a node on the configuration that `loader` reads.
-pub(super) fn serve(loader: impl Fn() -> Loader + Send + Sync + 'static) -> Result<(), StartError> {
-    let loaded = loader().load_here(taken_ports)?;
+/// Runs a node on the configuration that `loader` reads. `used_variables` are those that the caller has read itself.
+pub(super) fn serve(
+    used_variables: &[&str],
+    loader: impl Fn() -> Loader + Send + Sync + 'static,
+) -> Result<(), StartError> {
+    let mut loaded = loader().load_here(taken_ports)?;
+    loaded
+        .warnings
+        .extend(protection::undecided_encryption(&loaded.config));
+    loaded
+        .warnings
+        .extend(variables::unused(&loaded.config.cluster.file, used_variables));
     let reload: Reload = Arc::new(move || loader().load());
     start(loaded, reload, |_| {})
 }

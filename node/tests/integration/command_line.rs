@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{file, holdfast, output, served};
+use crate::support::{Manager, Running, file, holdfast, output, served};
 use tempfile::TempDir;
 
 /// A whole configuration, on a folder that everybody has and nobody may write to.
@@ -10,6 +10,10 @@ const WHOLE: &str = "\
 backends: [{name: disk, type: fs, path: /usr}]
 users: [{access_key: someone, secret_key: canary-of-the-tests, allowed_buckets: ['*']}]
 ";
+/// What `config check` says about a file without protection.
+const NOTE: &str = "holdfast: note: off in this configuration: encryption (set encryption.enabled and a master key), \
+    history (set history.window), metadata backups (set backup.enabled on every node), \
+    scrubbing (set integrity.enabled)\n";
 
 #[test]
 fn version_and_a_good_configuration_go_to_standard_output() {
@@ -27,7 +31,7 @@ fn version_and_a_good_configuration_go_to_standard_output() {
     }
     for named in [&[&*path][..], &["--config", &path], &["-config", &path]] {
         let arguments: Vec<_> = ["config", "check"].iter().chain(named).copied().collect();
-        assert_eq!(output(&arguments), (Some(0), "ok\n".to_owned(), String::new()));
+        assert_eq!(output(&arguments), (Some(0), "ok\n".to_owned(), NOTE.to_owned()));
     }
     let (code, printed, words) = output(&["config", "print", &path]);
     assert_eq!((code, words.as_str()), (Some(0), ""));
@@ -82,7 +86,7 @@ fn warnings_go_to_standard_error_and_a_missing_file_is_refused() {
     let (code, printed, words) = output(&["config", "check", &path]);
     assert_eq!((code, printed.as_str()), (Some(0), "ok\n"));
     assert_eq!(
-        words,
+        words.strip_suffix(NOTE).unwrap(),
         "holdfast: warning: cache.ttl: has no effect: cached data is never stale, so it stays until it is evicted\n"
     );
     let (code, _, words) = output(&["serve", "--config", "/nowhere/holdfast.yaml"]);
@@ -143,6 +147,32 @@ fn a_node_whose_backend_is_missing_does_not_start_and_names_the_key() {
     // It may be there on the machine that the configuration is for.
     assert_eq!(
         output(&["config", "check", &path]),
-        (Some(0), "ok\n".to_owned(), format!("holdfast: warning: {told}"))
+        (
+            Some(0),
+            "ok\n".to_owned(),
+            format!("holdfast: warning: {told}{NOTE}")
+        )
     );
+}
+
+#[test]
+fn undecided_encryption_refuses_only_a_new_cluster() {
+    let folder = TempDir::new().unwrap();
+    let manager = Manager::in_folder(&folder);
+    let plain = served(&folder);
+    let undecided = format!("{plain}encryption: {{rotate_every: 2160h}}\n");
+    let path = file(&folder, &undecided);
+    let (code, _, log) = Running::spawn(&mut holdfast(&["serve", "--config", &path])).end();
+    assert_eq!(code, Some(5), "{log}");
+    assert!(
+        log.contains("no cluster was created: encryption.enabled"),
+        "{log}"
+    );
+    for (config, warns) in [(plain, false), (undecided, true)] {
+        let mut running = manager.serve(&folder, &file(&folder, &config), &[]);
+        manager.until("READY=1");
+        running.signal("TERM");
+        let (_, _, log) = running.end();
+        assert_eq!(log.contains("encryption.enabled: is not set"), warns, "{log}");
+    }
 }

@@ -162,3 +162,18 @@ fn slow_a_folder_starts_after_a_restore_from_its_kit() {
         assert_eq!(machine.settings(), before);
     }
 }
+
+#[test]
+fn unused_variables_are_named_without_their_values() {
+    let machine = Machine::new();
+    let unused = [
+        ("MINIO_KMS_SECRET_KEY", "canary"),
+        ("HOLDFAST_MASTER_KEY", "canary"),
+    ];
+    let log = stop(machine.start(SERVE, &unused));
+    assert!(
+        log.contains("no effect: HOLDFAST_MASTER_KEY, MINIO_KMS_SECRET_KEY;"),
+        "{log}"
+    );
+    assert!(!log.contains("canary"), "{log}");
+}

@@ -1,5 +1,6 @@
 //! Merges a file with the managed settings that are saved in `cluster.settings_file`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
@@ -13,7 +14,12 @@ use crate::settings::managed::{FileSource, SavedCluster};
 use crate::{ClusterSettings, Config, JoinConfig, NodeConfig, Problem, Secret, TokenSource};
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
-pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool) -> Result<(), Vec<Problem>> {
+pub(super) fn complete(
+    config: &mut Config,
+    tree: &Section,
+    is_standalone: bool,
+    variables: BTreeSet<String>,
+) -> Result<(), Vec<Problem>> {
     let root = RootKeys::from_section(tree);
     let key = &root.cluster.settings_file;
     let mut file = FileSource {
@@ -23,6 +29,7 @@ pub(super) fn complete(config: &mut Config, tree: &Section, is_standalone: bool)
         saved: SavedCluster::default(),
         data_dir_warning: crate::build::data_dir_warning(tree),
         is_standalone,
+        variables,
         ..deprecated_copies(&config.node)
     };
     if let Some(path) = &file.settings_file

@@ -6,6 +6,8 @@ mod managed;
 pub(crate) mod revision;
 pub(crate) mod three_way;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use figment::Figment;
@@ -165,7 +167,13 @@ impl Loader {
         if self.incomplete {
             return Err(Problems::of(self.problems).unwrap_or_else(Problems::unexplained));
         }
-        let mut check = Check::new(&self.layers, self.environment.as_ref());
+        let variables = RefCell::new(BTreeSet::<String>::new());
+        let lookup = self.environment.as_ref();
+        let environment = |name: &str| {
+            variables.borrow_mut().insert(name.to_owned());
+            lookup(name)
+        };
+        let mut check = Check::new(&self.layers, &environment);
         let root = check.root(schema::ROOT);
         let mut problems = self.problems;
         let mut warnings = self.warnings;
@@ -193,7 +201,7 @@ impl Loader {
         warnings.extend(more);
         if let Some(config) = &mut config {
             if problems.is_empty() {
-                problems = managed::complete(config, &root, self.is_standalone)
+                problems = managed::complete(config, &root, self.is_standalone, variables.take())
                     .err()
                     .unwrap_or_default();
             }

@@ -3,7 +3,7 @@
 //! The copy outlives the data directory. It tells a node without metadata which disks to serve, where its peers are,
 //! and that it must not found a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
@@ -49,6 +49,8 @@ pub struct FileSource {
     pub data_dir_warning: Option<crate::Warning>,
     /// Whether `holdfast serve DIR` has generated the keys from the environment.
     pub is_standalone: bool,
+    /// The names of the environment variables that the file refers to.
+    pub variables: BTreeSet<String>,
     #[deprecated(note = "use `NodeConfig::settings`")]
     pub block_cache_size: Option<usize>,
     #[deprecated(note = "use `NodeConfig::settings`")]

@@ -29,6 +29,8 @@ pub(super) struct Standalone {
     /// Refers to the key pair as `${VAR}`, so it holds no secret.
     config: String,
     pair: [KeyVariable; 2],
+    /// The variables whose values were copied into `config`.
+    pub(super) copied_variables: [&'static str; 2],
 }
 
 /// The access key or its secret, with the variable that gave it.
@@ -76,6 +78,7 @@ impl Standalone {
         let node = Self {
             config: config.to_string(),
             pair,
+            copied_variables: [list, MASTER_KEY_FILE],
         };
         if let Err(problems) = node.loader().load() {
             let lines: Vec<_> = problems
