@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use api_s3::port::RequestId;
 use api_s3::s3::WebsiteEndpoint;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, RETRY_AFTER};
+use http::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -51,6 +51,20 @@ struct ConsoleRoute {
     path: String,
     is_enabled: AtomicBool,
     has_tls: bool,
+}
+
+impl ConsoleRoute {
+    /// The location is relative, like the console's links, so it also works below a path of a reverse proxy.
+    fn redirect(&self) -> Option<Response<Full<Bytes>>> {
+        let location = HeaderValue::try_from(format!(".{}/", self.path)).ok()?;
+        let mut response = answer(
+            StatusCode::FOUND,
+            HeaderValue::from_static("text/plain"),
+            Bytes::new(),
+        );
+        response.headers_mut().insert(LOCATION, location);
+        Some(response)
+    }
 }
 
 /// Which listener the routes belong to.
@@ -367,6 +381,7 @@ impl Routes {
             "/" if inner.root == RootAnswer::Health && is_unsigned(request) => {
                 json(StatusCode::OK, r#"{"status":"ok"}"#)
             }
+            "/" if self.has_console() && is_page_load(request) => inner.console.as_ref()?.redirect()?,
             path => {
                 let (_, metrics) = inner
                     .metrics
@@ -407,6 +422,18 @@ impl Inner {
 fn is_maintenance_check<B>(request: &Request<B>) -> bool {
     let query = request.uri().query().unwrap_or_default();
     query.split('&').any(|parameter| parameter == "maintenance=true")
+}
+
+/// Whether a browser has opened the bare address. A query may be an unsigned STS call.
+fn is_page_load<B>(request: &Request<B>) -> bool {
+    let accepted = request
+        .headers()
+        .get(ACCEPT)
+        .and_then(|value| value.to_str().ok());
+    request.method() == Method::GET
+        && request.uri().query().is_none()
+        && is_unsigned(request)
+        && accepted.is_some_and(|types| types.contains("text/html"))
 }
 
 fn is_unsigned<B>(request: &Request<B>) -> bool {

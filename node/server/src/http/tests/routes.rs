@@ -171,6 +171,35 @@ async fn an_unsigned_get_of_the_root_is_a_health_check_only_where_configured() {
 }
 
 #[tokio::test]
+async fn only_a_browser_at_the_root_is_sent_to_the_console() {
+    let console = "server: {domain: s3.example.com}\nui: {enabled: true, admin_key: admin, admin_secret: a-long-secret}";
+    for (config, target, headers, location) in [
+        (console, "/", "Host: a\r\nAccept: text/html,*/*", Some("./ui/")),
+        (console, "/", "Host: a\r\nAccept: */*", None),
+        (
+            console,
+            "/",
+            "Host: a\r\nAccept: text/html\r\nAuthorization: AWS x",
+            None,
+        ),
+        (console, "/?Action=x", "Host: a\r\nAccept: text/html", None),
+        (
+            console,
+            "/",
+            "Host: photos.s3.example.com\r\nAccept: text/html",
+            None,
+        ),
+        ("", "/", "Host: a\r\nAccept: text/html", None),
+    ] {
+        let running = start_with(LONG_TIMEOUTS, config, None);
+        let mut client = Raw::connect(running.address).await;
+        let request = format!("GET {target} HTTP/1.1\r\n{headers}\r\n\r\n");
+        client.send(request.as_str()).await;
+        assert_eq!(client.answer().await.header("location"), location, "{request}");
+    }
+}
+
+#[tokio::test]
 async fn s3_is_unavailable_during_startup() {
     let listener = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = listener.address();
