@@ -173,6 +173,9 @@ impl Node {
                     return saved.way();
                 }
             }
+            if let Some(path) = crate::container::data_dir(Path::new("/")) {
+                return Ok(Transport::Local(path));
+            }
             let installed = Path::new(CONFIG_DIR).join(CONFIG_FILE);
             if installed.try_exists().is_ok_and(|exists| !exists) {
                 return Err(AdminError::Usage(WHICH));

@@ -17,6 +17,7 @@ mod classes;
 mod confirm_time;
 mod connect;
 mod consent;
+mod container;
 mod disks;
 mod explain;
 mod follow;

@@ -13,7 +13,7 @@ use futures_util::{Stream, stream};
 use tokio::net::{UnixListener, UnixStream};
 
 /// The socket's file name in the data directory.
-const NAME: &str = "admin.sock";
+pub const NAME: &str = "admin.sock";
 /// Temporary name, used until the permissions are restricted.
 const NEW: &str = "admin.sock.new";
 /// Only the socket's owner and root may connect.

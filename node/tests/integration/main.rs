@@ -13,6 +13,7 @@ mod command_line;
 mod demo;
 mod deny_matrix;
 mod documents;
+mod entry_point;
 mod pki;
 mod released_paths;
 mod serving;

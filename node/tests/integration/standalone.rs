@@ -1,4 +1,4 @@
-//! Starting without a configuration file: `holdfast serve DIR` and the image's entry point.
+//! Starting without a configuration file: `holdfast serve DIR`.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -213,26 +213,4 @@ fn a_foreign_directory_is_untouched() {
     fs::rename(folder.path().join(".minio.sys"), folder.path().join("other")).unwrap();
     assert!(refusal(&folder, &[KEY, SECRET]).contains("empty directory"));
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
-}
-
-#[test]
-fn the_image_chooses_its_mode() {
-    let folder = TempDir::new().unwrap();
-    let script = include_str!("../../../deploy/container/entrypoint")
-        .replace("exec holdfast", "exec echo")
-        .replace("/etc/", "");
-    let chosen = |host: &str, arguments: &[&str]| {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &script, "entrypoint"]).args(arguments);
-        shell.current_dir(&folder).env("S3PROXY_HOST", host);
-        String::from_utf8(shell.output().unwrap().stdout).unwrap()
-    };
-    assert_eq!(chosen("", &[]), "serve /var/lib/holdfast\n");
-    assert_eq!(chosen("provider", &["version"]), "version\n");
-    assert_eq!(chosen("provider", &[]), "serve --no-tls\n");
-    fs::create_dir_all(folder.path().join("s3proxy/certs")).unwrap();
-    assert_eq!(chosen("provider", &[]), "serve\n");
-    fs::create_dir(folder.path().join("holdfast")).unwrap();
-    fs::write(folder.path().join("holdfast/holdfast.yaml"), "").unwrap();
-    assert_eq!(chosen("provider", &[]), "serve --config holdfast/holdfast.yaml\n");
 }
