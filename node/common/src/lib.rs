@@ -16,6 +16,8 @@ mod classes;
 mod compat;
 mod failure;
 #[doc(hidden)]
+pub mod findings;
+#[doc(hidden)]
 pub mod human;
 mod maintenance;
 pub mod names;

@@ -126,7 +126,7 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Reports the reloaded node keys that take effect only at the next start.
     fn awaits_restart(&self, _keys: Vec<String>) {}
 
-    /// Sets or clears a problem of the process, for `admin status`.
+    /// Sets or clears a problem of the process, for `admin status`. The subject is its status code.
     fn report_problem(&self, _subject: &str, _problem: Option<String>) {}
 
     /// Writes into the log what the replicated state comes to, so that nodes can be compared. Returns at

@@ -8,6 +8,7 @@ use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::validator::InvalidSettings;
+use node_common::findings::Code;
 use node_config::{CacheConfig, ClusterSettings, EncryptionMode, NodeConfig};
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
@@ -198,7 +199,7 @@ async fn read_cache(
             let problem = "its disk cache is off, because cache.disk_size does not fit above the disk reserve; \
                 lower it or free space, and restart the node";
             tracing::warn!(problem, "caching in memory only");
-            status.set_problem("disk cache", Some(problem.to_owned()));
+            status.set_problem(Code::DiskCacheOff, Some(problem.to_owned()));
             Ok(Some(in_memory()))
         }
         Err(error) => Err(format!(

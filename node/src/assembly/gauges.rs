@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_common::findings::Code;
 use node_server::telemetry::names;
 use node_storage::jobs::{JobId, LocalNodeStatus};
 use node_storage::keys::BucketKeys;
@@ -65,7 +66,7 @@ impl Gauges {
                     metrics::gauge!(names::BACKEND_USABLE, "backend" => name.to_string()).set(usable);
                 }
                 metrics::gauge!(names::BODY_MEMORY).set(budget.in_use() as f64);
-                local_status.set_problem("body memory", budget.problem());
+                local_status.set_problem(Code::MemoryShort, budget.problem());
                 metrics::gauge!(names::ENCRYPTION_KEYS_LOCKED).set(keys.locked() as f64);
                 node_storage::jobs::next_tick(INTERVAL).await;
             }

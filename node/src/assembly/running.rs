@@ -19,6 +19,7 @@ use node_cluster::backup::shipper::Shipper;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::managed::LoadedConfig;
+use node_common::findings::Code;
 use node_config::{ClusterSettings, NodeConfig};
 use node_console::Console;
 use node_server::lifecycle::{ConsoleBody, ConsoleClient, Failure, Lifecycle, Readiness, ReconfigureError};
@@ -338,8 +339,7 @@ match agreed {
     fn reloaded(&self, refusal: Option<String>) {
         let problem =
             refusal.map(|why| format!("its last reload was refused; fix this and reload again: {why}"));
-        // No backend has this name.
-        self.local_status.set_problem("last reload", problem);
+        self.local_status.set_problem(Code::ReloadRefused, problem);
     }
 
     fn awaits_restart(&self, keys: Vec<String>) {
@@ -347,7 +347,7 @@ match agreed {
     }
 
     fn report_problem(&self, subject: &str, problem: Option<String>) {
-        self.local_status.set_problem(subject, problem);
+        self.local_status.set_problem(Code::of_problem(subject), problem);
     }
 
     fn tell_digest(&self) {

@@ -10,6 +10,7 @@ use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::backup::Backup;
 use node_cluster::backup::shipper::Shipper;
 use node_cluster::settings::managed::{LoadedConfig, keep_saved};
+use node_common::findings::Code;
 use node_config::{Config, EncryptionMode};
 use node_identity::oidc::Providers;
 use node_identity::secret;
@@ -145,7 +146,7 @@ impl Context<'_> {
         }
         let data_dir_problem = self.own.file.data_dir_warning.as_ref().map(ToString::to_string);
         self.local_status
-            .set_problem("default data_dir", data_dir_problem);
+            .set_problem(Code::DataDirDefault, data_dir_problem);
         if self.own.file.is_managed() {
             tasks.spawn(keep_saved(Arc::clone(&self.agreement), Arc::clone(config)));
         }

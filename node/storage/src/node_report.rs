@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use node_common::findings::{Code, Finding};
 use prost::Message;
 use raft_types::{BackendId, BucketId};
 
@@ -92,9 +93,31 @@ pub struct About {
     /// Its client writes that wait for space or were refused, for a leader of release 0.4.0.
     #[prost(message, repeated, tag = "21")]
     pub space_demands: Vec<SpaceDemand>,
+    /// The code and subject of each of `problems`. Empty from releases up to 0.5.0.
+    #[prost(message, repeated, tag = "30")]
+    pub problem_labels: Vec<FindingLabel>,
+    /// Apart from `problems`, all of which make `admin status` fail on releases up to 0.5.0.
+    #[prost(message, repeated, tag = "31")]
+    pub notes: Vec<Note>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct FindingLabel {
+    #[prost(string, tag = "1")]
+    code: String,
+    #[prost(string, tag = "2")]
+    subject: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Note {
+    #[prost(message, required, tag = "1")]
+    label: FindingLabel,
+    #[prost(string, tag = "2")]
+    what: String,
 }
 
 /// The space that a client's write needs.
@@ -195,6 +218,37 @@ pub struct DiskSpace {
 }
 
 impl About {
+    /// A status that has only these findings.
+    pub(crate) fn with_findings(findings: Vec<Finding>) -> Self {
+        let mut about = Self::default();
+        for finding in findings {
+            let label = FindingLabel {
+                code: finding.code.name().to_owned(),
+                subject: finding.subject,
+            };
+            let what = finding.what;
+            if finding.code.is_problem() {
+                about.problems.push(what);
+                about.problem_labels.push(label);
+            } else {
+                about.notes.push(Note { label, what });
+            }
+        }
+        about
+    }
+
+    /// All its problems, and the notes whose code this release knows.
+    pub fn findings(&self) -> Vec<Finding> {
+        let problems = self.problems.iter().enumerate().map(|(index, what)| {
+            let label = self.problem_labels.get(index).cloned().unwrap_or_default();
+            Finding::new(Code::of_problem(&label.code), what).about(&label.subject)
+        });
+        let notes = self.notes.iter().filter_map(|Note { label, what }| {
+            Some(Finding::new(Code::named(&label.code)?, what).about(&label.subject))
+        });
+        problems.chain(notes).collect()
+    }
+
     /// Bytes missing from the last quarter of the reserve on the data directory's file system.
     pub(crate) fn metadata_shortfall(&self) -> u64 {
         (self.disk_reserve / 4).saturating_sub(self.disk_free)

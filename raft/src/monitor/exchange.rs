@@ -78,12 +78,14 @@ impl Shared {
     async fn report_for(&self, id: RaftId) -> HealthReport {
         let committed = history::committed(self).await;
         let leads = self.leads_with_quorum();
+        let problems = self.own_problems();
         let mut report = HealthReport {
             committed,
             term: self.leadership.borrow().term,
             last: self.log.last_log_id().map(Into::into),
             has_slow_log: self.slow_sync().is_some(),
-            problems: self.own_problems(),
+            problem_codes: problems.iter().map(|(code, _)| code.name().to_owned()).collect(),
+            problems: problems.into_iter().map(|(_, what)| what).collect(),
             ..HealthReport::default()
         };
         let mut known = self.health.known.lock();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_time::Age as _;
+use raft_types::status_code::Code;
 
 use crate::consensus::RaftId;
 use crate::handle::Shared;
@@ -28,6 +29,8 @@ pub(crate) const NEEDS_QUORUM: &str = "this needs a healthy majority of the othe
 pub struct Finding {
     /// The node's name.
     pub node: String,
+    /// The kind of problem.
+    pub code: Code,
     /// The cause and the remedy.
     pub what: String,
 }
@@ -58,53 +61,78 @@ impl Shared {
         Some(self.log.sync_time()).filter(|time| *time > self.health.timing.warning())
     }
 
-    pub(super) fn own_problems(&self) -> Vec<String> {
+    pub(super) fn own_problems(&self) -> Vec<(Code, String)> {
         let mut problems = Vec::new();
+        let mut add = |code, what: String| problems.push((code, what));
         match self.damage() {
             Some(damage) if self.has_peers() => {
-                problems.push(format!("{damage}. It heals itself; {NEEDS_QUORUM}"));
+                add(
+                    Code::MetadataDamaged,
+                    format!("{damage}. It heals itself; {NEEDS_QUORUM}"),
+                );
             }
-            Some(damage) => problems.push(format!("{damage}; stop it and run `holdfast restore`")),
+            Some(damage) => add(
+                Code::MetadataDamaged,
+                format!("{damage}; stop it and run `holdfast restore`"),
+            ),
             None => {}
         }
         let known = self.health.known.lock();
         let blocked = known.last_tick.age();
         if self.reach.is_some() && blocked > LASTING {
-            problems.push(format!(
-                "the disk of its data directory hangs: its Raft thread has been blocked for {} s",
-                blocked.as_secs()
-            ));
+            add(
+                Code::DataDirSlow,
+                format!(
+                    "the disk of its data directory hangs: its Raft thread has been blocked for {} s",
+                    blocked.as_secs()
+                ),
+            );
         } else if let Some(time) = self.slow_sync() {
             let fault = if time > LASTING { "hangs" } else { "is slow" };
-            problems.push(format!(
-                "the disk of its data directory {fault}: a log sync takes {} ms, and cluster.max_round_trip allows {}",
-                millis(time),
-                millis(self.health.timing.max_round_trip)
-            ));
+            add(
+                Code::DataDirSlow,
+                format!(
+                    "the disk of its data directory {fault}: a log sync takes {} ms, and cluster.max_round_trip allows {}",
+                    millis(time),
+                    millis(self.health.timing.max_round_trip)
+                ),
+            );
         }
         if known.record.stage() == Stage::CatchingUp {
-            problems.push(format!(
-                "{}. It does not vote until it has caught up; {NEEDS_QUORUM}",
-                known.record.reason
-            ));
+            add(
+                Code::CatchingUp,
+                format!(
+                    "{}. It does not vote until it has caught up; {NEEDS_QUORUM}",
+                    known.record.reason
+                ),
+            );
         } else if known.record.recheck_disks {
-            problems.push("it is checking which replicas its disks still have, after a rollback or a repair of its metadata".to_owned());
+            add(Code::DiskRechecking, "it is checking which replicas its disks still have, after a rollback or a repair of its metadata".to_owned());
         }
         for (id, peer) in known.peers.all_fresh() {
             let name = known.peers.name(id);
             if peer.differs && peer.report.stage() == Stage::Damaged {
-                problems.push(format!(
-        "{name} is not healed, because its damaged metadata has changes that the cluster lacks. To discard them, stop \
-         it and run `holdfast admin cluster nodes invite --replace {name}`"
-    ));
+                add(
+                    Code::MetadataDamaged,
+                    format!(
+                        "{name} is not healed, because its damaged metadata has changes that the cluster lacks. To discard them, stop \
+                         it and run `holdfast admin cluster nodes invite --replace {name}`"
+                    ),
+                );
             } else if peer.differs {
-                problems.push(format!(
-                    "its history differs from that of {name}; start all nodes, so that a majority decides"
-                ));
+                add(
+                    Code::MetadataDiffers,
+                    format!(
+                        "its history differs from that of {name}; start all nodes, so that a majority decides"
+                    ),
+                );
             } else if mismatch(known.checksum, peer.report.checksum) {
-                problems.push(format!(
-                    "its metadata differs from that of {name}; start all nodes, so that a majority decides"
-                ));
+                add(
+                    Code::MetadataDiffers,
+                    format!(
+                        "its metadata differs from that of {name}; start all nodes, so that a majority decides"
+                    ),
+                );
             }
         }
         problems
@@ -116,17 +144,18 @@ fn pairs(peers: &Peers) -> impl Iterator<Item = (RaftId, RaftId)> {
     ids().flat_map(move |from| ids().map(move |to| (from, to)))
 }
 
-fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Option<String> {
+fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Option<(Code, String)> {
     let link = peers.link(from, to)?;
     let name = peers.name(to);
     if let Some(round_trip) = link.round_trip_micros.map(Duration::from_micros) {
         return (round_trip > timing.warning()).then(|| {
-            format!(
+            let what = format!(
                 "its link to {name} has a round trip of {} ms, and cluster.max_round_trip allows {}; fix the link, or \
                  raise that setting on every node",
                 millis(round_trip),
                 millis(timing.max_round_trip)
-            )
+            );
+            (Code::LinkSlow, what)
         });
     }
     let running = if to == peers.own { from } else { to };
@@ -141,9 +170,10 @@ fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Opti
     } else {
         "is down"
     };
-    Some(format!(
+    let what = format!(
         "it cannot connect to {name}, which is running: the link {fault}; check routes and firewalls for the peer port"
-    ))
+    );
+    Some((Code::LinkDown, what))
 }
 
 #[doc(hidden)]
@@ -154,29 +184,34 @@ impl MetadataHandle {
         let shared = self.shared();
         let own = shared.own_problems().into_iter();
         let mut findings: Vec<_> = own
-            .map(|what| Finding {
+            .map(|(code, what)| Finding {
                 node: shared.identity.name.to_string(),
+                code,
                 what,
             })
             .collect();
         let known = shared.health.known.lock();
         let peers = &known.peers;
-        let mut add = |id, what| {
+        let mut add = |id, code, what| {
             findings.push(Finding {
                 node: peers.name(id),
+                code,
                 what,
             });
         };
         for id in peers.others() {
             if known.record.diverged.contains(&id) {
-                add(id, DIVERGED.to_owned());
+                add(id, Code::OutOfService, DIVERGED.to_owned());
             } else if let Some(peer) = peers.fresh(id) {
-                peer.report.problems.iter().for_each(|what| add(id, what.clone()));
+                for (index, what) in peer.report.problems.iter().enumerate() {
+                    let name = peer.report.problem_codes.get(index).map_or("", String::as_str);
+                    add(id, Code::of_problem(name), what.clone());
+                }
             }
         }
         for (from, to) in pairs(peers) {
-            if let Some(what) = link_problem(peers, shared.health.timing, from, to) {
-                add(from, what);
+            if let Some((code, what)) = link_problem(peers, shared.health.timing, from, to) {
+                add(from, code, what);
             }
         }
         findings

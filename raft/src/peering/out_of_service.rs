@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft_types::MillisUtc;
 use raft_types::current::Proposal;
+use raft_types::status_code::Code;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -64,6 +65,7 @@ impl OutOfService {
                     // After a divergence, an operator decides.
                     committed: record.committed.filter(|_| record.fork.is_none()),
                     problems: vec![problem],
+                    problem_codes: vec![Code::OutOfService.name().to_owned()],
                     fork_index: record.fork.unwrap_or_default(),
                     // Releases before 0.6.0 recorded only a recent entry.
                     diverged_index: record

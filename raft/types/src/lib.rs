@@ -39,6 +39,8 @@ pub mod rfc2047;
 #[doc(hidden)]
 pub mod rules;
 #[doc(hidden)]
+pub mod status_code;
+#[doc(hidden)]
 pub mod teams;
 #[doc(hidden)]
 pub mod website;

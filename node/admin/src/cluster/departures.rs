@@ -5,6 +5,7 @@ use std::time::Duration;
 use api_admin::port::{Admin, BackendAction, ChangeBackend, Error};
 use api_admin::proto::{RetireMachineRequest, Retirement};
 use node_cluster::enrollment::disks;
+use node_common::findings::Code;
 use node_config::{BackendSettings, RoutingStrategy};
 use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next_tick};
 use raft::{Clock, SystemClock};
@@ -59,7 +60,7 @@ impl BackgroundTask for RemoveReplacedDisks {
 
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
         let problem = why.map(|why| format!("it cannot remove a replaced disk: {why}"));
-        status.set_lasting_problem("replaced disks", problem);
+        status.set_problem(Code::DiskReplacementFailing, problem);
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use api_admin::port::Error;
 use node_cluster::backup::position::{JOB, Position};
 use node_cluster::replacement::{exposed_in, marks};
+use node_common::findings::Code;
 use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next_tick};
 use node_storage::keys::Rotation;
 use node_storage::node_report::LIVE_WITHIN;
@@ -56,7 +57,7 @@ impl BackgroundTask for ReplaceKeys {
 
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
         let problem = why.map(|why| format!("it cannot replace the keys: {why}"));
-        status.set_lasting_problem("key phases", problem);
+        status.set_problem(Code::KeyReplacementFailing, problem);
     }
 }
 

@@ -9,6 +9,7 @@ use api_s3::s3::ErrorCode;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use node_common::findings::Code;
 use node_storage::jobs::{BackgroundTask, BackgroundTasks, LocalNodeStatus, StepError, next_tick};
 use node_storage::objects::site_handler::SiteHandler;
 use raft_machine::feed;
@@ -78,7 +79,7 @@ impl BackgroundTask for ExchangeWithSite {
 
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
         let problem = why.map(|why| format!("site pair: {why}; see `holdfast admin site status`"));
-        status.set_lasting_problem("site pair", problem);
+        status.set_problem(Code::SitePairUnhealthy, problem);
     }
 }
 

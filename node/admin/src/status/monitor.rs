@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api_admin::proto::BudgetForecast;
 use node_cluster::renewal::RENEW_WITHIN;
+use node_common::findings::Code;
 use node_common::names;
 use node_server::peers::PeerTls;
 use node_server::pki::Authority;
@@ -57,7 +58,7 @@ impl BackgroundTask for MonitorNode {
                 "a task has panicked, which is a bug in Holdfast; save the log and restart this node";
             service
                 .local_status
-                .set_problem("task panic", Some(problem.to_owned()));
+                .set_problem(Code::TaskPanicked, Some(problem.to_owned()));
         }
         Ok(())
     }
@@ -93,8 +94,10 @@ impl AdminService {
             "{}; renew it, or the node cannot connect or start",
             ending.join(", and ")
         );
-        self.local_status
-            .set_problem("peer certificates", (!ending.is_empty()).then_some(problem));
+        self.local_status.set_problem(
+            Code::PeerCertificateExpiring,
+            (!ending.is_empty()).then_some(problem),
+        );
 
         let renews = self
             .config
@@ -110,8 +113,7 @@ impl AdminService {
             "a running node needs cluster.tls.ca_key_file, and the certificate's directory must be writable"
         };
         let problem = is_overdue.then(|| format!("its certificate is not being renewed: {cause}"));
-        self.local_status
-            .set_lasting_problem("certificate renewal", problem);
+        self.local_status.set_problem(Code::RenewalOverdue, problem);
     }
 
     async fn check_authority_key(&self) {
@@ -123,7 +125,7 @@ impl AdminService {
             Some(format!("it cannot renew certificates: {error}"))
         });
         self.local_status
-            .set_problem("CA key", check.await.unwrap_or_default());
+            .set_problem(Code::CaKeyUnusable, check.await.unwrap_or_default());
     }
 
     /// `forecasts` are those that were published last.

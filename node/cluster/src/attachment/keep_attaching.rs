@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use node_backend::identity::{Found, Verdict};
 use node_backend::{BodyMemory, Class};
+use node_common::findings::Code;
 use node_config::{BackendKind, BackendSettings, ClusterSettings};
 use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
@@ -219,7 +220,9 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
         for (dropped, mut keeper) in earlier {
             // A task that is only aborted could still report its problem again.
             keeper.task.shutdown().await;
-            parts.local_status.set_problem(dropped.as_str(), None);
+            parts
+                .local_status
+                .set_problem_of(Code::BackendNotAttached, dropped.as_str(), None);
         }
     }
 }
@@ -243,7 +246,9 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         let waited = std::mem::replace(&mut pause, INTERVAL);
         if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
             if told.take().is_some() {
-                parts.local_status.set_problem(settings.name.as_str(), None);
+                parts
+                    .local_status
+                    .set_problem_of(Code::BackendNotAttached, settings.name.as_str(), None);
             }
             if checked.age() >= DIRECTORY_CHECK && parts.access.local_directory(&settings).is_some() {
                 parts.check_directory(&settings).await;
@@ -253,7 +258,9 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         }
         let Err(error) = attach(&parts, &settings).await else {
             adapter = Adapter::Current;
-            parts.local_status.set_problem(settings.name.as_str(), None);
+            parts
+                .local_status
+                .set_problem_of(Code::BackendNotAttached, settings.name.as_str(), None);
             continue;
         };
         parts
@@ -267,7 +274,9 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         // Log each error once, until it changes.
         let why = chain(&error) + &parts.remedy(&settings, &error).unwrap_or_default();
         let problem = (!matches!(error, AttachError::Removed(_))).then(|| why.clone());
-        parts.local_status.set_problem(settings.name.as_str(), problem);
+        parts
+            .local_status
+            .set_problem_of(Code::BackendNotAttached, settings.name.as_str(), problem);
         if told.as_ref() != Some(&why) {
             tracing::warn!(backend = %settings.name, error = why, "backend cannot be used yet");
             told = Some(why);

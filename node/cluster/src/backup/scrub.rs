@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use node_backend::Operation;
 use node_backend::meter::{cost, housekeeping};
+use node_common::findings::Code;
 use node_common::names;
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::Allowance;
@@ -28,9 +29,6 @@ pub(super) const INTERVAL_MS: u64 = 86_400_000;
 
 /// Files are read for this long in each step, because the log waits meanwhile.
 const SLICE: Duration = Duration::from_millis(100);
-
-/// The subject of this module's problem in `admin status`.
-pub(super) const SUBJECT: &str = "backup scrub";
 
 pub(super) type Copies = Vec<(Arc<AttachedBackend>, FileCopy)>;
 
@@ -140,7 +138,7 @@ impl Shipper {
                     scrub.unread
                 )
             });
-            self.status.set_problem(SUBJECT, problem);
+            self.status.set_problem(Code::BackupUnreadable, problem);
         }
         if position != before {
             position.save(&self.backup.metadata).await?;

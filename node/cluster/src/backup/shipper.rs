@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{BoxFuture, join};
 use futures_util::{FutureExt, StreamExt};
+use node_common::findings::Code;
 use node_common::names;
 use node_config::{BackupConfig, MetadataConfig};
 use node_server::lifecycle::{AssembleError as Error, chain};
@@ -120,7 +121,7 @@ impl BackgroundTask for ShipBackups {
         let problem = why.filter(|_| self.delay >= LONGEST_DELAY / 8).map(|why| {
             format!("metadata backups are failing, and deleted data is kept until they succeed: {why}")
         });
-        status.set_problem("metadata backup", problem);
+        status.set_problem(Code::BackupFailing, problem);
     }
 }
 
@@ -154,7 +155,7 @@ impl Shipper {
                 BackupOutage::LIMIT >> 20
             )
         });
-        self.status.set_problem("backup space", refusal);
+        self.status.set_problem(Code::BackupRefused, refusal);
         let wait = Duration::from_millis(position.affordable_ms.saturating_sub(self.now_ms()));
         let is_far_behind = !wait.is_zero()
             && changed.is_some_and(|changed| {
@@ -176,7 +177,7 @@ impl Shipper {
             None
         };
         self.status
-            .set_lasting_problem("backup copies", problem.map(str::to_owned));
+            .set_problem(Code::BackupDegraded, problem.map(str::to_owned));
         Ok(())
     }
 
@@ -190,8 +191,8 @@ impl Shipper {
         {
             *progress = Progress::default();
             self.ledger.clear();
-            self.status.set_problem("backup files", None);
-            self.status.set_problem(super::scrub::SUBJECT, None);
+            self.status.set_problem(Code::BackupUpkeepFailing, None);
+            self.status.set_problem(Code::BackupUnreadable, None);
             return Ok(());
         }
         let shipped = Box::pin(self.ship(&mut progress)).await;
@@ -275,7 +276,7 @@ impl Shipper {
                     chain(&*error)
                 )
             });
-            self.status.set_problem("backup files", problem);
+            self.status.set_problem(Code::BackupUpkeepFailing, problem);
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_common::findings::Code;
 use node_config::NodeConfig;
 use node_crypto::ClusterSecret;
 use node_identity::master_keys;
@@ -67,7 +68,7 @@ impl BackgroundTask for FollowKeys {
 
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
         let problem = why.map(|why| format!("it cannot update its keys: {why}"));
-        status.set_problem("key replacement", problem);
+        status.set_problem(Code::KeyUpdateFailing, problem);
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use node_common::findings::Code;
 use node_config::{ClusterSettings, Problems, SettingChange};
 use node_server::lifecycle::chain;
 use node_storage::jobs::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus, next_tick};
@@ -219,7 +220,7 @@ impl KeepAdopted {
                 let problem = failed
                     .as_ref()
                     .map(|why| format!("it cannot apply the cluster settings: {why}"));
-                status.set_problem("cluster settings", problem);
+                status.set_problem(Code::SettingsNotApplied, problem);
                 told = failed;
                 next_tick(INTERVAL).await;
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_common::findings::Code;
 use node_config::{ClusterSettings, Config, SavedCluster, merge, merge_changes};
 use node_server::lifecycle::AssembleError;
 use node_server::pki::{Existing, write_file};
@@ -143,7 +144,7 @@ impl BackgroundTask for KeepSaved {
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
         let problem =
             why.map(|why| format!("it cannot update cluster.settings_file, which a restore needs: {why}"));
-        status.set_problem("settings file", problem);
+        status.set_problem(Code::SettingsNotSaved, problem);
     }
 }
 

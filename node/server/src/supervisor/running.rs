@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_common::findings::Code;
 use node_config::{BackendSecrets, Effective, Loaded, TakesEffect};
 use tokio::time::{sleep, timeout};
 
@@ -77,8 +78,10 @@ impl Running<'_> {
     }
 
     fn report_certificate(&self) {
-        self.lifecycle
-            .report_problem("S3 certificate", self.tls.as_ref().and_then(|tls| tls.problem()));
+        self.lifecycle.report_problem(
+            Code::S3CertificateExpiring.name(),
+            self.tls.as_ref().and_then(|tls| tls.problem()),
+        );
     }
 
     async fn reload(&self) {

@@ -10,6 +10,7 @@ use node_backend::{
     Backend, BackendKey, Body, ErrorKind, GetOptions, KeyPrefix, ListRequest, Listing, PutMode, PutOptions,
     Target,
 };
+use node_common::findings::Code;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::per_backend::PerBackend;
@@ -79,7 +80,6 @@ fn listed_disk(shared: &Shared, attached: &Arc<AttachedBackend>) -> Option<Liste
 /// Repeats the comparison until the disk passes.
 async fn watch(shared: Shared, disk: Arc<AttachedBackend>) {
     let name = disk.backend.name();
-    let subject = format!("disk {name}");
     let mut rest = Duration::ZERO;
     while let Some(listed) = listed_disk(&shared, &disk) {
         let began = Instant::now();
@@ -95,7 +95,9 @@ async fn watch(shared: Shared, disk: Arc<AttachedBackend>) {
         };
         // One slow trial is enough to avoid a disk, but not to alarm an operator.
         let problem = describe(&trial.listed, &fault).filter(|_| had_fault || fault != DiskFault::Slow);
-        shared.local_status.set_problem(&subject, problem);
+        shared
+            .local_status
+            .set_problem_of(Code::DiskFaulty, name.as_str(), problem);
         if !had_fault {
             tracing::warn!(backend = %name, ?fault, "avoiding a disk");
         }
@@ -106,7 +108,9 @@ async fn watch(shared: Shared, disk: Arc<AttachedBackend>) {
         tracing::info!(backend = %name, "no longer avoiding a disk");
     }
     disk.condition.set_fault(None);
-    shared.local_status.set_problem(&subject, None);
+    shared
+        .local_status
+        .set_problem_of(Code::DiskFaulty, name.as_str(), None);
     let mut disks = shared.backends.all();
     disks.retain(|other| listed_disk(&shared, other).is_some());
     let deletions = disks

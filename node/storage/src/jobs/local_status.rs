@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use node_backend::space::{Reserve, Space};
+use node_common::findings::{Code, Finding};
 use node_common::names;
 use parking_lot::Mutex;
 use raft::{Clock, SystemClock};
@@ -20,8 +21,6 @@ use crate::node_report::{About, DiskSpace, Drift};
 /// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
 const MAX_REPORTED_KEYS: usize = 32;
 const MAX_PROBLEM_CHARS: usize = 600;
-/// How long a condition that often ends by itself must last to count as a problem.
-const LASTING: Duration = Duration::from_secs(60);
 
 /// This node's state relative to the cluster settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,6 +36,8 @@ pub struct SettingsStatus {
 /// Shared settings state, updated whenever settings are applied.
 pub type SharedSettingsStatus = Arc<ArcSwap<SettingsStatus>>;
 
+type FindingKey = (Code, String);
+
 /// Describes this node.
 #[derive(Debug)]
 pub struct LocalNodeStatus {
@@ -48,8 +49,8 @@ pub struct LocalNodeStatus {
     directories: Mutex<BTreeMap<String, Arc<DiskGauge>>>,
     reserve: Reserve,
     is_managed: bool,
-    /// Open problems by subject, each with the time from which it is reported.
-    problems: Mutex<BTreeMap<String, (Instant, String)>>,
+    /// Open problems and notes by code and subject, each with the time from which it is reported.
+    problems: Mutex<BTreeMap<FindingKey, (Instant, String)>>,
     /// Node-local keys that were reloaded and take effect at the next start.
     awaiting_restart: Mutex<Vec<String>>,
     /// What its jobs do.
@@ -110,33 +111,31 @@ impl LocalNodeStatus {
         *self.awaiting_restart.lock() = keys;
     }
 
-    /// Sets or clears the problem that `admin status` shows for a subject. A subject without a space is a backend's name.
-    pub fn set_problem(&self, subject: &str, problem: Option<String>) {
-        self.set_problem_after(Duration::ZERO, subject, problem);
+    /// Sets or clears a problem or note of this node. It shows once it has stayed set for the code's delay.
+    pub fn set_problem(&self, code: Code, what: Option<String>) {
+        self.set_problem_of(code, "", what);
     }
 
-    /// Like [`set_problem`](Self::set_problem), but the problem shows only once it has stayed set for a minute.
-    pub fn set_lasting_problem(&self, subject: &str, problem: Option<String>) {
-        self.set_problem_after(LASTING, subject, problem);
+    /// Like [`set_problem`](Self::set_problem), for the backend or job with the name `subject`.
+    pub fn set_problem_of(&self, code: Code, subject: &str, what: Option<String>) {
+        self.set_problem_after(code.delay(), code, subject, what);
     }
 
-    fn set_problem_after(&self, delay: Duration, subject: &str, problem: Option<String>) {
+    pub(super) fn set_problem_after(&self, delay: Duration, code: Code, subject: &str, what: Option<String>) {
+        let key = (code, subject.to_owned());
         let mut problems = self.problems.lock();
-        let earlier = problems.remove(subject);
-        if let Some(text) = problem {
+        let earlier = problems.remove(&key);
+        if let Some(text) = what {
             let from = earlier.map_or_else(|| raft_time::monotonic() + delay, |(from, _)| from);
-            problems.insert(
-                subject.to_owned(),
-                (from, text.chars().take(MAX_PROBLEM_CHARS).collect()),
-            );
+            problems.insert(key, (from, text.chars().take(MAX_PROBLEM_CHARS).collect()));
         }
     }
 
-    fn problems_at(&self, now: Instant) -> Vec<String> {
+    fn findings_at(&self, now: Instant) -> Vec<Finding> {
         let problems = self.problems.lock();
-        let due = problems.values().filter(|(from, _)| *from <= now);
+        let due = problems.iter().filter(|(_, (from, _))| *from <= now);
         due.take(MAX_REPORTED_KEYS)
-            .map(|(_, text)| text.clone())
+            .map(|((code, subject), (_, text))| Finding::new(*code, text).about(subject))
             .collect()
     }
 
@@ -171,9 +170,8 @@ impl LocalNodeStatus {
             keys_locked: keys_locked as u64,
             oldest_level: FeatureLevel::OLDEST.0,
             newest_level: FeatureLevel::NEWEST.0,
-            problems: self.problems_at(raft_time::monotonic()),
             jobs: self.job_status.reports(),
-            ..About::default()
+            ..About::with_findings(self.findings_at(raft_time::monotonic()))
         }
     }
 
@@ -223,14 +221,22 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_problem_shows_after_a_minute_unless_it_is_cleared() {
+    fn every_code_is_reported_after_its_delay_until_it_clears() {
         let status = LocalNodeStatus::new("/".into(), String::new(), Instant::now(), Arc::default());
-        status.set_lasting_problem("a job", Some("first".into()));
-        let later = Instant::now() + LASTING;
-        status.set_lasting_problem("a job", Some("second".into()));
-        assert!(status.problems_at(Instant::now()).is_empty());
-        assert_eq!(status.problems_at(later), ["second"]);
-        status.set_lasting_problem("a job", None);
-        assert!(status.problems_at(later).is_empty());
+        for &code in Code::ALL {
+            status.set_problem_of(code, "a", Some("first".into()));
+            let due = raft_time::monotonic() + code.delay();
+            status.set_problem_of(code, "a", Some("second".into()));
+            status.set_problem_of(code, "b", None);
+            let at_once = status.findings_at(raft_time::monotonic());
+            assert_eq!(at_once.len(), usize::from(code.delay().is_zero()), "{code:?}");
+
+            let about = About::with_findings(status.findings_at(due));
+            assert_eq!(about.findings(), [Finding::new(code, "second").about("a")]);
+            assert_eq!(about.problems.len(), usize::from(code.is_problem()), "{code:?}");
+
+            status.set_problem_of(code, "a", None);
+            assert!(status.findings_at(due).is_empty(), "{code:?}");
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use node_common::audit;
+use node_common::findings::Code;
 use node_common::human::counted;
 use raft_machine::named_keys;
 use raft_time::Age as _;
@@ -51,7 +52,7 @@ impl Job for RenewShares {
             let keys = counted(failures.len() as u64, "named key");
             format!("it cannot unwrap {keys}, whose objects fail within an hour; {first}")
         });
-        shared.local_status.set_problem("named keys", problem);
+        shared.local_status.set_problem(Code::NamedKeyLocked, problem);
         Ok(())
     }
 }
@@ -92,12 +93,16 @@ impl Job for DestroyKeys {
             }
         }
         let problem = self.locked.values().next().map(|(_, why)| why.clone());
-        shared.local_status.set_problem(KEY_DESTRUCTION, problem);
+        shared
+            .local_status
+            .set_problem(Code::KeyDestructionBlocked, problem);
         Ok(())
     }
 
     async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        turn.shared.local_status.set_problem(KEY_DESTRUCTION, None);
+        turn.shared
+            .local_status
+            .set_problem(Code::KeyDestructionBlocked, None);
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use node_backend::Class;
 use node_backend::identity::Verdict;
+use node_common::findings::Code;
 use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
 use raft_types::records::{BackendRecord, BackendState, BlobRecord, Replica, ReplicaState};
@@ -172,7 +173,6 @@ impl DiskCheck {
 
     /// Scans while a scan is due, and rests for as long as each one took.
     async fn run(mut self) {
-        let subject = format!("recheck {}", self.name);
         // The job's step reports a fault of the store.
         while let Ok(Some(cause)) = self.due() {
             let began = Instant::now();
@@ -194,10 +194,14 @@ impl DiskCheck {
                     node_common::chain(&error)
                 )
             });
-            self.shared.local_status.set_lasting_problem(&subject, problem);
+            self.shared
+                .local_status
+                .set_problem_of(Code::RecheckFailing, self.name.as_str(), problem);
             sleep(rest).await;
         }
-        self.shared.local_status.set_lasting_problem(&subject, None);
+        self.shared
+            .local_status
+            .set_problem_of(Code::RecheckFailing, self.name.as_str(), None);
     }
 
     async fn sample(&self) -> Result<(), JobError> {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use node_common::findings::Code;
 use node_common::{UsageFlush, names};
 use raft_time::Age as _;
 
@@ -76,7 +77,7 @@ impl Job for ReportUsage {
             });
             shared
                 .local_status
-                .set_problem(&format!("budget of {}", account.name()), problem);
+                .set_problem_of(Code::BudgetTooLow, account.name().as_str(), problem);
             let is_near_limit = threshold.is_some_and(|threshold| fullness >= threshold);
             account
                 .flush(metadata, if is_near_limit { fast_interval } else { interval })

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use node_common::chain;
+use node_common::findings::Code;
 use raft_machine::queries;
 use raft_time::Age as _;
 
@@ -45,15 +46,13 @@ impl Job for FollowMasters {
             .as_ref()
             .err()
             .map(|error| format!("it may be unable to restart or rotate keys: {}", chain(error)));
-        shared
-            .local_status
-            .set_problem("master keys", problem.or_else(|| masters.credential_problem()));
+        shared.local_status.set_problem(
+            Code::MasterKeySource,
+            problem.or_else(|| masters.credential_problem()),
+        );
         Ok(result?)
     }
 }
-
-/// The subject of the rotation's problem in `admin status`.
-const ROTATION: &str = "master key rotation";
 
 #[derive(Default)]
 pub(super) struct RotateMasters {
@@ -105,7 +104,7 @@ impl Job for RotateMasters {
             let problem = "the master key rotation is waiting; `holdfast admin keys list` shows for what";
             shared
                 .local_status
-                .set_lasting_problem(ROTATION, is_waiting.then(|| problem.to_owned()));
+                .set_problem(Code::RotationWaiting, is_waiting.then(|| problem.to_owned()));
             let result = shared.keys.advance_rotation(&nodes).await;
             self.has_failed = result.is_err();
             result?;
@@ -114,7 +113,7 @@ impl Job for RotateMasters {
     }
 
     async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        turn.shared.local_status.set_problem(ROTATION, None);
+        turn.shared.local_status.set_problem(Code::RotationWaiting, None);
         *self = Self::default();
         Ok(())
     }

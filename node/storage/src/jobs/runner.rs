@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use node_common::findings::Code;
 use raft_trace::{Instrument, Span};
 use raft_types::BackendId;
 use tokio::sync::watch;
@@ -45,7 +46,7 @@ pub trait BackgroundTask: Send + Sized + 'static {
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
         let name = Self::NAME;
         let problem = why.map(|why| format!("job {name} keeps failing: {why}"));
-        status.set_lasting_problem(&format!("job {name}"), problem);
+        status.set_problem_of(Code::JobFailing, name, problem);
     }
 }
 
@@ -87,7 +88,7 @@ pub(super) async fn supervise(
         let problem = format!(
             "job {name} has panicked and stays stopped, which is a bug in Holdfast; save the log and restart this node"
         );
-        status.set_problem(&format!("panicked job {name}"), Some(problem));
+        status.set_problem_of(Code::JobPanicked, name, Some(problem));
         resume_unwind(panic);
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node_backend::Operation;
 use node_backend::meter::cost;
+use node_common::findings::Code;
 use node_common::{ScrubMode, names};
 use raft_types::records::{BlobRecord, ReplicaState, Resource};
 use raft_types::{BackendId, BlobId};
@@ -26,7 +27,6 @@ const ID_SPACE: u128 = 1 << 112;
 const LONGEST_RUN: f64 = 1.0 / 30.0;
 /// A shorter run says little about the speed of a cycle, and the next run makes up for it.
 const SHORTEST_SAMPLE: Duration = Duration::from_hours(1);
-const SUBJECT: &str = "scrub period";
 
 #[derive(Default)]
 pub(super) struct Scrub {
@@ -43,7 +43,7 @@ impl Job for Scrub {
     }
 
     async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        turn.shared.local_status.set_problem(SUBJECT, None);
+        turn.shared.local_status.set_problem(Code::ScrubLate, None);
         Ok(())
     }
 
@@ -53,7 +53,7 @@ impl Job for Scrub {
         let period = shared.backends.pace().settings().scrub_period;
         if period != self.period || settings.interval.is_none() {
             self.period = period;
-            shared.local_status.set_problem(SUBJECT, None);
+            shared.local_status.set_problem(Code::ScrubLate, None);
         }
         let now = shared.metadata.agreed_now();
         let Some(mut progress) = Progress::due(
@@ -157,7 +157,7 @@ fn report_cycle(shared: &Shared, periods: f64) {
              background.share or background.bytes_per_sec"
         )
     });
-    shared.local_status.set_problem(SUBJECT, problem);
+    shared.local_status.set_problem(Code::ScrubLate, problem);
 }
 
 /// Reads all backends in parallel. Returns false if the job was stopped.

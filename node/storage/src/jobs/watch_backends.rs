@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node_common::findings::Code;
 use raft::{Member, Overview, Report};
 use raft_machine::queries;
 use raft_types::{BackendId, NodeId, SessionId};
@@ -52,7 +53,7 @@ impl Job for ProbeBackends {
         }
         shared
             .local_status
-            .set_problem("provider health", shared.backends.provider_problem());
+            .set_problem(Code::ProviderFailing, shared.backends.provider_problem());
         Ok(())
     }
 }

@@ -594,6 +594,9 @@ pub struct HealthReport {
     /// The last index that such a sender is known to share with the cluster.
     #[prost(uint64, tag = "18")]
     pub fork_index: u64,
+    /// The status code of each of `problems`. Empty from releases up to 0.5.0.
+    #[prost(string, repeated, tag = "19")]
+    pub problem_codes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Also stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,6 +8,7 @@ mod worker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use node_common::findings::Code;
 use node_common::names;
 use raft::{RowWatch, View};
 use raft_machine::{feed, queries};
@@ -134,8 +135,8 @@ impl Deliver {
         let lag = oldest.map_or(0, |oldest| now().0.saturating_sub(oldest.0));
         metrics::gauge!(names::EVENTS_LAG).set(lag as f64 / 1e3);
         let status = &shared.local_status;
-        status.set_lasting_problem("event targets", summary(all(), Delivery::failure_problem));
-        status.set_problem("dropped events", summary(all(), Delivery::drop_problem));
+        status.set_problem(Code::TargetFailing, summary(all(), Delivery::failure_problem));
+        status.set_problem(Code::EventsDropped, summary(all(), Delivery::drop_problem));
     }
 }
 

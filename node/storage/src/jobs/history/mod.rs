@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use node_common::audit;
+use node_common::findings::Code;
 use raft_machine::{Fault, history, queries};
 use raft_types::BucketId;
 use raft_types::current::{Command, Feature, Outcome, Rejection};
@@ -26,8 +27,6 @@ use super::{AfterRecovery, HELD_AFTER_RECOVERY, JobError, JobId, Pass, Shared, m
 
 /// Turns of buckets between two checks for lack of space.
 const TURNS_PER_STEP: usize = 100;
-
-const PROBLEM: &str = "history of a bucket";
 
 #[derive(Default)]
 pub(super) struct History {
@@ -54,7 +53,7 @@ impl Job for History {
 
     async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
         self.reset();
-        turn.shared.local_status.set_problem(PROBLEM, None);
+        turn.shared.local_status.set_problem(Code::HistoryFailing, None);
         self.space.step(&turn.shared, &turn.stopped, None).await
     }
 
@@ -122,7 +121,7 @@ impl History {
                 1 => first.clone(),
                 count => format!("job history fails in {count} buckets, such as {first}"),
             });
-        shared.local_status.set_problem(PROBLEM, problem);
+        shared.local_status.set_problem(Code::HistoryFailing, problem);
         Ok(())
     }
 

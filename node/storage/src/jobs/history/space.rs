@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use node_common::findings::Code;
 use node_common::{audit, human};
 use raft_machine::{Fault, history, queries};
 use raft_time::Age as _;
@@ -18,9 +19,6 @@ use super::plan::Planner;
 use crate::jobs::{JobError, JobId, Pass, Shared, goals};
 use crate::node_report::Demand;
 use crate::replicas::{BackendView, Capacity, Cut, Cuts, Eviction, Space};
-
-const WRITE_PROBLEM: &str = "space of history";
-const REPAIR_PROBLEM: &str = "space for repair";
 
 /// Deleted garbage leaves the counters before its disk reports the space, so a capacity can seem lower for this long.
 const REPORT_LAG: Duration = Duration::from_secs(10);
@@ -93,8 +91,8 @@ impl Relief {
         self.demanded_since.clear();
         self.notice.withdraw();
         shared.shortage.headroom.lock().clear();
-        shared.local_status.set_problem(WRITE_PROBLEM, None);
-        shared.local_status.set_problem(REPAIR_PROBLEM, None);
+        shared.local_status.set_problem(Code::HistoryBlocksWrites, None);
+        shared.local_status.set_problem(Code::HistoryBlocksRepair, None);
     }
 
     /// Puts backends under pressure, and returns the history that must go too.
@@ -103,7 +101,9 @@ impl Relief {
         let demands = self.cluster.demands.iter().cloned();
         let (refused, sent): (Vec<Demand>, Vec<Demand>) = demands.partition(|demand| demand.space.is_unsent);
         let refusal = planner.refusal()?.filter(|_| !refused.is_empty());
-        shared.local_status.set_problem(WRITE_PROBLEM, refusal);
+        shared
+            .local_status
+            .set_problem(Code::HistoryBlocksWrites, refusal);
         *shared.shortage.headroom.lock() = planner.kept_free(&sent);
         for backend in planner.short_backends(&sent) {
             put_under_pressure(shared, backend);
@@ -182,7 +182,7 @@ impl Relief {
         }
         shared
             .local_status
-            .set_problem(REPAIR_PROBLEM, self.notice.warning(now));
+            .set_problem(Code::HistoryBlocksRepair, self.notice.warning(now));
         Ok(cuts)
     }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use node_common::findings::Code;
 use node_common::targets::Access;
 use node_common::{Webhook, event_type, names, selects_event};
 use raft_machine::{Fault, queries};
@@ -87,7 +88,7 @@ impl Job for Notify {
         let problem = "events cannot be delivered to a webhook; `holdfast admin jobs` shows which and why";
         shared
             .local_status
-            .set_lasting_problem(DELIVERY, is_failing.then(|| problem.to_owned()));
+            .set_problem(Code::WebhookFailing, is_failing.then(|| problem.to_owned()));
         if webhooks.is_empty() && queue.next == 0 {
             return Ok(());
         }
@@ -128,16 +129,13 @@ impl Job for Notify {
 
     async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         self.tasks.clear();
-        shared.local_status.set_problem(DELIVERY, None);
+        shared.local_status.set_problem(Code::WebhookFailing, None);
         if !shared.metadata.leads() && self.dropped.take().is_some() {
             metrics::gauge!(names::NOTIFICATION_QUEUE).set(0.0);
         }
         Ok(())
     }
 }
-
-/// The subject of this job's problem in `admin status`.
-const DELIVERY: &str = "event delivery";
 
 async fn serve(
     shared: Shared,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use node_backend::meter::housekeeping;
+use node_common::findings::Code;
 use node_common::names;
 use raft::View;
 use raft_machine::{Fault, queries};
@@ -23,8 +24,6 @@ use crate::replication::{BucketHold, Status, status};
 use worker::{State, TargetSlots, Worker};
 
 const JOB: JobId = JobId::ReplicateBuckets;
-/// The subject of this job's problem in `admin status`.
-const SUBJECT: &str = "bucket replication";
 const NAMED_BUCKETS: usize = 20;
 const REMEDY: &str = "to retry now, run `holdfast admin jobs run replicate-buckets`";
 
@@ -116,7 +115,9 @@ impl Job for ReplicateBuckets {
             let names = failing[..count.min(NAMED_BUCKETS)].join(", ");
             first_problem = first_problem.map(|first| format!("{count} buckets fail ({names}); {first}"));
         }
-        shared.local_status.set_lasting_problem(SUBJECT, first_problem);
+        shared
+            .local_status
+            .set_problem(Code::ReplicationFailing, first_problem);
         Ok(())
     }
 
@@ -132,7 +133,7 @@ impl Job for ReplicateBuckets {
 
     async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
         self.running.clear();
-        shared.local_status.set_problem(SUBJECT, None);
+        shared.local_status.set_problem(Code::ReplicationFailing, None);
         self.measure(shared).await
     }
 }

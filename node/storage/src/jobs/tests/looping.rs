@@ -4,6 +4,7 @@ use api_s3::port::Error;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use node_common::Failure;
+use node_common::findings::Code;
 use raft::OpenSessionError;
 use raft_types::commands::{JobChange, OpenSession};
 use raft_types::current::{Envelope, Proposal};
@@ -101,7 +102,12 @@ async fn a_failed_report_leaves_status_without_another_report() {
     );
     // As if the job had been failing for a minute.
     let status = &world.jobs.shared.local_status;
-    status.set_problem("job suspect", Some("an earlier failure".to_owned()));
+    status.set_problem_after(
+        std::time::Duration::ZERO,
+        Code::JobFailing,
+        "suspect",
+        Some("an earlier failure".to_owned()),
+    );
     let (reports, queue) = tokio::sync::mpsc::channel(1);
     reports.try_send(Suspicion { blob, address }).unwrap();
     let job = RunningJob::start(&world, MarkSuspects { queue, next: None });

@@ -1,0 +1,93 @@
+//! The problems and notes of `holdfast admin status`.
+
+pub use raft_types::status_code::{Code, Severity};
+
+/// One occurrence of a problem or note.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub code: Code,
+    /// `None` if it concerns the whole cluster.
+    pub node: Option<String>,
+    /// The name of the backend, job, bucket or key. Empty if the code and the node identify the finding.
+    pub subject: String,
+    /// The observed facts, and what to do about them.
+    pub what: String,
+}
+
+impl Finding {
+    pub fn new(code: Code, what: impl Into<String>) -> Self {
+        Self {
+            code,
+            node: None,
+            subject: String::new(),
+            what: what.into(),
+        }
+    }
+
+    #[must_use]
+    pub fn on_node(mut self, node: &str) -> Self {
+        self.node = Some(node.to_owned());
+        self
+    }
+
+    #[must_use]
+    pub fn about(mut self, subject: &str) -> Self {
+        self.subject = subject.to_owned();
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn names_are_unique_and_lower_case() {
+        for &code in Code::ALL {
+            assert_eq!(Code::named(code.name()), Some(code));
+            assert!(
+                code.name()
+                    .chars()
+                    .all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-')),
+                "{code:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_reported_problem_stays_a_problem() {
+        assert_eq!(Code::of_problem("disk-full"), Code::DiskFull);
+        for name in ["", "of-a-later-release", "kit-missing"] {
+            assert_eq!(Code::of_problem(name), Code::Other);
+        }
+    }
+
+    #[test]
+    fn reference_page_lists_every_code() {
+        const RULE: &str = "|---|---|---|---|---|\n";
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/status.md");
+        let page = fs::read_to_string(path).unwrap();
+        let (introduction, _) = page.split_once(RULE).unwrap();
+        let mut expected = format!("{introduction}{RULE}");
+        for code in Code::ALL {
+            expected += &format!(
+                "| `{}` | {} | {} s | {} | {} |\n",
+                code.name(),
+                code.severity().name(),
+                code.delay().as_secs(),
+                code.meaning(),
+                code.remedy()
+            );
+        }
+        if std::env::var_os("UPDATE_REFERENCE").is_some() {
+            fs::write(path, expected).unwrap();
+            return;
+        }
+        assert!(
+            page == expected,
+            "docs/reference/status.md is out of date; regenerate it with UPDATE_REFERENCE=1"
+        );
+    }
+}
